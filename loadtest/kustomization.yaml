@@ -16,11 +16,11 @@ generatorOptions:
 configMapGenerator:
   - name: dht-loadtest-lib
     files:
-      - lib/answers.ts
+      - lib/responses.ts
       - lib/journeys.ts
-      - lib/key-watch.ts
+      - lib/key-checker.ts
       - lib/keys.ts
-      - lib/limits.ts
+      - lib/thresholds.ts
       - lib/log-lines.ts
       - lib/operation-key.ts
       - lib/payload.ts
@@ -30,7 +30,7 @@ configMapGenerator:
   - name: dht-loadtest-k6
     files:
       - k6/config.ts
-      - k6/measures.ts
+      - k6/metrics.ts
       - k6/mixed-load.ts
       - k6/observer.ts
       - k6/requests.ts

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
-import { endWithUsage, toolArguments } from '../test/support/tool-arguments.ts';
+import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 
 interface Suite {
   readonly description: string;
@@ -107,9 +107,10 @@ function runNode(args: readonly string[], environment: Suite['environment'] = {}
 }
 
 const suiteArguments = process.argv.includes('--') ? process.argv.splice(process.argv.indexOf('--')).slice(1) : [];
-const { positionals } = toolArguments(USAGE, { allowPositionals: true, options: {} });
+const { positionals } = parseToolArguments(USAGE, { allowPositionals: true, options: {} });
 const selected = (positionals.length > 0 ? positionals : Object.keys(SUITES)).map(
-  (name) => Object.entries(SUITES).find(([known]) => known === name) ?? endWithUsage(USAGE, `Unknown suite "${name}".`),
+  (name) =>
+    Object.entries(SUITES).find(([known]) => known === name) ?? exitWithUsage(USAGE, `Unknown suite "${name}".`),
 );
 
 const missing = selected.flatMap(([name, { checkPrerequisites }]) => {

@@ -1,20 +1,20 @@
 /** Overview row for the durability canary, a client that verifies its own acknowledged writes. */
 import type { Row } from './dashboard.ts';
-import { NONE_IS_GOOD, lines, stat, type PanelSource } from './panels.ts';
-import { ofCanary, query } from './queries.ts';
+import { expectZero, timeSeries, stat, type PanelBuilder } from './panels.ts';
+import { canarySelector, query } from './queries.ts';
 
 const FAILED = 'result=~"unavailable|unknown|error"';
 const operationRate = (matchers = ''): string =>
-  `sum by (job) (rate(${ofCanary('dht_canary_operations_total', matchers)}[$__rate_interval]))`;
+  `sum by (job) (rate(${canarySelector('dht_canary_operations_total', matchers)}[$__rate_interval]))`;
 
 /** Builds a stat panel for a violation counter that must stay at zero. */
-const violationStat = (title: string, series: string, description: string): PanelSource =>
+const violationStat = (title: string, series: string, description: string): PanelBuilder =>
   stat({
     title,
     description,
     unit: 'short',
-    steps: NONE_IS_GOOD('red'),
-    queries: [query(`sum by (job) (increase(${ofCanary(series)}[$__range]))`, '{{job}}')],
+    steps: expectZero('red'),
+    queries: [query(`sum by (job) (increase(${canarySelector(series)}[$__range]))`, '{{job}}')],
   });
 
 export function canaryRow(): Row {
@@ -51,7 +51,7 @@ export function canaryRow(): Row {
         description:
           'Objects that the canary expects to exist. Zero or no data means that the canary is disabled ' +
           '(canary.enabled) or cannot write; check its log.',
-        queries: [query(`sum by (job) (${ofCanary('dht_canary_objects')})`, '{{job}}')],
+        queries: [query(`sum by (job) (${canarySelector('dht_canary_objects')})`, '{{job}}')],
       }),
       stat({
         title: 'Oldest verification',
@@ -64,20 +64,20 @@ export function canaryRow(): Row {
           'Time since the least recently verified object was checked. Above one hour, either the request rate ' +
           'is too low for the object count or the cluster is not responding.',
         queries: [
-          query(`max by (job) (time() - ${ofCanary('dht_canary_oldest_verified_timestamp_seconds')})`, '{{job}}'),
+          query(`max by (job) (time() - ${canarySelector('dht_canary_oldest_verified_timestamp_seconds')})`, '{{job}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Canary availability',
         unit: 'percentunit',
         decimals: 2,
-        top: 1,
+        softMax: 1,
         description:
           'Fraction of canary requests that succeeded, through the same Service as other clients. A dip of one ' +
           'or two seconds is normal when a node fails.',
         queries: [query(`1 - ${operationRate(FAILED)} / (${operationRate()} > 0)`, '{{job}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Canary latency, p99',
         unit: 's',
         limit: 1,
@@ -87,12 +87,12 @@ export function canaryRow(): Row {
         queries: [
           query(
             'histogram_quantile(0.99, sum by (le, op) ' +
-              `(rate(${ofCanary('dht_canary_operation_duration_seconds_bucket')}[$__rate_interval])))`,
+              `(rate(${canarySelector('dht_canary_operation_duration_seconds_bucket')}[$__rate_interval])))`,
             '{{op}}',
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Canary requests by result',
         unit: 'ops',
         description:
@@ -100,7 +100,7 @@ export function canaryRow(): Row {
           'value. conflict: a precondition failed, for example after an unknown outcome.',
         queries: [
           query(
-            `sum by (op, result) (rate(${ofCanary('dht_canary_operations_total')}[$__rate_interval]))`,
+            `sum by (op, result) (rate(${canarySelector('dht_canary_operations_total')}[$__rate_interval]))`,
             '{{op}} {{result}}',
           ),
         ],

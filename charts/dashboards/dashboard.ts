@@ -15,8 +15,8 @@ import {
   VariableSort,
   type Dashboard,
 } from '@grafana/grafana-foundation-sdk/dashboard';
-import { DATA_SOURCE, type PanelSource } from './panels.ts';
-import { of } from './queries.ts';
+import { DATA_SOURCE, type PanelBuilder } from './panels.ts';
+import { selector } from './queries.ts';
 
 export const TAG = 'dht';
 
@@ -24,17 +24,17 @@ const ALL = { selected: true, text: ['All'], value: ['$__all'] };
 
 export interface Row {
   readonly title: string;
-  readonly panels: readonly PanelSource[];
+  readonly panels: readonly PanelBuilder[];
 }
 
-export interface DashboardText {
+export interface DashboardSpec {
   readonly uid: string;
   readonly title: string;
   readonly description: string;
   readonly rows: readonly Row[];
 }
 
-export function dashboard({ uid, title, description, rows }: DashboardText): Dashboard {
+export function dashboard({ uid, title, description, rows }: DashboardSpec): Dashboard {
   const builder = new DashboardBuilder(title)
     .uid(uid)
     .description(description)
@@ -72,7 +72,7 @@ export function dashboard({ uid, title, description, rows }: DashboardText): Das
         .enable(true)
         .hide(false)
         .iconColor('blue')
-        .expr(`max by (job) (changes(${of('dht_ring_epoch')}[$__rate_interval])) > 0`)
+        .expr(`max by (job) (changes(${selector('dht_ring_epoch')}[$__rate_interval])) > 0`)
         .titleFormat('{{job}}: layout changed')
         .step('30s'),
     ])

@@ -4,9 +4,9 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { dashboardFiles } from './all.ts';
+import { renderDashboards } from './all.ts';
 
 const OUTPUT_DIRECTORY = path.resolve(import.meta.dirname, '../dht/files/dashboards');
 
 mkdirSync(OUTPUT_DIRECTORY, { recursive: true });
-for (const [name, text] of dashboardFiles()) writeFileSync(path.join(OUTPUT_DIRECTORY, name), text);
+for (const [name, text] of renderDashboards()) writeFileSync(path.join(OUTPUT_DIRECTORY, name), text);

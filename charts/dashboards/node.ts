@@ -1,8 +1,8 @@
 /** The `dht / Node` dashboard: per-node storage, process and pod metrics. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { dashboard, type Row } from './dashboard.ts';
-import { bars, heat, lines, stat } from './panels.ts';
-import { buckets, happened, happenedInRange, of, ofNodes, quantile, query, rate } from './queries.ts';
+import { barGauge, heatmap, timeSeries, stat } from './panels.ts';
+import { buckets, increase, increaseOverRange, selector, onlyNodes, quantile, query, rate } from './queries.ts';
 
 const CLAIMS = 'namespace=~"$namespace",persistentvolumeclaim=~"data-($job)-[0-9]+"';
 
@@ -19,31 +19,31 @@ function storage(): Row {
   return {
     title: 'Storage',
     panels: [
-      lines({
+      timeSeries({
         title: 'Objects',
         unit: 'short',
         description:
           'Live objects stored on each node. A new node stays below the others until rebalancing finishes; see ' +
           'the Rebalancing row of dht / Ring.',
-        queries: [query(`max by (instance) (${of('dht_storage_objects')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_storage_objects')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Object bytes',
         unit: 'bytes',
         description:
           'Total size of live objects. It is proportional to the share of the ring that a node replicates. Disk ' +
           'usage is higher because of log overhead.',
-        queries: [query(`max by (instance) (${of('dht_storage_objects_bytes')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_storage_objects_bytes')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Tombstones',
         unit: 'short',
         description:
           'A tombstone is kept for at least one day and until every replica has it. Steady growth with few ' +
           'deletes indicates that a replica is down.',
-        queries: [query(`max by (instance) (${of('dht_storage_tombstones')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_storage_tombstones')})`, '{{instance}}')],
       }),
-      bars({
+      barGauge({
         title: 'Disk used',
         unit: 'percentunit',
         min: 0,
@@ -61,30 +61,30 @@ function storage(): Row {
           'add a node.',
         queries: [
           query(
-            `max by (instance) (1 - ${of('dht_storage_disk_available_bytes')} / ` +
-              `${of('dht_storage_disk_capacity_bytes')})`,
+            `max by (instance) (1 - ${selector('dht_storage_disk_available_bytes')} / ` +
+              `${selector('dht_storage_disk_capacity_bytes')})`,
             '{{instance}}',
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Free disk space',
         unit: 'bytes',
         description:
           'Space available to the node, excluding its reserve. An even decline on all nodes is data growth. A ' +
           'decline on one node suggests that another process shares the volume.',
-        queries: [query(`min by (instance) (${of('dht_storage_disk_available_bytes')})`, '{{instance}}')],
+        queries: [query(`min by (instance) (${selector('dht_storage_disk_available_bytes')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Read-only mode',
         unit: 'bool_yes_no',
-        top: 1,
+        softMax: 1,
         description:
           'Nodes that reject new objects to protect their volume. Deletes still succeed. Free space or expand ' +
           'the volume; no restart is required.',
-        queries: [query(`max by (instance) (${of('dht_storage_read_only')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_storage_read_only')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'fsync latency, p99',
         unit: 's',
         limit: 0.5,
@@ -96,7 +96,7 @@ function storage(): Row {
           query(quantile(0.99, 'dht_storage_operation_duration_seconds', ['instance'], 'op="fsync"'), '{{instance}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Storage operations',
         unit: 'ops',
         description:
@@ -104,7 +104,7 @@ function storage(): Row {
           'disk; check the node log.',
         queries: [query(`sum by (op, result) (${rate('dht_storage_operations_total')})`, '{{op}} {{result}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Storage latency, p99',
         unit: 's',
         description:
@@ -114,15 +114,15 @@ function storage(): Row {
           query(quantile(0.99, 'dht_storage_operation_duration_seconds', ['instance', 'op']), '{{instance}} {{op}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Store size on disk',
         unit: 'bytes',
         description:
           'Combined size of the log, checkpoint, large objects and ballast. If volume usage is much higher, ' +
           'other files share the volume.',
-        queries: [query(`max by (instance) (${of('dht_storage_disk_used_bytes')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_storage_disk_used_bytes')})`, '{{instance}}')],
       }),
-      heat({
+      heatmap({
         title: 'fsync latency distribution',
         unit: 's',
         description:
@@ -141,7 +141,7 @@ function storage(): Row {
         description:
           'Checksum failures in the selected time range. Corrupt data is repaired automatically from another ' +
           'replica. Replace the disk if this recurs.',
-        queries: [query(`sum by (instance) (${happenedInRange('dht_storage_corruptions_total')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${increaseOverRange('dht_storage_corruptions_total')})`, '{{instance}}')],
       }),
       stat({
         title: 'Objects repaired',
@@ -150,7 +150,9 @@ function storage(): Row {
         description:
           'Corrupt objects repaired from another replica in the selected time range. If fewer were repaired ' +
           'than detected, a source replica may be down.',
-        queries: [query(`sum by (instance) (${happenedInRange('dht_storage_healed_objects_total')})`, '{{instance}}')],
+        queries: [
+          query(`sum by (instance) (${increaseOverRange('dht_storage_healed_objects_total')})`, '{{instance}}'),
+        ],
       }),
     ],
   };
@@ -160,34 +162,34 @@ function maintenance(): Row {
   return {
     title: 'Storage maintenance',
     panels: [
-      lines({
+      timeSeries({
         title: 'Log size',
         unit: 'bytes',
         description:
           'Total and live log size. Compaction starts when less than half is live. A total that stays at three ' +
           'times the live size means that the disk cannot keep up.',
         queries: [
-          query(`max by (instance) (${of('dht_storage_log_bytes')})`, '{{instance}}'),
-          query(`max by (instance) (${of('dht_storage_log_live_bytes')})`, '{{instance}} live'),
+          query(`max by (instance) (${selector('dht_storage_log_bytes')})`, '{{instance}}'),
+          query(`max by (instance) (${selector('dht_storage_log_live_bytes')})`, '{{instance}} live'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Log size since last checkpoint',
         unit: 'bytes',
         description:
           'Log data to replay on restart. A checkpoint is written about every 256 MiB. More than twice that ' +
           'suggests failing checkpoints; check the node log.',
-        queries: [query(`max by (instance) (${of('dht_storage_log_since_checkpoint_bytes')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_storage_log_since_checkpoint_bytes')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Last checkpoint duration',
         unit: 's',
         description:
           'Time to write the latest checkpoint, including throttling. Several minutes on a node with few ' +
           'objects indicates a slow or saturated disk.',
-        queries: [query(`max by (instance) (${of('dht_storage_checkpoint_duration_seconds')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_storage_checkpoint_duration_seconds')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Compaction throughput',
         unit: 'binBps',
         description:
@@ -195,7 +197,7 @@ function maintenance(): Row {
           'indicates a workload dominated by overwrites or deletes.',
         queries: [query(`sum by (instance) (${rate('dht_storage_compacted_bytes_total')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Time since last full scrub',
         unit: 's',
         description:
@@ -203,12 +205,12 @@ function maintenance(): Row {
           'two weeks. Above three weeks, the disk is saturated or the node restarts too often.',
         queries: [
           query(
-            `max by (instance) (time() - ${of('dht_storage_scrub_last_success_timestamp_seconds')})`,
+            `max by (instance) (time() - ${selector('dht_storage_scrub_last_success_timestamp_seconds')})`,
             '{{instance}}',
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Scrub rate',
         unit: 'ops',
         description:
@@ -216,13 +218,13 @@ function maintenance(): Row {
           'error: the disk read failed.',
         queries: [query(`sum by (result) (${rate('dht_storage_scrubbed_objects_total')})`, '{{result}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Tombstones purged',
         unit: 'short',
         description:
           'Tombstones removed by tombstone GC once they are a day old and present on all replicas. No purges ' +
           'for days while tombstones accumulate indicates that a replica is down.',
-        queries: [query(`sum by (instance) (${happened('dht_storage_tombstones_purged_total')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${increase('dht_storage_tombstones_purged_total')})`, '{{instance}}')],
       }),
     ],
   };
@@ -232,61 +234,67 @@ function runtime(): Row {
   return {
     title: 'Process',
     panels: [
-      lines({
+      timeSeries({
         title: 'CPU',
         unit: 'percentunit',
         description:
           'CPU cores in use. Requests are handled on a single thread, so a value near 100% means that the node ' +
           'is saturated; add nodes.',
-        queries: [query(`max by (instance) (${ofNodes(rate('process_cpu_seconds_total'))})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${onlyNodes(rate('process_cpu_seconds_total'))})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Memory',
         unit: 'bytes',
         description:
           'Resident memory and JavaScript heap. Compare with the container limit. The index grows with object ' +
           'count, not object size.',
         queries: [
-          query(`max by (instance) (${ofNodes(of('process_resident_memory_bytes'))})`, '{{instance}}'),
-          query(`max by (instance) (${ofNodes(of('nodejs_heap_size_used_bytes'))})`, '{{instance}} heap'),
+          query(`max by (instance) (${onlyNodes(selector('process_resident_memory_bytes'))})`, '{{instance}}'),
+          query(`max by (instance) (${onlyNodes(selector('nodejs_heap_size_used_bytes'))})`, '{{instance}} heap'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Event loop lag, p99',
         unit: 's',
         limit: 0.5,
         description:
           'Above 0.5 s, peers begin to suspect the node. The usual causes are insufficient CPU and excessive ' +
           'load.',
-        queries: [query(`max by (instance) (${ofNodes(of('nodejs_eventloop_lag_p99_seconds'))})`, '{{instance}}')],
+        queries: [
+          query(`max by (instance) (${onlyNodes(selector('nodejs_eventloop_lag_p99_seconds'))})`, '{{instance}}'),
+        ],
       }),
-      lines({
+      timeSeries({
         title: 'Event loop lag, median',
         unit: 's',
         description: 'A median event loop lag above 10 ms indicates that the node is persistently short of CPU.',
-        queries: [query(`max by (instance) (${ofNodes(of('nodejs_eventloop_lag_p50_seconds'))})`, '{{instance}}')],
+        queries: [
+          query(`max by (instance) (${onlyNodes(selector('nodejs_eventloop_lag_p50_seconds'))})`, '{{instance}}'),
+        ],
       }),
-      lines({
+      timeSeries({
         title: 'Garbage collection',
         unit: 'percentunit',
         description: 'Fraction of time spent in garbage collection pauses. Above 10%, the node needs more memory.',
-        queries: [query(`sum by (instance) (${ofNodes(rate('nodejs_gc_duration_seconds_sum'))})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${onlyNodes(rate('nodejs_gc_duration_seconds_sum'))})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'File descriptors',
         unit: 'short',
         description:
           'Open files and sockets, bounded by the connection limits. Steady growth under constant load ' +
           'indicates a leak; report it.',
-        queries: [query(`max by (instance) (${ofNodes(of('process_open_fds'))})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${onlyNodes(selector('process_open_fds'))})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Uptime',
         unit: 's',
         description:
           'Time since each process started. Low values on all nodes follow an upgrade or drain. If one node ' +
           'restarts repeatedly, check its previous log.',
-        queries: [query(`max by (instance) (time() - ${ofNodes(of('process_start_time_seconds'))})`, '{{instance}}')],
+        queries: [
+          query(`max by (instance) (time() - ${onlyNodes(selector('process_start_time_seconds'))})`, '{{instance}}'),
+        ],
       }),
     ],
   };
@@ -300,7 +308,7 @@ function kubernetes(): Row {
   return {
     title: 'Kubernetes',
     panels: [
-      lines({
+      timeSeries({
         title: 'Desired and ready pods',
         unit: 'short',
         description:
@@ -318,7 +326,7 @@ function kubernetes(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Container restarts',
         unit: 'short',
         description:
@@ -333,11 +341,11 @@ function kubernetes(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Container memory utilization',
         unit: 'percentunit',
         limit: 0.9,
-        top: 1,
+        softMax: 1,
         description:
           'Working set as a fraction of the memory limit. Requires cAdvisor and kube-state-metrics. Near 100% ' +
           'the container is OOM-killed; raise resources.limits.memory.',
@@ -351,11 +359,11 @@ function kubernetes(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Volume utilization',
         unit: 'percentunit',
         limit: 0.85,
-        top: 1,
+        softMax: 1,
         description:
           'Volume usage as reported by the kubelet. Requires the kubelet volume metrics. Expand the PVCs when ' +
           'usage approaches the threshold.',
@@ -367,7 +375,7 @@ function kubernetes(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Kubernetes API requests',
         unit: 'ops',
         description:
@@ -380,7 +388,7 @@ function kubernetes(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Time since last Kubernetes API sync',
         unit: 's',
         description:
@@ -389,7 +397,7 @@ function kubernetes(): Row {
         queries: [
           query(
             'max by (instance) (time() - ' +
-              `(${of('dht_kubernetes_last_sync_timestamp_seconds', 'resource="statefulsets"')} > 0))`,
+              `(${selector('dht_kubernetes_last_sync_timestamp_seconds', 'resource="statefulsets"')} > 0))`,
             '{{instance}}',
           ),
         ],

@@ -2,8 +2,8 @@
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { canaryRow } from './canary-row.ts';
 import { dashboard, type Row } from './dashboard.ts';
-import { NONE_IS_GOOD, ONE_IS_GOOD, heat, lines, stat } from './panels.ts';
-import { buckets, happened, nodesUp, of, ofNodes, quantile, query, rate } from './queries.ts';
+import { expectZero, EXPECT_ONE, heatmap, timeSeries, stat } from './panels.ts';
+import { buckets, increase, nodesUp, selector, onlyNodes, quantile, query, rate } from './queries.ts';
 
 export function overviewDashboard(): Dashboard {
   return dashboard({
@@ -16,8 +16,8 @@ export function overviewDashboard(): Dashboard {
 
 const FAILED = 'code=~"5.."';
 const countFailures = (window: string): string =>
-  `sum(increase(${of('dht_gateway_requests_total', FAILED)}[${window}]))`;
-const countRequests = (window: string): string => `sum(increase(${of('dht_gateway_requests_total')}[${window}]))`;
+  `sum(increase(${selector('dht_gateway_requests_total', FAILED)}[${window}]))`;
+const countRequests = (window: string): string => `sum(increase(${selector('dht_gateway_requests_total')}[${window}]))`;
 
 function health(): Row {
   return {
@@ -30,11 +30,11 @@ function health(): Row {
           [null, 'orange'],
           [1, 'green'],
         ],
-        words: { 0: 'no', 1: 'yes' },
+        valueLabels: { 0: 'no', 1: 'yes' },
         description:
           'Whether every node reports that all objects are fully replicated and all replicas are up. If not, ' +
           'check the other panels in this row or run dht status, and do not remove a node.',
-        queries: [query(`min by (job) (${of('dht_ring_safe')})`, '{{job}}')],
+        queries: [query(`min by (job) (${selector('dht_ring_safe')})`, '{{job}}')],
       }),
       stat({
         title: 'Nodes up',
@@ -44,7 +44,7 @@ function health(): Row {
           'blocked admin port.',
         queries: [
           query(nodesUp(), 'up'),
-          query(`max by (job) (sum by (job, instance) (${of('dht_ring_members')}))`, 'members'),
+          query(`max by (job) (sum by (job, instance) (${selector('dht_ring_members')}))`, 'members'),
         ],
       }),
       stat({
@@ -59,52 +59,55 @@ function health(): Row {
           'Members that Prometheus cannot scrape. A three-node cluster tolerates one failure; with two, writes ' +
           'fail. Restart the nodes. If a disk is lost, start an empty node under the same name.',
         queries: [
-          query(`max by (job) (sum by (job, instance) (${of('dht_ring_members')})) - on (job) ${nodesUp()}`, '{{job}}'),
+          query(
+            `max by (job) (sum by (job, instance) (${selector('dht_ring_members')})) - on (job) ${nodesUp()}`,
+            '{{job}}',
+          ),
         ],
       }),
       stat({
         title: 'Cluster IDs',
         unit: 'short',
-        steps: ONE_IS_GOOD,
+        steps: EXPECT_ONE,
         description:
           'Distinct cluster IDs in the job. More than 1 is a split brain: nodes bootstrapped separate clusters ' +
           'with separate data. Stop writes, then compare the cluster ID reported by each node.',
-        queries: [query(`count by (job) (count by (job, cluster_id) (${of('dht_node_info')} == 1))`, '{{job}}')],
+        queries: [query(`count by (job) (count by (job, cluster_id) (${selector('dht_node_info')} == 1))`, '{{job}}')],
       }),
       stat({
         title: 'Distinct epochs',
         unit: 'short',
-        steps: ONE_IS_GOOD,
+        steps: EXPECT_ONE,
         description:
           'Distinct layout epochs across nodes, normally 1. More is expected for a few seconds during a layout ' +
           'change. If it persists, check connection failures in dht / Ring.',
-        queries: [query(`count by (job) (count_values by (job) ("epoch", ${of('dht_ring_epoch')}))`, '{{job}}')],
+        queries: [query(`count by (job) (count_values by (job) ("epoch", ${selector('dht_ring_epoch')}))`, '{{job}}')],
       }),
       stat({
         title: 'Unavailable ranges',
         unit: 'short',
-        steps: NONE_IS_GOOD('red'),
+        steps: expectZero('red'),
         description:
           'Token ranges without a quorum of live replicas. Reads and writes of their keys fail. Restore the ' +
           'missing nodes first.',
-        queries: [query(`max by (job) (${of('dht_ring_ranges', 'status="unavailable"')})`, '{{job}}')],
+        queries: [query(`max by (job) (${selector('dht_ring_ranges', 'status="unavailable"')})`, '{{job}}')],
       }),
       stat({
         title: 'Degraded ranges',
         unit: 'short',
-        steps: NONE_IS_GOOD('orange'),
+        steps: expectZero('orange'),
         description:
           'Token ranges that have a quorum but at least one replica down. Do not remove a node until this is 0.',
-        queries: [query(`max by (job) (${of('dht_ring_ranges', 'status="degraded"')})`, '{{job}}')],
+        queries: [query(`max by (job) (${selector('dht_ring_ranges', 'status="degraded"')})`, '{{job}}')],
       }),
       stat({
         title: 'Under-replicated objects',
         unit: 'short',
-        steps: NONE_IS_GOOD('orange'),
+        steps: expectZero('orange'),
         description:
           'Objects known to be missing a replica. Several nodes may count the same object. If this does not ' +
           'return to 0 once all nodes are up, see the Repair row of dht / Ring.',
-        queries: [query(`sum by (job) (${of('dht_replication_under_replicated_objects')})`, '{{job}}')],
+        queries: [query(`sum by (job) (${selector('dht_replication_under_replicated_objects')})`, '{{job}}')],
       }),
       stat({
         title: 'Oldest pending repair',
@@ -117,7 +120,7 @@ function health(): Row {
         description:
           'Age of the oldest pending repair. If it exceeds one hour with all nodes up, see the Repair row of ' +
           'dht / Ring.',
-        queries: [query(`max by (job) (${of('dht_resync_oldest_seconds')})`, '{{job}}')],
+        queries: [query(`max by (job) (${selector('dht_resync_oldest_seconds')})`, '{{job}}')],
       }),
       stat({
         title: 'Time under-replicated',
@@ -132,7 +135,7 @@ function health(): Row {
           'reduced during this time. If it accumulates, investigate why nodes are down.',
         queries: [
           query(
-            `max by (job) (increase(${of('dht_time_below_replication_factor_seconds_total')}[$__range]))`,
+            `max by (job) (increase(${selector('dht_time_below_replication_factor_seconds_total')}[$__range]))`,
             '{{job}}',
           ),
         ],
@@ -165,7 +168,7 @@ function health(): Row {
           'rejects writes but keeps its data.',
         queries: [
           query(
-            `min by (job) (${of('dht_storage_disk_available_bytes')} / ${of('dht_storage_disk_capacity_bytes')})`,
+            `min by (job) (${selector('dht_storage_disk_available_bytes')} / ${selector('dht_storage_disk_capacity_bytes')})`,
             '{{job}}',
           ),
         ],
@@ -177,11 +180,11 @@ function health(): Row {
           [null, 'green'],
           [1, 'blue'],
         ],
-        words: { 0: 'no', 1: 'yes' },
+        valueLabels: { 0: 'no', 1: 'yes' },
         description:
           'Whether data is moving because a node joined, left or was removed. Wait for it to finish before the ' +
           'next membership change. Progress is in the Rebalancing row of dht / Ring.',
-        queries: [query(`max by (job) (${of('dht_rebalance_active')})`, '{{job}}')],
+        queries: [query(`max by (job) (${selector('dht_rebalance_active')})`, '{{job}}')],
       }),
       stat({
         title: 'Versions running',
@@ -190,7 +193,7 @@ function health(): Row {
         description:
           'Node count by version. More than one version outside a rolling upgrade indicates an incomplete ' +
           'upgrade.',
-        queries: [query(`count by (version) (${ofNodes(of('dht_build_info'))})`, '{{version}}')],
+        queries: [query(`count by (version) (${onlyNodes(selector('dht_build_info'))})`, '{{version}}')],
       }),
     ],
   };
@@ -200,7 +203,7 @@ function requests(): Row {
   return {
     title: 'Requests',
     panels: [
-      lines({
+      timeSeries({
         title: 'Requests by method and status',
         unit: 'reqps',
         isStacked: true,
@@ -215,7 +218,7 @@ function requests(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Error ratio',
         unit: 'percentunit',
         limit: 0.001,
@@ -231,7 +234,7 @@ function requests(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Latency',
         unit: 's',
         limit: 1,
@@ -242,7 +245,7 @@ function requests(): Row {
           query(quantile(q, 'dht_gateway_request_duration_seconds'), `p${q * 100}`),
         ),
       }),
-      lines({
+      timeSeries({
         title: 'Latency by method, p99',
         unit: 's',
         limit: 1,
@@ -256,7 +259,7 @@ function requests(): Row {
           ),
         ],
       }),
-      heat({
+      heatmap({
         title: 'Latency distribution',
         unit: 's',
         description:
@@ -264,7 +267,7 @@ function requests(): Row {
           'nodes.',
         queries: [query(buckets('dht_gateway_request_duration_seconds'), '{{le}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Throughput',
         unit: 'binBps',
         description:
@@ -275,7 +278,7 @@ function requests(): Row {
           query(`sum(${rate('dht_gateway_sent_bytes_total')})`, 'out'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Object sizes',
         unit: 'bytes',
         description:
@@ -294,13 +297,13 @@ function loadAndRejections(): Row {
   return {
     title: 'Load and rejections',
     panels: [
-      lines({
+      timeSeries({
         title: 'In flight',
         unit: 'short',
         description: 'In-flight requests per node. An outlier indicates uneven load balancing or a slow node.',
-        queries: [query(`sum by (instance) (${of('dht_gateway_inflight_requests')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${selector('dht_gateway_inflight_requests')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Quorum failures',
         unit: 'reqps',
         description:
@@ -308,7 +311,7 @@ function loadAndRejections(): Row {
           'spike is normal when a node fails. If it persists, restore the nodes that are down.',
         queries: [query(`sum by (op) (${rate('dht_gateway_quorum_failures_total')})`, '{{op}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Rejected requests',
         unit: 'reqps',
         description:
@@ -320,7 +323,7 @@ function loadAndRejections(): Row {
           query(`sum by (mechanism) (${rate('dht_gateway_sign_in_failures_total')})`, 'failed sign-in: {{mechanism}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Replication retries',
         unit: 'ops',
         description:
@@ -328,14 +331,14 @@ function loadAndRejections(): Row {
           'added latency. A high rate with a stable layout indicates hot keys.',
         queries: [query(`sum by (op) (${rate('dht_gateway_replica_retries_total')})`, '{{op}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Aborted transfers',
         unit: 'short',
         description:
           'Transfers aborted because the client disconnected or stalled, or no replica could supply the ' +
           'remaining data. Aborted uploads are never visible. If aborted downloads rise, check for corruption ' +
           'in dht / Node.',
-        queries: [query(`sum by (transfer) (${happened('dht_gateway_aborted_transfers_total')})`, '{{transfer}}')],
+        queries: [query(`sum by (transfer) (${increase('dht_gateway_aborted_transfers_total')})`, '{{transfer}}')],
       }),
     ],
   };

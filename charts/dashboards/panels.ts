@@ -44,12 +44,12 @@ import { PanelBuilder as StateTimeline } from '@grafana/grafana-foundation-sdk/s
 import { PanelBuilder as TimeSeries } from '@grafana/grafana-foundation-sdk/timeseries';
 import type { Query } from './queries.ts';
 
-export type PanelSource = Builder<Panel>;
+export type PanelBuilder = Builder<Panel>;
 
 /** References the dashboard variable, so that no installation-specific UID is embedded. */
 export const DATA_SOURCE = { type: 'prometheus', uid: '${datasource}' } as const;
 
-export interface PanelText {
+export interface PanelSpec {
   readonly title: string;
   /** What the panel shows, which values indicate a problem, and how to respond. */
   readonly description: string;
@@ -67,13 +67,13 @@ export type Step = readonly [from: number | null, color: Color];
 export type Color = 'green' | 'yellow' | 'orange' | 'red' | 'blue' | 'text';
 
 /** Thresholds that show zero in green and any positive value in `color`. */
-export const NONE_IS_GOOD = (color: Color): readonly Step[] => [
+export const expectZero = (color: Color): readonly Step[] => [
   [null, 'green'],
   [Number.MIN_VALUE, color],
 ];
 
 /** Thresholds that show 1 in green and any other count in red. */
-export const ONE_IS_GOOD: readonly Step[] = [
+export const EXPECT_ONE: readonly Step[] = [
   [null, 'red'],
   [1, 'green'],
   [1.5, 'red'],
@@ -112,7 +112,7 @@ interface CommonPanel {
 
 function applyCommonOptions<T extends CommonPanel>(
   panel: T,
-  spec: PanelText,
+  spec: PanelSpec,
   width: number,
   height: number,
   format: PromQueryFormat = PromQueryFormat.TimeSeries,
@@ -146,35 +146,35 @@ const thresholds = (steps: readonly Step[]): ThresholdsConfigBuilder =>
 
 const lastValue = (): ReduceDataOptionsBuilder => new ReduceDataOptionsBuilder().calcs(['lastNotNull']).values(false);
 
-export interface StatText extends PanelText {
+export interface StatSpec extends PanelSpec {
   readonly steps?: readonly Step[];
   /** Maps values to display text. */
-  readonly words?: Readonly<Record<string, string>>;
+  readonly valueLabels?: Readonly<Record<string, string>>;
 }
 
 /** Builds a stat panel whose background color reflects the thresholds. */
-export function stat(spec: StatText): PanelSource {
+export function stat(spec: StatSpec): PanelBuilder {
   const panel = applyCommonOptions(new Stat(), spec, STAT_WIDTH, STAT_HEIGHT)
     .reduceOptions(lastValue())
     .graphMode(BigValueGraphMode.None)
     .colorMode(spec.steps === undefined ? BigValueColorMode.None : BigValueColorMode.Background)
     .noValue('no data')
     .thresholds(thresholds(spec.steps ?? [[null, 'text']]));
-  return spec.words === undefined
+  return spec.valueLabels === undefined
     ? panel
-    : panel.mappings([toValueMapping(Object.entries(spec.words).map(([value, word]) => ({ value, word })))]);
+    : panel.mappings([toValueMapping(Object.entries(spec.valueLabels).map(([value, word]) => ({ value, word })))]);
 }
 
-export interface LinesText extends PanelText {
+export interface TimeSeriesSpec extends PanelSpec {
   /** Warning threshold, drawn as a dashed line. */
   readonly limit?: number;
   readonly isStacked?: boolean;
   /** Soft maximum of the Y axis, which keeps noise from being magnified. */
-  readonly top?: number;
+  readonly softMax?: number;
 }
 
 /** Builds a time series panel. */
-export function lines(spec: LinesText): PanelSource {
+export function timeSeries(spec: TimeSeriesSpec): PanelBuilder {
   const panel = applyCommonOptions(new TimeSeries(), spec, GRAPH_WIDTH, GRAPH_HEIGHT)
     .legend(
       new VizLegendOptionsBuilder()
@@ -191,7 +191,7 @@ export function lines(spec: LinesText): PanelSource {
   if (spec.queries.some(({ legend }) => STATUS_LEGEND.test(legend)))
     for (const [pattern, color] of COLORS)
       panel.overrideByRegexp(pattern, [{ id: 'color', value: { mode: 'fixed', fixedColor: color } }]);
-  if (spec.top !== undefined) panel.axisSoftMax(spec.top);
+  if (spec.softMax !== undefined) panel.axisSoftMax(spec.softMax);
   if (spec.isStacked === true) panel.stacking(new StackingConfigBuilder().mode(StackingMode.Normal).group('A'));
   if (spec.limit !== undefined) {
     panel
@@ -206,13 +206,13 @@ export function lines(spec: LinesText): PanelSource {
   return panel;
 }
 
-export interface StateText extends PanelText {
+export interface StateTimelineSpec extends PanelSpec {
   /** State names and colors, for the values 1, 2, and so on. */
   readonly states: readonly (readonly [word: string, color: Color])[];
 }
 
 /** Builds a state timeline with one row per node. */
-export function states(spec: StateText): PanelSource {
+export function stateTimeline(spec: StateTimelineSpec): PanelBuilder {
   return applyCommonOptions(new StateTimeline(), spec, GRAPH_WIDTH, GRAPH_HEIGHT)
     .legend(
       new VizLegendOptionsBuilder()
@@ -229,7 +229,7 @@ export function states(spec: StateText): PanelSource {
 }
 
 /** Builds a heatmap from histogram buckets. */
-export function heat(spec: PanelText): PanelSource {
+export function heatmap(spec: PanelSpec): PanelBuilder {
   return applyCommonOptions(
     new Heatmap(),
     { ...spec, unit: 'short' },
@@ -243,14 +243,14 @@ export function heat(spec: PanelText): PanelSource {
     .tooltip(new HeatmapTooltipBuilder().mode(TooltipDisplayMode.Single).yHistogram(true));
 }
 
-export interface BarsText extends PanelText {
+export interface BarGaugeSpec extends PanelSpec {
   readonly steps?: readonly Step[];
   readonly min?: number;
   readonly max?: number;
 }
 
 /** Builds a bar gauge of the latest value per node. */
-export function bars(spec: BarsText): PanelSource {
+export function barGauge(spec: BarGaugeSpec): PanelBuilder {
   const panel = applyCommonOptions(new BarGauge(), spec, GRAPH_WIDTH, GRAPH_HEIGHT)
     .reduceOptions(lastValue())
     .orientation(VizOrientation.Horizontal)

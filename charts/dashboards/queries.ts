@@ -13,7 +13,7 @@ export const query = (expr: string, legend: string): Query => ({ expr, legend })
 const VARIABLE_MATCHERS = 'namespace=~"$namespace",job=~"$job",instance=~"$instance"';
 
 /** Selects a series on the selected nodes, with optional extra `matchers` such as `code=~"5.."`. */
-export function of(series: string, matchers = ''): string {
+export function selector(series: string, matchers = ''): string {
   return `${series}{${VARIABLE_MATCHERS}${matchers === '' ? '' : `,${matchers}`}}`;
 }
 
@@ -21,13 +21,13 @@ export function of(series: string, matchers = ''): string {
  * Restricts an expression to dht nodes. When all jobs are selected, `up` and `process_*` would otherwise match every
  * Prometheus target.
  */
-export const ofNodes = (expr: string): string => `(${expr} and on (job, instance) ${of('dht_ring_epoch')})`;
+export const onlyNodes = (expr: string): string => `(${expr} and on (job, instance) ${selector('dht_ring_epoch')})`;
 
 /**
  * Selects a canary series of the selected clusters. The canary has its own job, so that per-node aggregates exclude it,
  * and the instance variable does not apply.
  */
-export const ofCanary = (series: string, matchers = ''): string =>
+export const canarySelector = (series: string, matchers = ''): string =>
   `${series}{namespace=~"$namespace",job=~"($job)(-canary)?"${matchers === '' ? '' : `,${matchers}`}}`;
 
 /**
@@ -35,17 +35,18 @@ export const ofCanary = (series: string, matchers = ''): string =>
  * node.
  */
 export const nodesUp = (): string =>
-  `(sum by (job) (${of('up')}) and on (job) group by (job) (${of('dht_ring_epoch')}))`;
+  `(sum by (job) (${selector('up')}) and on (job) group by (job) (${selector('dht_ring_epoch')}))`;
 
 /** Per-second rate over `$__rate_interval`. */
-export const rate = (series: string, matchers = ''): string => `rate(${of(series, matchers)}[$__rate_interval])`;
+export const rate = (series: string, matchers = ''): string => `rate(${selector(series, matchers)}[$__rate_interval])`;
 
 /** Counter increase over `$__rate_interval`. */
-export const happened = (series: string, matchers = ''): string =>
-  `increase(${of(series, matchers)}[$__rate_interval])`;
+export const increase = (series: string, matchers = ''): string =>
+  `increase(${selector(series, matchers)}[$__rate_interval])`;
 
 /** Counter increase over the dashboard time range. */
-export const happenedInRange = (series: string, matchers = ''): string => `increase(${of(series, matchers)}[$__range])`;
+export const increaseOverRange = (series: string, matchers = ''): string =>
+  `increase(${selector(series, matchers)}[$__range])`;
 
 /** Histogram quantile grouped by the `by` labels. Pass `series` without the `_bucket` suffix. */
 export function quantile(q: number, series: string, by: readonly string[] = [], matchers = ''): string {
@@ -54,7 +55,7 @@ export function quantile(q: number, series: string, by: readonly string[] = [], 
 
 /** Histogram buckets in the form that a heatmap requires. */
 export const buckets = (series: string, matchers = ''): string =>
-  `sum by (le) (${happened(`${series}_bucket`, matchers)})`;
+  `sum by (le) (${increase(`${series}_bucket`, matchers)})`;
 
 /**
  * Collapses a one-hot state metric into one series per instance, as a state timeline requires. The value is the 1-based
@@ -63,6 +64,6 @@ export const buckets = (series: string, matchers = ''): string =>
 export function stateNumber(series: string, label: string, states: readonly string[]): string {
   return (
     'sum by (instance) ' +
-    `(${states.map((state, i) => `${of(series, `${label}="${state}"`)} * ${i + 1}`).join(' or ')})`
+    `(${states.map((state, i) => `${selector(series, `${label}="${state}"`)} * ${i + 1}`).join(' or ')})`
   );
 }

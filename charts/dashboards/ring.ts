@@ -1,8 +1,8 @@
 /** The `dht / Ring` dashboard: membership, peer RPC, repair and rebalancing. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { dashboard, type Row } from './dashboard.ts';
-import { bars, lines, ONE_IS_GOOD, stat, states } from './panels.ts';
-import { happened, of, quantile, query, rate, stateNumber } from './queries.ts';
+import { barGauge, timeSeries, EXPECT_ONE, stat, stateTimeline } from './panels.ts';
+import { increase, selector, quantile, query, rate, stateNumber } from './queries.ts';
 
 export function ringDashboard(): Dashboard {
   return dashboard({
@@ -27,7 +27,7 @@ function membership(): Row {
   return {
     title: 'Membership',
     panels: [
-      states({
+      stateTimeline({
         title: 'Node state',
         unit: 'short',
         states: STATES,
@@ -46,21 +46,21 @@ function membership(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Members by state, per observer',
         unit: 'short',
         description:
           'Members that each node considers alive, suspect or down. Persistent disagreement indicates a network ' +
           'partition; check connection failures.',
-        queries: [query(`max by (instance, state) (${of('dht_ring_members')}) > 0`, '{{instance}}: {{state}}')],
+        queries: [query(`max by (instance, state) (${selector('dht_ring_members')}) > 0`, '{{instance}}: {{state}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Membership changes',
         unit: 'short',
         description:
           'Membership changes in adopted layouts. remove: automatic removal of a member that was down too long. ' +
           'recover: an operator declared nodes lost.',
-        queries: [query(`max by (change) (${happened('dht_ring_changes_total')})`, '{{change}}')],
+        queries: [query(`max by (change) (${increase('dht_ring_changes_total')})`, '{{change}}')],
       }),
       stat({
         title: 'Safe to remove',
@@ -71,31 +71,31 @@ function membership(): Row {
           [null, 'orange'],
           [1, 'green'],
         ],
-        words: { 0: 'no', 1: 'yes' },
+        valueLabels: { 0: 'no', 1: 'yes' },
         description:
           'Whether each node can be decommissioned now with dht leave or a scale-down. Rebalancing, missing ' +
           'replicas or another down node prevent it; GET /v1/ring on the node gives the reason.',
-        queries: [query(`min by (instance) (${of('dht_node_safe_to_remove')})`, '{{instance}}')],
+        queries: [query(`min by (instance) (${selector('dht_node_safe_to_remove')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Epoch',
         unit: 'none',
         description:
           'Layout epoch of each node. Epochs converge within seconds. A node that lags is partitioned from the ' +
           'others and cannot serve requests with its stale layout.',
-        queries: [query(`max by (instance) (${of('dht_ring_epoch')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_ring_epoch')})`, '{{instance}}')],
       }),
       stat({
         title: 'Distinct layouts',
         unit: 'short',
         width: 8,
         height: 8,
-        steps: ONE_IS_GOOD,
+        steps: EXPECT_ONE,
         description:
           'Distinct layout checksums across nodes. Two are expected briefly during a change. Different ' +
           'checksums at the same epoch indicate a bug; report it.',
         queries: [
-          query(`count by (job) (count_values by (job) ("checksum", ${of('dht_ring_checksum')} > 0))`, '{{job}}'),
+          query(`count by (job) (count_values by (job) ("checksum", ${selector('dht_ring_checksum')} > 0))`, '{{job}}'),
         ],
       }),
       stat({
@@ -105,28 +105,28 @@ function membership(): Row {
         height: 8,
         description:
           'Time since any node last adopted a layout or restarted. Frequent resets indicate membership churn.',
-        queries: [query(`time() - max by (job) (${of('dht_ring_last_change_timestamp_seconds')})`, '{{job}}')],
+        queries: [query(`time() - max by (job) (${selector('dht_ring_last_change_timestamp_seconds')})`, '{{job}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Desired and live members',
         unit: 'short',
         description:
           'StatefulSet replica count (0 if unknown) and the lowest live member count reported by any node. A ' +
           'persistent gap means that a pod cannot start or join.',
         queries: [
-          query(`max by (job) (${of('dht_ring_expected_members')})`, '{{job}} desired'),
-          query(`min by (job) (${of('dht_ring_members', 'state="alive"')})`, '{{job}} alive'),
+          query(`max by (job) (${selector('dht_ring_expected_members')})`, '{{job}} desired'),
+          query(`min by (job) (${selector('dht_ring_members', 'state="alive"')})`, '{{job}} alive'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Join attempts',
         unit: 'short',
         description:
           'unreachable: a seed did not respond. no_ring: the seed is not in a cluster yet, which is normal ' +
           'during bootstrap. rejected: the cluster rejected the node; check its log.',
-        queries: [query(`sum by (result) (${happened('dht_ring_join_attempts_total')})`, '{{result}}')],
+        queries: [query(`sum by (result) (${increase('dht_ring_join_attempts_total')})`, '{{result}}')],
       }),
-      bars({
+      barGauge({
         title: 'Tokens',
         unit: 'short',
         min: 0,
@@ -134,9 +134,9 @@ function membership(): Row {
         description:
           'Tokens per node, set at bootstrap and equal on all members. 0 means that the node is not in the ' +
           'layout. More tokens give better balance and smaller ranges.',
-        queries: [query(`max by (instance) (${of('dht_ring_tokens')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_ring_tokens')})`, '{{instance}}')],
       }),
-      bars({
+      barGauge({
         title: 'Primary ownership',
         unit: 'percentunit',
         min: 0,
@@ -144,9 +144,9 @@ function membership(): Row {
         description:
           'Fraction of the ring for which each node is the primary replica. Expect 1/N, within about a third. A ' +
           'new node reaches its share when rebalancing finishes.',
-        queries: [query(`max by (instance) (${of('dht_ring_owned_ratio')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_ring_owned_ratio')})`, '{{instance}}')],
       }),
-      bars({
+      barGauge({
         title: 'Effective ownership',
         unit: 'percentunit',
         min: 0,
@@ -155,15 +155,15 @@ function membership(): Row {
         description:
           'Fraction of the ring that each node replicates. Expect the replication factor divided by the node ' +
           'count, up to 100%.',
-        queries: [query(`max by (instance) (${of('dht_ring_replicated_ratio')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_ring_replicated_ratio')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Ranges by health',
         unit: 'short',
         description:
           'Degraded and unavailable token ranges, as the highest count reported by any node. An unavailable ' +
           'range has no quorum.',
-        queries: [query(`max by (status) (${of('dht_ring_ranges', 'status!="healthy"')})`, '{{status}}')],
+        queries: [query(`max by (status) (${selector('dht_ring_ranges', 'status!="healthy"')})`, '{{status}}')],
       }),
     ],
   };
@@ -173,7 +173,7 @@ function failureDetection(): Row {
   return {
     title: 'Failure detection and gossip',
     panels: [
-      lines({
+      timeSeries({
         title: 'Probes by result',
         unit: 'ops',
         description:
@@ -183,11 +183,11 @@ function failureDetection(): Row {
           query(`sum by (kind, result) (${rate('dht_failure_detector_probes_total')})`, '{{kind}}: {{result}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Probe timeout ratio',
         unit: 'percentunit',
         limit: 0.2,
-        top: 1,
+        softMax: 1,
         description:
           'Fraction of direct probes that timed out. If one node exceeds the threshold, that node or its ' +
           'network is slow. If several do, they probably probe the same hung member.',
@@ -199,7 +199,7 @@ function failureDetection(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Probe round-trip time, p99',
         unit: 's',
         limit: 0.5,
@@ -208,7 +208,7 @@ function failureDetection(): Row {
           'local health score is above 0.',
         queries: [query(`${quantile(0.99, 'dht_failure_detector_probe_duration_seconds', ['kind'])} >= 0`, '{{kind}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Failure detection time',
         unit: 's',
         limit: 10,
@@ -220,28 +220,28 @@ function failureDetection(): Row {
           query(quantile(0.9, 'dht_failure_detector_detection_duration_seconds'), 'p90'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Suspected, refuted, down',
         unit: 'short',
         description:
           'Failure detector events, as the highest count on any node. If more than half of the suspicions are ' +
           'refuted, nodes are slow or the network is unreliable.',
         queries: [
-          query(`max by (job) (${happened('dht_failure_detector_suspicions_total')})`, '{{job}}: suspected'),
-          query(`max by (job) (${happened('dht_failure_detector_refutations_total')})`, '{{job}}: refuted'),
-          query(`max by (job) (${happened('dht_failure_detector_down_total')})`, '{{job}}: down'),
+          query(`max by (job) (${increase('dht_failure_detector_suspicions_total')})`, '{{job}}: suspected'),
+          query(`max by (job) (${increase('dht_failure_detector_refutations_total')})`, '{{job}}: refuted'),
+          query(`max by (job) (${increase('dht_failure_detector_down_total')})`, '{{job}}: down'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Local health score',
         unit: 'short',
-        top: 8,
+        softMax: 8,
         description:
           'Ranges from 0 (healthy) to 8 and rises when timers run late or the node is falsely suspected. Higher ' +
           'scores slow failure detection. A persistent nonzero score suggests CPU starvation.',
-        queries: [query(`max by (instance) (${of('dht_failure_detector_local_health_score')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_failure_detector_local_health_score')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Membership messages',
         unit: 'ops',
         description:
@@ -249,7 +249,7 @@ function failureDetection(): Row {
           'messages indicate that voters cannot reach consensus.',
         queries: [query(`sum by (type) (${rate('dht_gossip_messages_total', 'direction="out"')}) > 0`, '{{type}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Membership traffic',
         unit: 'binBps',
         description:
@@ -257,38 +257,38 @@ function failureDetection(): Row {
           'size, and stays high only during membership churn.',
         queries: [query(`sum by (instance) (${rate('dht_gossip_bytes_total', 'direction="out"')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Gossip queue length',
         unit: 'short',
         description:
           'Membership updates waiting to be gossiped. The queue drains within seconds of an event. If it never ' +
           'drains, members are flapping.',
-        queries: [query(`max by (instance) (${of('dht_gossip_queue_messages')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_gossip_queue_messages')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'DNS lookups',
         unit: 'short',
         description:
           'Peer hostname lookups. nxdomain: the name does not exist, as for a deleted pod. timeout, error: ' +
           'cluster DNS is failing. Established connections are unaffected.',
-        queries: [query(`sum by (result) (${happened('dht_peer_dns_lookups_total')})`, '{{result}}')],
+        queries: [query(`sum by (result) (${increase('dht_peer_dns_lookups_total')})`, '{{result}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Suspicion level by peer',
         unit: 'short',
-        top: 2,
+        softMax: 2,
         description:
           'Requires metrics.perPeer. Highest level reported for each node ID: 0 is healthy, values below 1 ' +
           'reflect missed pings, 1 is suspect and 2 is down. dht_node_info maps node IDs to instances.',
-        queries: [query(`max by (peer) (${of('dht_peer_suspicion_level')})`, '{{peer}}')],
+        queries: [query(`max by (peer) (${selector('dht_peer_suspicion_level')})`, '{{peer}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Time since last contact, by peer',
         unit: 's',
         description:
           'Requires metrics.perPeer. Time since any node last had direct contact with each member. Members are ' +
           'pinged twice a second, so more than a few seconds means partitioned or down.',
-        queries: [query(`time() - max by (peer) (${of('dht_peer_last_contact_timestamp_seconds')})`, '{{peer}}')],
+        queries: [query(`time() - max by (peer) (${selector('dht_peer_last_contact_timestamp_seconds')})`, '{{peer}}')],
       }),
     ],
   };
@@ -298,7 +298,7 @@ function peers(): Row {
   return {
     title: 'Peer RPC',
     panels: [
-      lines({
+      timeSeries({
         title: 'RPCs by result',
         unit: 'ops',
         description:
@@ -306,7 +306,7 @@ function peers(): Row {
           'layout mismatch, and the caller retries.',
         queries: [query(`sum by (result) (${rate('dht_peer_requests_total')})`, '{{result}}')],
       }),
-      lines({
+      timeSeries({
         title: 'RPC latency, p99',
         unit: 's',
         description:
@@ -314,7 +314,7 @@ function peers(): Row {
           'the network or event loop lag.',
         queries: [query(`${quantile(0.99, 'dht_peer_request_duration_seconds', ['op'])} >= 0`, '{{op}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Peer traffic',
         unit: 'binBps',
         description:
@@ -322,42 +322,42 @@ function peers(): Row {
           'mostly rebalancing and repair.',
         queries: [query(`sum by (instance) (${rate('dht_peer_bytes_total', 'direction="out"')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Connections',
         unit: 'short',
         description:
           'Open inbound and outbound peer connections. The count is bounded, so steady growth indicates a leak.',
-        queries: [query(`sum by (instance) (${of('dht_peer_connections')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${selector('dht_peer_connections')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Connection failures',
         unit: 'short',
         description:
           'refused, timeout: the peer is down or blocked by a network policy. dns: its name does not resolve. ' +
           'tls: cluster secret mismatch. stalled, reset: network problems.',
-        queries: [query(`sum by (reason) (${happened('dht_peer_connection_failures_total')})`, '{{reason}}')],
+        queries: [query(`sum by (reason) (${increase('dht_peer_connection_failures_total')})`, '{{reason}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Dropped frames',
         unit: 'short',
         description:
           'expired: the request deadline passed before processing, which indicates overload. late_reply: the ' +
           'reply arrived after the timeout. malformed: a protocol violation; report it.',
-        queries: [query(`sum by (reason) (${happened('dht_peer_dropped_frames_total')})`, '{{reason}}')],
+        queries: [query(`sum by (reason) (${increase('dht_peer_dropped_frames_total')})`, '{{reason}}')],
       }),
-      lines({
+      timeSeries({
         title: 'RPCs in flight',
         unit: 'short',
         description: 'Outstanding RPCs per node. An outlier indicates that the node or the peers it calls are slow.',
-        queries: [query(`max by (instance) (${of('dht_peer_inflight_requests')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_peer_inflight_requests')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Handshake failures',
         unit: 'short',
         description:
           'cluster_id: a node of another cluster connected, because of wrong seeds or a reused address. auth: ' +
           'wrong cluster secret. version: no common protocol version.',
-        queries: [query(`sum by (reason) (${happened('dht_peer_handshake_failures_total')})`, '{{reason}}')],
+        queries: [query(`sum by (reason) (${increase('dht_peer_handshake_failures_total')})`, '{{reason}}')],
       }),
     ],
   };
@@ -367,18 +367,18 @@ function repair(): Row {
   return {
     title: 'Repair',
     panels: [
-      lines({
+      timeSeries({
         title: 'Replication factor',
         unit: 'short',
         description:
           'Effective replication factor and quorum size. The effective factor is capped at the member count; ' +
           'add nodes if it is below the configured value.',
         queries: [
-          query(`min by (job) (${of('dht_replication_factor')})`, '{{job}}'),
-          query(`min by (job, op) (${of('dht_replication_quorum')})`, '{{job}}: {{op}} quorum'),
+          query(`min by (job) (${selector('dht_replication_factor')})`, '{{job}}'),
+          query(`min by (job, op) (${selector('dht_replication_quorum')})`, '{{job}}: {{op}} quorum'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Writes by outcome',
         unit: 'reqps',
         description:
@@ -387,81 +387,83 @@ function repair(): Row {
           'been applied; if sustained, check for a partition.',
         queries: [query(`sum by (result) (${rate('dht_replication_writes_total')})`, '{{result}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Under-replicated objects',
         unit: 'short',
         description:
           'Rises while a node is down and falls after it returns. If it stays flat for 30 minutes with all ' +
           'nodes up, check anti-entropy and disk space.',
-        queries: [query(`sum by (instance) (${of('dht_replication_under_replicated_objects')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${selector('dht_replication_under_replicated_objects')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Queued hints',
         unit: 'short',
         description:
           'Hints that coordinators store for unreachable replicas and replay when they return. If the count ' +
           'stays high, restore the node that is down.',
-        queries: [query(`sum by (instance) (${of('dht_hints_queued')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${selector('dht_hints_queued')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Oldest hint',
         unit: 's',
         limit: 3600,
         description: 'Age of the oldest undelivered hint. Above one hour, restore or remove the node that is down.',
-        queries: [query(`max by (instance) (time() - ${of('dht_hints_oldest_timestamp_seconds')})`, '{{instance}}')],
+        queries: [
+          query(`max by (instance) (time() - ${selector('dht_hints_oldest_timestamp_seconds')})`, '{{instance}}'),
+        ],
       }),
-      lines({
+      timeSeries({
         title: 'Hints replayed and dropped',
         unit: 'short',
         description:
           'Hints are dropped when they expire or the hint store is full. No data is lost, because anti-entropy ' +
           'repairs the affected keys later.',
         queries: [
-          query(`sum(${happened('dht_hints_replayed_total')})`, 'replayed'),
-          query(`sum by (reason) (${happened('dht_hints_dropped_total')})`, 'dropped: {{reason}}'),
+          query(`sum(${increase('dht_hints_replayed_total')})`, 'replayed'),
+          query(`sum by (reason) (${increase('dht_hints_dropped_total')})`, 'dropped: {{reason}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Resync queue length',
         unit: 'short',
         description:
           'Records and object data queued for repair on each node. The queue drains once the source replicas ' +
           'are up. If it does not, check failed repairs.',
-        queries: [query(`sum by (instance) (${of('dht_resync_pending')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${selector('dht_resync_pending')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Oldest pending repair',
         unit: 's',
         limit: 3600,
         description:
           'Age of the oldest resync queue entry. Above one hour with all nodes up, suspect corrupt source ' +
           'replicas or a full disk. The node log identifies the object.',
-        queries: [query(`max by (instance) (${of('dht_resync_oldest_seconds')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_resync_oldest_seconds')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Repairs',
         unit: 'short',
         description:
           'Completed repairs by mechanism. A burst is normal after an outage. A sustained rate indicates that a ' +
           'node keeps missing writes.',
         queries: [
-          query(`sum(${happened('dht_anti_entropy_repaired_objects_total')})`, 'anti-entropy'),
-          query(`sum(${happened('dht_read_repairs_total', 'result="ok"')})`, 'read repair'),
-          query(`sum by (cause) (${happened('dht_resync_attempts_total', 'result="ok"')})`, 'resync: {{cause}}'),
+          query(`sum(${increase('dht_anti_entropy_repaired_objects_total')})`, 'anti-entropy'),
+          query(`sum(${increase('dht_read_repairs_total', 'result="ok"')})`, 'read repair'),
+          query(`sum by (cause) (${increase('dht_resync_attempts_total', 'result="ok"')})`, 'resync: {{cause}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Failed repairs',
         unit: 'short',
         description:
           'Failed repairs are retried. Sustained failures with all nodes up indicate an unreadable or full disk.',
         queries: [
-          query(`sum(${happened('dht_anti_entropy_runs_total', 'result="failed"')})`, 'anti-entropy'),
-          query(`sum(${happened('dht_read_repairs_total', 'result="failed"')})`, 'read repair'),
-          query(`sum by (cause) (${happened('dht_resync_attempts_total', 'result="failed"')})`, 'resync: {{cause}}'),
+          query(`sum(${increase('dht_anti_entropy_runs_total', 'result="failed"')})`, 'anti-entropy'),
+          query(`sum(${increase('dht_read_repairs_total', 'result="failed"')})`, 'read repair'),
+          query(`sum by (cause) (${increase('dht_resync_attempts_total', 'result="failed"')})`, 'resync: {{cause}}'),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Time since last anti-entropy pass',
         unit: 's',
         limit: 86_400,
@@ -470,12 +472,12 @@ function repair(): Row {
           'is down or anti-entropy cannot keep up.',
         queries: [
           query(
-            `max by (instance) (time() - ${of('dht_anti_entropy_last_success_timestamp_seconds')})`,
+            `max by (instance) (time() - ${selector('dht_anti_entropy_last_success_timestamp_seconds')})`,
             '{{instance}}',
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Anti-entropy duration, p90',
         unit: 's',
         description:
@@ -498,11 +500,11 @@ function rebalancing(): Row {
           [null, 'green'],
           [1, 'blue'],
         ],
-        words: { 0: 'no', 1: 'yes' },
+        valueLabels: { 0: 'no', 1: 'yes' },
         description:
           'Whether data is moving because a node joined, left or was removed. Wait for it to finish before the ' +
           'next membership change.',
-        queries: [query(`max by (job) (${of('dht_rebalance_active')})`, '{{job}}')],
+        queries: [query(`max by (job) (${selector('dht_rebalance_active')})`, '{{job}}')],
       }),
       stat({
         title: 'Time remaining',
@@ -515,7 +517,7 @@ function rebalancing(): Row {
         description:
           'Estimated time until the slowest node has caught up; unavailable at the start of a rebalance. If it ' +
           'keeps growing, a target replica is down or full, or client load is throttling the transfer.',
-        queries: [query(`max by (job) (${of('dht_rebalance_remaining_seconds')})`, '{{job}}')],
+        queries: [query(`max by (job) (${selector('dht_rebalance_remaining_seconds')})`, '{{job}}')],
       }),
       stat({
         title: 'Bytes remaining',
@@ -527,7 +529,7 @@ function rebalancing(): Row {
         description:
           'Object bytes left to stream, extrapolated from progress so far. See "Streaming throughput" for the ' +
           'current rate.',
-        queries: [query(`sum by (job) (${of('dht_rebalance_pending_bytes')})`, '{{job}}')],
+        queries: [query(`sum by (job) (${selector('dht_rebalance_pending_bytes')})`, '{{job}}')],
       }),
       stat({
         title: 'Objects pending handoff',
@@ -539,25 +541,25 @@ function rebalancing(): Row {
         description:
           'Records that previous replicas keep until all new replicas acknowledge them. No progress for 30 ' +
           'minutes indicates that a target replica is down or full.',
-        queries: [query(`sum by (job) (${of('dht_rebalance_pending_objects')})`, '{{job}}')],
+        queries: [query(`sum by (job) (${selector('dht_rebalance_pending_objects')})`, '{{job}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Pending ranges by node',
         unit: 'short',
         description:
           'Token ranges that each node has yet to stream from previous replicas. If one node makes no progress, ' +
           'check its disk space and log.',
-        queries: [query(`max by (instance) (${of('dht_rebalance_pending_ranges')})`, '{{instance}}')],
+        queries: [query(`max by (instance) (${selector('dht_rebalance_pending_ranges')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Objects pending handoff, by node',
         unit: 'short',
         description:
           'Records that each previous replica keeps until all new replicas acknowledge them. If one node makes ' +
           'no progress, check its disk space and log.',
-        queries: [query(`sum by (instance) (${of('dht_rebalance_pending_objects')})`, '{{instance}}')],
+        queries: [query(`sum by (instance) (${selector('dht_rebalance_pending_objects')})`, '{{instance}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Streaming throughput',
         unit: 'binBps',
         description:
@@ -570,21 +572,21 @@ function rebalancing(): Row {
           ),
         ],
       }),
-      lines({
+      timeSeries({
         title: 'Range transfers',
         unit: 'short',
         description:
           'Token range transfers by result. Failed transfers are retried. If all fail, too few previous ' +
           'replicas are reachable or the target is out of space.',
-        queries: [query(`sum by (result) (${happened('dht_rebalance_transfers_total')})`, '{{result}}')],
+        queries: [query(`sum by (result) (${increase('dht_rebalance_transfers_total')})`, '{{result}}')],
       }),
-      lines({
+      timeSeries({
         title: 'Streaming rate limit',
         unit: 'binBps',
         description:
           'Current bandwidth limit for rebalancing and repair. It is halved while client p99 latency is twice ' +
           'its baseline and raised again when latency recovers.',
-        queries: [query(`min by (instance) (${of('dht_repair_rate_limit_bytes_per_second')})`, '{{instance}}')],
+        queries: [query(`min by (instance) (${selector('dht_repair_rate_limit_bytes_per_second')})`, '{{instance}}')],
       }),
     ],
   };

@@ -31,7 +31,7 @@ export const isAckedLogged = __ENV['ACKED_LOG'] === '1';
 export const seed = Math.floor(Math.abs(Number(__ENV['SEED'] ?? '1'))) % SEED_MODULUS;
 
 /** Returns the scenario's settings, with RATE and DURATION applied, and its key space. */
-export function scenarioOf<N extends ScenarioName>(
+export function loadScenario<N extends ScenarioName>(
   name: N,
 ): { readonly settings: ScenarioProfiles[N]; readonly keys: KeySpace } {
   return {
@@ -41,7 +41,7 @@ export function scenarioOf<N extends ScenarioName>(
 }
 
 /** Returns the environment details supplied by the runner. The rest are queried from the target. */
-export function toldEnvironment(): Partial<Environment> {
+export function readRunnerEnvironment(): Partial<Environment> {
   return JSON.parse(__ENV['ENVIRONMENT'] ?? '{}') as Partial<Environment>;
 }
 

@@ -6,11 +6,11 @@
 import { sleep } from 'k6';
 import exec from 'k6/execution';
 import { SeededRandom, type KeySpace } from '../lib/keys.ts';
-import { KeyWatch, type Verdict } from '../lib/key-watch.ts';
+import { KeyChecker, type CheckResult } from '../lib/key-checker.ts';
 import { operationKey } from '../lib/operation-key.ts';
 import { payload } from '../lib/payload.ts';
 import { api, profile, seed } from './config.ts';
-import { findings, refusedMs } from './measures.ts';
+import { recorder, refusedMs } from './metrics.ts';
 import { expectedDigest, GatewayStore } from './store.ts';
 
 const RETRY_DELAY_SECONDS = 0.1;
@@ -29,7 +29,7 @@ export class MixedLoad {
   readonly store = new GatewayStore();
   readonly #keys: KeySpace;
   readonly #noncurrent: 'verify' | 'prune';
-  readonly #checkers = new Map<number, KeyWatch>();
+  readonly #checkers = new Map<number, KeyChecker>();
   readonly #recentKeys: number[] = [];
   #random: SeededRandom | null = null;
 
@@ -52,7 +52,7 @@ export class MixedLoad {
   }
 
   /** Like `request`, but retries until it succeeds or times out. */
-  async persistentRequest(): Promise<void> {
+  async requestWithRetries(): Promise<void> {
     const isRead = this.#isRead();
     const index = this.#chooseKey(isRead);
     const generation = exec.scenario.iterationInTest + 1;
@@ -82,8 +82,8 @@ export class MixedLoad {
 
   async #read(index: number): Promise<boolean> {
     const checker = this.#getChecker(index);
-    const result: Verdict = checker.judge(await this.store.get(checker.key));
-    findings.verdict(result);
+    const result: CheckResult = checker.checkRead(await this.store.get(checker.key));
+    recorder.recordCheck(result);
     return result.kind !== 'unavailable';
   }
 
@@ -91,7 +91,7 @@ export class MixedLoad {
     const checker = this.#getChecker(index);
     const body = payload(checker.key, generation, profile.bodyBytes);
     const response = await this.store.put(checker.key, generation, body, headers);
-    checker.wrote(generation, response);
+    checker.recordWrite(generation, response);
     if (response.kind !== 'acknowledged') return false;
     if (this.random.next() < FOLLOW_UP_SHARE) {
       if (this.#noncurrent === 'prune') this.store.pruneNoncurrent(checker.key);
@@ -100,12 +100,12 @@ export class MixedLoad {
     return true;
   }
 
-  #getChecker(index: number): KeyWatch {
+  #getChecker(index: number): KeyChecker {
     const existing = this.#checkers.get(index);
     if (existing !== undefined) return existing;
     const [oldest] = this.#checkers.keys();
     if (oldest !== undefined && this.#checkers.size >= MAX_TRACKED_KEYS) this.#checkers.delete(oldest);
-    const checker = new KeyWatch(this.#keys.shared(index), expectedDigest, { isOwn: false, initial: 0 });
+    const checker = new KeyChecker(this.#keys.shared(index), expectedDigest, { isOwn: false, initial: 0 });
     this.#checkers.set(index, checker);
     return checker;
   }

@@ -2,7 +2,7 @@
 import { sleep } from 'k6';
 import http from 'k6/http';
 import { adminUrls, profile } from './config.ts';
-import { nodeEventLoopP99Ms, nodeRssGrowth, nodeRssMib } from './measures.ts';
+import { nodeEventLoopP99Ms, nodeRssGrowth, nodeRssMib } from './metrics.ts';
 
 const PERIOD_SECONDS = 5;
 /** Minimum sampling window for a meaningful memory growth rate. */

@@ -5,15 +5,15 @@
 import { sleep } from 'k6';
 import http from 'k6/http';
 import type { Options, Scenario } from 'k6/options';
-import { describe, versionOf, type HttpAnswer } from '../lib/answers.ts';
+import { describeResponse, getVersion, type HttpResponse } from '../lib/responses.ts';
 import { SeededRandom, type KeySpace } from '../lib/keys.ts';
-import { allLimits, type Limits } from '../lib/limits.ts';
+import { mergeThresholds, type Thresholds } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
 import { PREPARED_LINE } from '../lib/log-lines.ts';
 import { operationKey } from '../lib/operation-key.ts';
 import type { ScenarioName } from '../lib/profile.ts';
-import { makeReport, type Environment, type Measured, type ReportOptions } from '../lib/report.ts';
-import { reportText } from '../lib/report-text.ts';
+import { makeReport, type Environment, type K6Summary, type ReportOptions } from '../lib/report.ts';
+import { formatReport } from '../lib/report-text.ts';
 import {
   adminUrls,
   api,
@@ -23,22 +23,22 @@ import {
   profileName,
   seed,
   summaryFile,
-  toldEnvironment,
+  readRunnerEnvironment,
 } from './config.ts';
 import { bearerHeader, buildRequest, generationHeader, type ApiRequest } from './requests.ts';
-import { httpAnswer, logAcked } from './store.ts';
+import { toHttpResponse, logAcked } from './store.ts';
 
 const READY_TIMEOUT_SECONDS = 60;
 const PRELOAD_BATCH_SIZE = 20;
 const MAX_PRELOAD_ATTEMPTS = 50;
 
 /** The result of `setup`, which k6 passes to the virtual users and the summary. */
-export interface Prepared {
+export interface SetupData {
   readonly beganAt: string;
   readonly environment: Environment;
 }
 
-export function buildOptions(scenarios: Record<string, Scenario>, ...thresholds: readonly Limits[]): Options {
+export function buildOptions(scenarios: Record<string, Scenario>, ...thresholds: readonly Thresholds[]): Options {
   return {
     scenarios:
       adminUrls.length === 0
@@ -53,7 +53,7 @@ export function buildOptions(scenarios: Record<string, Scenario>, ...thresholds:
               gracefulStop: '5s',
             },
           },
-    thresholds: allLimits(...thresholds),
+    thresholds: mergeThresholds(...thresholds),
     summaryTrendStats: ['avg', 'med', 'p(95)', 'p(99)', 'max', 'count'],
     setupTimeout: '300s',
     userAgent: 'dht-loadtest',
@@ -66,7 +66,7 @@ export function afterWarmup(seconds = 0): { readonly startTime: string } {
 }
 
 /** Returns an open-model scenario: requests start at a constant rate regardless of response times. */
-export function arrivals(rate: number, seconds: number, execName = 'request'): Scenario {
+export function constantRate(rate: number, seconds: number, execName = 'request'): Scenario {
   return {
     executor: 'constant-arrival-rate',
     rate,
@@ -81,11 +81,11 @@ export function arrivals(rate: number, seconds: number, execName = 'request'): S
 
 /** Returns an unmeasured phase that warms up connections, caches and the JIT compiler. */
 export function warmup(rate: number, execName = 'request'): Record<string, Scenario> {
-  return { warmup: { ...arrivals(rate, profile.warmupSeconds, execName), gracefulStop: '0s' } };
+  return { warmup: { ...constantRate(rate, profile.warmupSeconds, execName), gracefulStop: '0s' } };
 }
 
 /** Waits for every gateway, preloads `count` shared keys at generation 0, and describes the environment. */
-export function prepare(keys: KeySpace, count: number, size: number = profile.bodyBytes): Prepared {
+export function prepare(keys: KeySpace, count: number, size: number = profile.bodyBytes): SetupData {
   for (const url of baseUrls) waitUntilReady(url);
   const versions = baseUrls.map(fetchVersion).filter((version) => version !== null);
   const replicationFactor = api === 'v1' ? fetchReplicationFactor(`${keys.prefix}probe`) : null;
@@ -95,7 +95,7 @@ export function prepare(keys: KeySpace, count: number, size: number = profile.bo
       size,
     );
   }
-  const runnerEnvironment = toldEnvironment();
+  const runnerEnvironment = readRunnerEnvironment();
   if (isAckedLogged) console.log(PREPARED_LINE);
   const environment: Environment = {
     target: baseUrls.join(', '),
@@ -115,8 +115,8 @@ export function summarize(
   data: unknown,
   extraOptions: Partial<ReportOptions> = {},
 ): Record<string, string> {
-  const measured = data as Measured;
-  const setupData = measured.setup_data as Prepared | undefined;
+  const measured = data as K6Summary;
+  const setupData = measured.setup_data as SetupData | undefined;
   if (setupData === undefined) return { stdout: `\n${name}: setup failed; see the errors above\n` };
   const report = makeReport(measured, {
     scenario: name,
@@ -127,16 +127,18 @@ export function summarize(
     notes: [`API: ${api}`, ...(extraOptions.notes ?? [])],
   });
   return {
-    stdout: reportText(report),
+    stdout: formatReport(report),
     ...(summaryFile !== '' && { [summaryFile]: `${JSON.stringify(report, null, 2)}\n` }),
   };
 }
 
 const TAGS = { op: 'prepare', name: 'prepare' };
 
-function call(origin: string, request: ApiRequest): HttpAnswer {
+function call(origin: string, request: ApiRequest): HttpResponse {
   const { url, headers } = buildRequest(origin, request);
-  return httpAnswer(http.request(request.method, url, request.body ?? null, { headers, timeout: '30s', tags: TAGS }));
+  return toHttpResponse(
+    http.request(request.method, url, request.body ?? null, { headers, timeout: '30s', tags: TAGS }),
+  );
 }
 
 function waitUntilReady(url: string): void {
@@ -145,15 +147,15 @@ function waitUntilReady(url: string): void {
     const response = api === 's3' ? ensureBucket(url) : call(url, { method: 'GET', key: '', query: { limit: '1' } });
     if (response.status === 200) return;
     if (response.status === 401 || response.status === 403)
-      throw new Error(`${url} denied access; set TOKEN to name:token. ${describe(response)}`);
+      throw new Error(`${url} denied access; set TOKEN to name:token. ${describeResponse(response)}`);
     if (Date.now() > deadline)
-      throw new Error(`${url} not ready after ${READY_TIMEOUT_SECONDS} s: ${describe(response)}`);
+      throw new Error(`${url} not ready after ${READY_TIMEOUT_SECONDS} s: ${describeResponse(response)}`);
     sleep(1);
   }
 }
 
 /** Creates the bucket and enables versioning as needed. Returns the last response, which is 200 on success. */
-function ensureBucket(url: string): HttpAnswer {
+function ensureBucket(url: string): HttpResponse {
   const versioning = { key: '', query: { versioning: '' } };
   let response = call(url, { method: 'GET', ...versioning });
   if (response.status === 404) response = call(url, { method: 'PUT', key: '' });
@@ -196,7 +198,7 @@ function preloadKeys(names: readonly string[], size: number): void {
     remaining = remaining.filter((name, i) => {
       const response = responses[i];
       if (response === undefined || (response.status !== 200 && response.status !== 201)) return true;
-      logAcked(name, 0, versionOf(httpAnswer(response)));
+      logAcked(name, 0, getVersion(toHttpResponse(response)));
       return false;
     });
   }

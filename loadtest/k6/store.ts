@@ -9,29 +9,29 @@ import crypto from 'k6/crypto';
 import exec from 'k6/execution';
 import http, { type Params, type RefinedResponse, type ResponseType } from 'k6/http';
 import {
-  describe,
+  describeResponse,
   isUnavailable,
-  isWithoutRetryAfter,
-  readAnswer,
-  writeAnswer,
-  type HttpAnswer,
-  type ReadAnswer,
-  type WriteAnswer,
-} from '../lib/answers.ts';
+  isFailureWithoutRetryAfter,
+  toReadResult,
+  toWriteResult,
+  type HttpResponse,
+  type ReadResult,
+  type WriteResult,
+} from '../lib/responses.ts';
 import type { StoreClient } from '../lib/journeys.ts';
-import { judgeVersion, type ExpectedDigest, type WrittenVersion } from '../lib/key-watch.ts';
-import { ackedLine, refusedLine, removedLine } from '../lib/log-lines.ts';
+import { checkVersionRead, type ExpectedDigest, type WrittenVersion } from '../lib/key-checker.ts';
+import { ackedLine, rejectedLine, removedLine } from '../lib/log-lines.ts';
 import { payload, textHash } from '../lib/payload.ts';
 import { api, baseUrls, isAckedLogged, profile } from './config.ts';
 import {
   ackedPuts,
   failuresWithoutRetryAfter,
-  findings,
+  recorder,
   multipartUploads,
   unavailable,
   unknownWrites,
   versionReads,
-} from './measures.ts';
+} from './metrics.ts';
 import { buildRequest, generationHeader, routeName, type Fields, type Method } from './requests.ts';
 
 /** The minimum size of every part but the last. */
@@ -82,14 +82,14 @@ export class GatewayStore implements StoreClient {
     this.#timeoutMs = timeoutMs;
   }
 
-  put(name: string, generation: number, body: ArrayBuffer, extraHeaders: Fields = {}): Promise<WriteAnswer> {
+  put(name: string, generation: number, body: ArrayBuffer, extraHeaders: Fields = {}): Promise<WriteResult> {
     const headers = { ...extraHeaders, ...generationHeader(generation) };
     const isMultipart =
       api === 's3' && (body.byteLength > PART_BYTES || (textHash(name) + generation) % MULTIPART_EVERY === 0);
     this.lastMilliseconds = 0;
     const result = isMultipart
       ? this.#putMultipart(name, body, headers)
-      : writeAnswer(this.#recordResponse('put', this.send('put', 'PUT', name, body, headers)));
+      : toWriteResult(this.#recordResponse('put', this.send('put', 'PUT', name, body, headers)));
     if (result.kind === 'acknowledged') {
       ackedPuts.add(1);
       logAcked(name, generation, result.version);
@@ -98,13 +98,13 @@ export class GatewayStore implements StoreClient {
     return Promise.resolve(result);
   }
 
-  get(name: string): Promise<ReadAnswer> {
+  get(name: string): Promise<ReadResult> {
     this.lastMilliseconds = 0;
     return Promise.resolve(this.#read('get', name, {}));
   }
 
-  remove(name: string): Promise<WriteAnswer> {
-    const result = writeAnswer(this.#recordResponse('delete', this.send('delete', 'DELETE', name, null)));
+  remove(name: string): Promise<WriteResult> {
+    const result = toWriteResult(this.#recordResponse('delete', this.send('delete', 'DELETE', name, null)));
     if (isAckedLogged && result.kind !== 'not-applied') console.log(removedLine(name));
     if (result.kind === 'acknowledged') this.#trackVersion(name, null, result.version);
     else if (result.kind === 'unknown') unknownWrites.add(1);
@@ -162,23 +162,24 @@ export class GatewayStore implements StoreClient {
     }
   }
 
-  #putMultipart(name: string, body: ArrayBuffer, headers: Fields): WriteAnswer {
+  #putMultipart(name: string, body: ArrayBuffer, headers: Fields): WriteResult {
     const call = (
       method: Method,
       query: Fields,
       content: ArrayBuffer | string | null,
       requestHeaders: Fields = {},
-    ): HttpAnswer =>
+    ): HttpResponse =>
       this.#recordResponse('multipart', this.send('multipart', method, name, content, requestHeaders, { query }));
     const created = call('POST', { uploads: '' }, null, headers);
     const [uploadId] = xmlValues(created.text(), 'UploadId');
-    if (created.status !== 200 || uploadId === undefined) return { kind: 'not-applied', detail: describe(created) };
+    if (created.status !== 200 || uploadId === undefined)
+      return { kind: 'not-applied', detail: describeResponse(created) };
     let manifest = '';
     for (let number = 1, start = 0; start < body.byteLength; number++, start += PART_BYTES) {
       const part = call('PUT', { uploadId, partNumber: String(number) }, body.slice(start, start + PART_BYTES));
       if (part.status !== 200) {
         call('DELETE', { uploadId }, null);
-        return { kind: 'not-applied', detail: describe(part) };
+        return { kind: 'not-applied', detail: describeResponse(part) };
       }
       manifest += `<Part><PartNumber>${number}</PartNumber><ETag>${part.header('etag') ?? ''}</ETag></Part>`;
     }
@@ -187,12 +188,12 @@ export class GatewayStore implements StoreClient {
     if (completed.status === 200 && !completed.text().includes('<ETag>'))
       return { kind: 'unknown', detail: completed.text() };
     if (completed.status === 200) multipartUploads.add(1);
-    return writeAnswer(completed);
+    return toWriteResult(completed);
   }
 
-  #read(operation: Operation, name: string, query: Fields): ReadAnswer {
+  #read(operation: Operation, name: string, query: Fields): ReadResult {
     const response = this.send(operation, 'GET', name, null, {}, { query, responseType: 'binary' });
-    return readAnswer(this.#recordResponse(operation, response), () => {
+    return toReadResult(this.#recordResponse(operation, response), () => {
       const bytes = response.body as ArrayBuffer;
       return { size: bytes.byteLength, sha256: sha256(bytes) };
     });
@@ -203,7 +204,7 @@ export class GatewayStore implements StoreClient {
     const result = this.#read('get-version', written.key, { versionId: written.version });
     if (result.kind === 'unavailable') return false;
     versionReads.add(1);
-    findings.verdict(judgeVersion(written, result, expectedDigest));
+    recorder.recordCheck(checkVersionRead(written, result, expectedDigest));
     return true;
   }
 
@@ -229,23 +230,23 @@ export class GatewayStore implements StoreClient {
     return baseUrls[(exec.vu.idInTest + this.#requestCount) % baseUrls.length] ?? '';
   }
 
-  #recordResponse(operation: Operation, response: Response): HttpAnswer {
-    const result = httpAnswer(response);
+  #recordResponse(operation: Operation, response: Response): HttpResponse {
+    const result = toHttpResponse(response);
     this.lastMilliseconds += response.timings.duration;
     if (!this.isRetrying) unavailable.add(isUnavailable(result));
-    if (isWithoutRetryAfter(result)) failuresWithoutRetryAfter.add(1);
+    if (isFailureWithoutRetryAfter(result)) failuresWithoutRetryAfter.add(1);
     if (
       isUnavailable(result) &&
       isAckedLogged &&
       result.error !== CANCELED_ERROR &&
       this.#rejectionCount++ < MAX_LOGGED_REJECTIONS
     )
-      console.log(refusedLine(operation, describe(result)));
+      console.log(rejectedLine(operation, describeResponse(result)));
     return result;
   }
 }
 
-export function httpAnswer(response: Response): HttpAnswer {
+export function toHttpResponse(response: Response): HttpResponse {
   // A truncated response has a success status and an error code.
   const isTruncated = response.status < 400 && response.error_code !== 0;
   return {

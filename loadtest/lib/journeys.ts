@@ -1,61 +1,61 @@
 /** Request sequences of the smoke and read-your-writes scenarios. */
-import type { ReadAnswer, WriteAnswer } from './answers.ts';
-import { KeyWatch, type ExpectedDigest, type Verdict } from './key-watch.ts';
+import type { ReadResult, WriteResult } from './responses.ts';
+import { KeyChecker, type ExpectedDigest, type CheckResult } from './key-checker.ts';
 import { payload } from './payload.ts';
 
 export interface StoreClient {
-  put(name: string, generation: number, body: ArrayBuffer): Promise<WriteAnswer>;
-  get(name: string): Promise<ReadAnswer>;
-  remove(name: string): Promise<WriteAnswer>;
+  put(name: string, generation: number, body: ArrayBuffer): Promise<WriteResult>;
+  get(name: string): Promise<ReadResult>;
+  remove(name: string): Promise<WriteResult>;
   /** Verifies and then deletes the noncurrent versions of a key that only this client writes. */
   retireNoncurrent(name: string): void;
 }
 
 /** Receives read check results and timings. */
-export interface Findings {
-  verdict(result: Verdict): void;
+export interface ResultRecorder {
+  recordCheck(result: CheckResult): void;
   /** Records the latency of a read that immediately follows a write. */
-  readYourWrite(milliseconds: number): void;
+  recordReadLatency(milliseconds: number): void;
   now(): number;
 }
 
 /** Runs PUT, GET, DELETE, GET on a new key. */
-export async function smokeJourney(
+export async function runSmokeJourney(
   client: StoreClient,
-  recorder: Findings,
+  recorder: ResultRecorder,
   digest: ExpectedDigest,
   key: string,
   size: number,
 ): Promise<void> {
-  const checker = new KeyWatch(key, digest, { isOwn: true, initial: null });
-  checker.wrote(1, await client.put(key, 1, payload(key, 1, size)));
-  recorder.verdict(checker.judge(await client.get(key)));
-  checker.wrote('absent', await client.remove(key));
-  recorder.verdict(checker.judge(await client.get(key)));
+  const checker = new KeyChecker(key, digest, { isOwn: true, initial: null });
+  checker.recordWrite(1, await client.put(key, 1, payload(key, 1, size)));
+  recorder.recordCheck(checker.checkRead(await client.get(key)));
+  checker.recordWrite('absent', await client.remove(key));
+  recorder.recordCheck(checker.checkRead(await client.get(key)));
   client.retireNoncurrent(key);
 }
 
 /** Runs PUT, GET, PUT, GET, DELETE, GET on a key that only this client writes. `round` is the zero-based iteration. */
-export async function readYourWritesJourney(
+export async function runReadYourWritesJourney(
   client: StoreClient,
-  recorder: Findings,
-  checker: KeyWatch,
+  recorder: ResultRecorder,
+  checker: KeyChecker,
   round: number,
   size: number,
 ): Promise<void> {
   const { key } = checker;
   for (const generation of [2 * round + 1, 2 * round + 2]) {
-    checker.wrote(generation, await client.put(key, generation, payload(key, generation, size)));
+    checker.recordWrite(generation, await client.put(key, generation, payload(key, generation, size)));
     await readBack(client, recorder, checker);
   }
-  checker.wrote('absent', await client.remove(key));
+  checker.recordWrite('absent', await client.remove(key));
   await readBack(client, recorder, checker);
   client.retireNoncurrent(key);
 }
 
-async function readBack(client: StoreClient, recorder: Findings, checker: KeyWatch): Promise<void> {
+async function readBack(client: StoreClient, recorder: ResultRecorder, checker: KeyChecker): Promise<void> {
   const startMs = recorder.now();
   const response = await client.get(checker.key);
-  recorder.readYourWrite(recorder.now() - startMs);
-  recorder.verdict(checker.judge(response));
+  recorder.recordReadLatency(recorder.now() - startMs);
+  recorder.recordCheck(checker.checkRead(response));
 }

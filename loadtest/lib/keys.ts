@@ -70,15 +70,15 @@ export class ZipfRanks {
   }
 }
 
-export const SIZE_BYTES_MIN = 1024;
-export const SIZE_BYTES_MAX = 8 * 1024 * 1024;
+export const MIN_BODY_BYTES = 1024;
+export const MAX_BODY_BYTES = 8 * 1024 * 1024;
 /** Parameters of ln(bytes). The median is 32 KiB and 2.5% of bodies exceed 1.6 MiB, as is typical of object stores. */
 const SIZE_LOG_MEAN = Math.log(32 * 1024);
 const SIZE_LOG_DEVIATION = 2;
 
 export function logNormalSize(random: SeededRandom): number {
   const size = Math.round(Math.exp(SIZE_LOG_MEAN + SIZE_LOG_DEVIATION * random.normal()));
-  return Math.min(SIZE_BYTES_MAX, Math.max(SIZE_BYTES_MIN, size));
+  return Math.min(MAX_BODY_BYTES, Math.max(MIN_BODY_BYTES, size));
 }
 
 /** Size classes in the report. Bodies up to 128 KiB are stored inline with their record. */

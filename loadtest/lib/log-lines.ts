@@ -3,11 +3,11 @@
  * space-separated, so keys must not contain spaces. Only the newest version of each key is kept, and a key is dropped
  * once a delete may have been applied.
  */
-import { compareVersions } from './answers.ts';
+import { compareVersions } from './responses.ts';
 
 export const PREPARED_LINE = 'prepared';
 
-export type Acknowledged = readonly [key: string, generation: number, version: string];
+export type AcknowledgedWrite = readonly [key: string, generation: number, version: string];
 
 export function ackedLine(key: string, generation: number, version: string): string {
   return `acked ${key} ${generation} ${version}`;
@@ -18,12 +18,12 @@ export function removedLine(key: string): string {
 }
 
 /** Formats a request that got a 503 or no response. */
-export function refusedLine(operation: string, reason: string): string {
+export function rejectedLine(operation: string, reason: string): string {
   return `rejected ${operation} ${reason.replace(/\s+/g, ' ')}`;
 }
 
 /** Counts rejected requests by operation, error code and outcome, or by transport error if there was no response. */
-export class Refusals {
+export class RejectionCounter {
   readonly #counts = new Map<string, number>();
 
   /** Counts a rejection line. Returns false for any other line. */
@@ -47,7 +47,7 @@ export class Refusals {
 }
 
 export class AcknowledgedWrites {
-  readonly #newest = new Map<string, Acknowledged>();
+  readonly #newest = new Map<string, AcknowledgedWrite>();
   readonly #removed = new Set<string>();
 
   /** Consumes a write, delete or setup line. Returns false for any other line. */
@@ -65,7 +65,7 @@ export class AcknowledgedWrites {
     return true;
   }
 
-  all(): readonly Acknowledged[] {
+  all(): readonly AcknowledgedWrite[] {
     return [...this.#newest.values()].filter(([key]) => !this.#removed.has(key));
   }
 }

@@ -1,6 +1,6 @@
 /**
  * A profile sets the load and the performance thresholds of each scenario, so that they can be relaxed on shared
- * machines. Correctness thresholds are fixed (see limits.ts).
+ * machines. Correctness thresholds are fixed (see thresholds.ts).
  *
  * Times are in milliseconds unless the field name has a unit. Shares range from 0 to 1.
  */

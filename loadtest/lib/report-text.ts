@@ -1,5 +1,5 @@
 /** Formats a report for the terminal: overall result, thresholds, measurements, then the environment. */
-import { knee, type Report, type Step } from './report.ts';
+import { findKnee, type Report, type Step } from './report.ts';
 
 /** Metrics to print, in order. The JSON report has all of them. */
 const PRINTED_METRICS: readonly (readonly [prefix: string, unit: 'ms' | 'count' | 'share' | 'plain'])[] = [
@@ -22,7 +22,7 @@ const PRINTED_METRICS: readonly (readonly [prefix: string, unit: 'ms' | 'count' 
   ['node_rss_growth_mib_per_hour', 'plain'],
 ];
 
-export function reportText(report: Report): string {
+export function formatReport(report: Report): string {
   const lines = [
     '',
     `${report.scenario}, profile ${report.profile}, seed ${report.seed}: ` +
@@ -68,7 +68,7 @@ function formatStep({ rate, reached, p99, failedShare, isPassed }: Step): string
 }
 
 function formatKnee(steps: readonly Step[]): string {
-  const highest = knee(steps);
+  const highest = findKnee(steps);
   if (highest === null) return '  No step passed.';
   const suffix = steps.every(({ isPassed }) => isPassed) ? ' (no step failed: the saturation point is higher)' : '';
   return `  Highest passing step: ${highest.rate} requests/s, p99 ${highest.p99.toFixed(1)} ms${suffix}.`;

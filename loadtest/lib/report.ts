@@ -2,16 +2,16 @@
  * Builds a run's report from the k6 summary and the environment. A run passes if every threshold and every comparison
  * between its phases passes.
  */
-import { isShownOnly } from './limits.ts';
+import { isReportOnly } from './thresholds.ts';
 
 /** The fields that we use from the argument of k6's `handleSummary`. */
-export interface Measured {
-  readonly metrics: Readonly<Record<string, MeasuredMetric>>;
+export interface K6Summary {
+  readonly metrics: Readonly<Record<string, K6Metric>>;
   readonly state: { readonly testRunDurationMs: number };
   readonly setup_data?: unknown;
 }
 
-export interface MeasuredMetric {
+export interface K6Metric {
   readonly type: string;
   readonly contains: string;
   readonly values: Readonly<Record<string, number>>;
@@ -65,18 +65,18 @@ export interface ReportOptions {
   readonly beganAt: string;
   readonly environment: Environment;
   /** Matches metrics whose thresholds abort the run without failing it. `ramp` is expected to cross them. */
-  readonly isStop?: (metric: string) => boolean;
+  readonly isAbortOnly?: (metric: string) => boolean;
   readonly comparisons?: readonly Check[];
   readonly notes?: readonly string[];
   readonly steps?: readonly Step[];
 }
 
-export function makeReport(summary: Measured, options: ReportOptions): Report {
+export function makeReport(summary: K6Summary, options: ReportOptions): Report {
   const limits: Check[] = [];
   for (const [metric, { thresholds }] of Object.entries(summary.metrics)) {
-    if (options.isStop?.(metric) === true) continue;
+    if (options.isAbortOnly?.(metric) === true) continue;
     for (const [expression, { ok }] of Object.entries(thresholds ?? {}))
-      if (!isShownOnly(expression)) limits.push({ what: `${metric} ${expression}`, isKept: ok });
+      if (!isReportOnly(expression)) limits.push({ what: `${metric} ${expression}`, isKept: ok });
   }
   limits.push(...(options.comparisons ?? []));
   const { scenario, profile, seed, beganAt, environment, notes = [], steps = [] } = options;
@@ -96,16 +96,16 @@ export function makeReport(summary: Measured, options: ReportOptions): Report {
 }
 
 /** Returns one statistic of a metric, or null if the metric has no samples. */
-export function valueOf(summary: Measured, metric: string, value: string): number | null {
+export function getMetricValue(summary: K6Summary, metric: string, value: string): number | null {
   return summary.metrics[metric]?.values[value] ?? null;
 }
 
 /** Checks that the p99 latency of `other` is at most `ratio` times that of `base`, or at most `floor` milliseconds. */
-export function comparison(
-  summary: Measured,
+export function compareP99(
+  summary: K6Summary,
   options: { readonly base: string; readonly other: string; readonly ratio: number; readonly floor: number },
 ): Check {
-  const p99 = (tags: string): number => valueOf(summary, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
+  const p99 = (tags: string): number => getMetricValue(summary, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
   const base = p99(options.base);
   const other = p99(options.other);
   const limit = Math.max(options.ratio * base, options.floor);
@@ -122,7 +122,7 @@ const MIN_SERVED_SHARE = 0.95;
 
 /** Returns the ramp steps that ran, in order. */
 export function rampSteps(
-  summary: Measured,
+  summary: K6Summary,
   options: {
     readonly rates: readonly number[];
     readonly tag: (rate: number) => string;
@@ -134,10 +134,10 @@ export function rampSteps(
   const steps: Step[] = [];
   for (const rate of options.rates) {
     const tags = `step:${options.tag(rate)}`;
-    const reached = (valueOf(summary, `http_reqs{${tags}}`, 'count') ?? 0) / options.seconds;
+    const reached = (getMetricValue(summary, `http_reqs{${tags}}`, 'count') ?? 0) / options.seconds;
     if (reached === 0) break;
-    const p99 = valueOf(summary, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
-    const failedShare = valueOf(summary, `http_req_failed{${tags}}`, 'rate') ?? NaN;
+    const p99 = getMetricValue(summary, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
+    const failedShare = getMetricValue(summary, `http_req_failed{${tags}}`, 'rate') ?? NaN;
     steps.push({
       rate,
       reached,
@@ -150,7 +150,7 @@ export function rampSteps(
 }
 
 /** Returns the last step before the first failure. */
-export function knee(steps: readonly Step[]): Step | null {
+export function findKnee(steps: readonly Step[]): Step | null {
   const firstFailure = steps.findIndex(({ isPassed }) => !isPassed);
   return (firstFailure === -1 ? steps.at(-1) : steps[firstFailure - 1]) ?? null;
 }

@@ -4,8 +4,8 @@
  */
 import { spawn } from 'node:child_process';
 import { fullname, KubeClient } from '../../test/deploy/kube/kube-client.ts';
-import { freePorts, until } from '../../test/support/real-ring.ts';
-import { buildOf, machine, type Faults, type Target } from './target.ts';
+import { reservePorts, until } from '../../test/support/real-ring.ts';
+import { fetchBuildInfo, describeMachine, type Faults, type Target } from './target.ts';
 
 const ADMIN_PORT = 9464;
 const PROBE_TIMEOUT_MS = 3_000;
@@ -13,7 +13,7 @@ const PORT_FORWARD_TIMEOUT_MS = 15_000;
 const READY_TIMEOUT_MS = 300_000;
 const SCALE_OUT_NODES = 2;
 
-export async function clusterTarget(release: string, namespace: string, allowFaults: boolean): Promise<Target> {
+export async function createClusterTarget(release: string, namespace: string, allowFaults: boolean): Promise<Target> {
   const client = new KubeClient(namespace);
   const statefulSet = await client.apps.readNamespacedStatefulSet({ namespace, name: fullname(release) });
   const replicas = statefulSet.spec?.replicas ?? 0;
@@ -29,8 +29,8 @@ export async function clusterTarget(release: string, namespace: string, allowFau
       (isReachable ? 'via its Service' : 'one pod through kubectl port-forward'),
     replicas,
     chartVersion: statefulSet.metadata?.labels?.['helm.sh/chart'] ?? null,
-    machine: machine(),
-    ...(adminUrls[0] !== undefined && (await buildOf(adminUrls[0]))),
+    machine: describeMachine(),
+    ...(adminUrls[0] !== undefined && (await fetchBuildInfo(adminUrls[0]))),
   };
   const token = await client.namedToken(release);
   const faults = allowFaults ? clusterFaults(client, release, replicas) : null;
@@ -47,13 +47,13 @@ function clusterFaults(client: KubeClient, release: string, replicas: number): F
       await client.deletePod(victim, 0);
       return `${victim} was killed`;
     },
-    async bringBack() {
-      await client.untilReady(release, replicas, READY_TIMEOUT_MS);
+    async restart() {
+      await client.waitUntilReady(release, replicas, READY_TIMEOUT_MS);
       return 'all pods are ready again';
     },
-    async grow() {
+    async scaleOut() {
       await client.scale(release, replicas + SCALE_OUT_NODES);
-      await client.untilReady(release, replicas + SCALE_OUT_NODES, READY_TIMEOUT_MS);
+      await client.waitUntilReady(release, replicas + SCALE_OUT_NODES, READY_TIMEOUT_MS);
       return `${SCALE_OUT_NODES} pods joined`;
     },
   };
@@ -70,7 +70,7 @@ async function portForward(
   release: string,
   namespace: string,
 ): Promise<{ readonly url: string; readonly stop: () => Promise<void> }> {
-  const [port = 0] = await freePorts(1);
+  const [port = 0] = await reservePorts(1);
   const child = spawn(
     'kubectl',
     ['--namespace', namespace, 'port-forward', `service/${fullname(release)}`, `${port}:http`],

@@ -36,11 +36,11 @@ export interface CommandLine {
   readonly adminUrls: readonly string[];
   readonly release: string | null;
   readonly namespace: string;
-  readonly mayMakeFaults: boolean;
+  readonly allowFaults: boolean;
   readonly overrides: Overrides;
   readonly seed: number;
   readonly keysFile: string | null;
-  readonly isVerified: boolean;
+  readonly shouldVerify: boolean;
 }
 
 /** Returns the parsed options, or an error message. */
@@ -91,11 +91,11 @@ export function parseCommandLine(args: readonly string[], defaultSeed: number): 
     adminUrls: splitUrls(values['admin-url']),
     release: values.release ?? null,
     namespace: values.namespace,
-    mayMakeFaults: values.faults,
+    allowFaults: values.faults,
     overrides: { rate: parseOptionalNumber(values.rate), seconds: parseOptionalNumber(values.seconds) },
     seed: parseOptionalNumber(values.seed) ?? defaultSeed,
     keysFile: keysFile === null ? null : path.resolve(keysFile),
-    isVerified: !values['no-verify'],
+    shouldVerify: !values['no-verify'],
   };
 }
 

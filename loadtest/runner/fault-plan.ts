@@ -13,20 +13,20 @@ interface PlannedFault {
   readonly act: (faults: Faults) => Promise<string>;
 }
 
-export function faultPlan(scenario: ScenarioName, profile: Profile, overrides: Overrides): readonly PlannedFault[] {
+export function planFaults(scenario: ScenarioName, profile: Profile, overrides: Overrides): readonly PlannedFault[] {
   const { warmupSeconds } = profile;
   if (scenario === 'during-chaos') {
     const { seconds } = scenarioProfile(profile, scenario, overrides);
     return [
       { afterSeconds: warmupSeconds + seconds / 4, act: (faults) => faults.kill() },
-      { afterSeconds: warmupSeconds + seconds / 2, act: (faults) => faults.bringBack() },
+      { afterSeconds: warmupSeconds + seconds / 2, act: (faults) => faults.restart() },
     ];
   }
   if (scenario === 'scale-out')
     return [
       {
         afterSeconds: warmupSeconds + scenarioProfile(profile, scenario, overrides).baselineSeconds,
-        act: (faults) => faults.grow(),
+        act: (faults) => faults.scaleOut(),
       },
     ];
   return [];
@@ -35,7 +35,7 @@ export function faultPlan(scenario: ScenarioName, profile: Profile, overrides: O
 const POLL_MS = 200;
 
 /** Executes the plan, returning early once `isFinished` is true. Rejects if a fault cannot be injected. */
-export async function makeFaults(
+export async function injectFaults(
   plan: readonly PlannedFault[],
   faults: Faults,
   consoleFile: string,

@@ -3,13 +3,13 @@ import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { RealRing, until, type RealNode } from '../../test/support/real-ring.ts';
-import { buildOf, machine, type Target } from './target.ts';
+import { fetchBuildInfo, describeMachine, type Target } from './target.ts';
 
 const STABLE_TIMEOUT_MS = 60_000;
 /** Nodes that `scale-out` adds. */
 const SCALE_OUT_NODES = 2;
 
-export async function localTarget(size: number): Promise<Target> {
+export async function startLocalTarget(size: number): Promise<Target> {
   const cluster = await RealRing.create();
   try {
     // The same kind of credential as the chart generates.
@@ -20,7 +20,7 @@ export async function localTarget(size: number): Promise<Target> {
     const start = async (node: RealNode, seed: RealNode | null): Promise<RealNode> => {
       node.authorization = `Bearer ${secretKey}`;
       cluster.start(node, ['--gateway-tokens-file', tokensFile, ...(seed === null ? [] : ['--join', seed.name])]);
-      await cluster.untilReady(node);
+      await cluster.waitUntilReady(node);
       return node;
     };
     const bootstrapNode = await start(await cluster.add(), null);
@@ -35,7 +35,7 @@ export async function localTarget(size: number): Promise<Target> {
     );
     // Never kill the bootstrap node, which is the seed for restarts.
     const victim = cluster.nodes.at(-1) ?? bootstrapNode;
-    const build = await buildOf(bootstrapNode.adminUrl);
+    const build = await fetchBuildInfo(bootstrapNode.adminUrl);
     return {
       baseUrls: cluster.nodes.map(({ url }) => url),
       adminUrls: cluster.nodes.map(({ adminUrl }) => adminUrl),
@@ -43,7 +43,7 @@ export async function localTarget(size: number): Promise<Target> {
       environment: {
         target: `local cluster of ${size} processes`,
         replicas: size,
-        machine: machine(),
+        machine: describeMachine(),
         ...build,
       },
       faults: {
@@ -52,11 +52,11 @@ export async function localTarget(size: number): Promise<Target> {
           await victim.exited;
           return `${victim.name} was killed`;
         },
-        async bringBack() {
+        async restart() {
           await start(victim, bootstrapNode);
           return `${victim.name} was restarted`;
         },
-        async grow() {
+        async scaleOut() {
           for (let i = 0; i < SCALE_OUT_NODES; i++) await start(await cluster.add(), bootstrapNode);
           return `${SCALE_OUT_NODES} nodes joined`;
         },

@@ -8,15 +8,15 @@ import { createReadStream } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { AcknowledgedWrites, Refusals } from '../lib/log-lines.ts';
+import { AcknowledgedWrites, RejectionCounter } from '../lib/log-lines.ts';
 import type { Profile, ScenarioName } from '../lib/profile.ts';
 import type { Report } from '../lib/report.ts';
-import { clusterTarget } from './cluster-target.ts';
+import { createClusterTarget } from './cluster-target.ts';
 import { parseCommandLine, PROFILES, USAGE, type CommandLine } from './command-line.ts';
-import { faultPlan, makeFaults } from './fault-plan.ts';
-import { exitCodeText, findK6, outcomeOf, runK6, type Outcome } from './k6-program.ts';
-import { localTarget } from './local-target.ts';
-import { givenTarget, type Target } from './target.ts';
+import { planFaults, injectFaults } from './fault-plan.ts';
+import { describeExitCode, findK6, toOutcome, runK6, type Outcome } from './k6-binary.ts';
+import { startLocalTarget } from './local-target.ts';
+import { createExternalTarget, type Target } from './target.ts';
 
 const LOADTEST = path.resolve(import.meta.dirname, '..');
 /** Limits printed script output. The console log file has all of it. */
@@ -29,7 +29,7 @@ if (typeof command === 'string') {
 }
 const k6 = findK6(process.env);
 if (k6.kind === 'missing') {
-  console.error(k6.why);
+  console.error(k6.reason);
   process.exit(2);
 }
 process.exitCode = await run(command, k6.program);
@@ -49,7 +49,7 @@ async function run(options: CommandLine, program: string): Promise<number> {
     );
     const outcome = await runScenario(options, program, target, directory, options.scenario, options.keysFile);
     const keysFile =
-      outcome === 'not-run' || !options.isVerified || options.scenario === 'verify'
+      outcome === 'not-run' || !options.shouldVerify || options.scenario === 'verify'
         ? null
         : await writeAcknowledgedFile(directory, options.scenario);
     const verifyOutcome =
@@ -62,10 +62,10 @@ async function run(options: CommandLine, program: string): Promise<number> {
 }
 
 function createTarget(options: CommandLine): Promise<Target> {
-  if (options.release !== null) return clusterTarget(options.release, options.namespace, options.mayMakeFaults);
+  if (options.release !== null) return createClusterTarget(options.release, options.namespace, options.allowFaults);
   return options.urls.length > 0
-    ? Promise.resolve(givenTarget(options.urls, options.adminUrls))
-    : localTarget(options.nodes);
+    ? Promise.resolve(createExternalTarget(options.urls, options.adminUrls))
+    : startLocalTarget(options.nodes);
 }
 
 async function runScenario(
@@ -115,8 +115,8 @@ async function runScenario(
   await printScriptErrors(consoleFile);
   const reason = await faultError;
   if (reason !== null) console.error(`Fault injection failed: ${reason}`);
-  const outcome = reason === null ? outcomeOf(exitCode, report?.isPassed ?? null) : 'not-run';
-  if (outcome === 'not-run') console.error(exitCodeText(exitCode));
+  const outcome = reason === null ? toOutcome(exitCode, report?.isPassed ?? null) : 'not-run';
+  if (outcome === 'not-run') console.error(describeExitCode(exitCode));
   return outcome;
 }
 
@@ -128,9 +128,9 @@ async function runFaultPlan(
   isFinished: () => boolean,
 ): Promise<void> {
   const profile = JSON.parse(await readFile(path.join(PROFILES, `${options.profile}.json`), 'utf8')) as Profile;
-  const plan = faultPlan(scenario, profile, options.overrides);
+  const plan = planFaults(scenario, profile, options.overrides);
   if (target.faults !== null && plan.length > 0)
-    await makeFaults(plan, target.faults, consoleFile, isFinished, (line) => {
+    await injectFaults(plan, target.faults, consoleFile, isFinished, (line) => {
       console.log(line);
     });
 }
@@ -148,7 +148,7 @@ async function writeAcknowledgedFile(directory: string, scenario: ScenarioName):
 async function printScriptErrors(consoleFile: string): Promise<void> {
   const writes = new AcknowledgedWrites();
   let printed = 0;
-  const rejections = new Refusals();
+  const rejections = new RejectionCounter();
   for await (const line of readLines(consoleFile))
     if (!writes.read(line) && !rejections.read(line) && printed++ < MAX_LOGGED_ERRORS) console.error(line);
   for (const line of rejections.lines().slice(0, MAX_LOGGED_ERRORS)) console.log(line);

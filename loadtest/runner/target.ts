@@ -15,29 +15,29 @@ export interface Target {
 
 export interface Faults {
   kill(): Promise<string>;
-  bringBack(): Promise<string>;
-  grow(): Promise<string>;
+  restart(): Promise<string>;
+  scaleOut(): Promise<string>;
 }
 
 /** Targets existing gateways that the runner does not manage. */
-export function givenTarget(baseUrls: readonly string[], adminUrls: readonly string[]): Target {
+export function createExternalTarget(baseUrls: readonly string[], adminUrls: readonly string[]): Target {
   return {
     baseUrls,
     adminUrls,
     token: '',
-    environment: { machine: machine() },
+    environment: { machine: describeMachine() },
     faults: null,
     stop: () => Promise.resolve(),
   };
 }
 
 /** Describes the load generator's machine. */
-export function machine(): string {
+export function describeMachine(): string {
   return `${os.availableParallelism()} cores, initial load average ${(os.loadavg()[0] ?? 0).toFixed(1)}`;
 }
 
 /** Reads the dht and Node versions from a node's metrics. */
-export async function buildOf(adminUrl: string): Promise<Partial<Environment>> {
+export async function fetchBuildInfo(adminUrl: string): Promise<Partial<Environment>> {
   const text = await fetch(`${adminUrl}/metrics`, { signal: AbortSignal.timeout(5_000) }).then(
     (response) => response.text(),
     () => '',

@@ -1,12 +1,12 @@
 /** Measures write contention by comparing a Zipf key distribution with a uniform one at the same rate. */
 import { ZipfRanks } from '../lib/keys.ts';
-import { shown, shownOperations } from '../lib/limits.ts';
-import { comparison, type Measured } from '../lib/report.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
+import { reportRequests, reportOperations } from '../lib/thresholds.ts';
+import { compareP99, type K6Summary } from '../lib/report.ts';
+import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
-const { settings, keys } = scenarioOf('hot-keys');
+const { settings, keys } = loadScenario('hot-keys');
 const load = new MixedLoad(keys);
 let ranks: ZipfRanks | null = null;
 /** Lets queues drain between the two phases. */
@@ -15,19 +15,19 @@ const DRAIN_SECONDS = 5;
 export const options = buildOptions(
   {
     ...warmup(settings.rate, 'uniformRequest'),
-    uniform: { ...arrivals(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
+    uniform: { ...constantRate(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
     zipf: {
-      ...arrivals(settings.rate, settings.seconds, 'zipfRequest'),
+      ...constantRate(settings.rate, settings.seconds, 'zipfRequest'),
       startTime: `${profile.warmupSeconds + settings.seconds + DRAIN_SECONDS}s`,
     },
   },
-  shown('scenario:uniform'),
-  shown('scenario:zipf'),
-  shownOperations('uniform', 'get', 'put'),
-  shownOperations('zipf', 'get', 'put'),
+  reportRequests('scenario:uniform'),
+  reportRequests('scenario:zipf'),
+  reportOperations('uniform', 'get', 'put'),
+  reportOperations('zipf', 'get', 'put'),
 );
 
-export const setup = (): Prepared => prepare(keys, settings.keys);
+export const setup = (): SetupData => prepare(keys, settings.keys);
 
 export async function uniformRequest(): Promise<void> {
   await load.request(load.random.below(settings.keys));
@@ -42,7 +42,7 @@ export { observe } from '../k6/observer.ts';
 export const handleSummary = (data: unknown): Record<string, string> =>
   summarize('hot-keys', data, {
     comparisons: [
-      comparison(data as Measured, {
+      compareP99(data as K6Summary, {
         base: 'scenario:uniform',
         other: 'scenario:zipf',
         ratio: settings.p99RatioMax,

@@ -2,22 +2,22 @@
  * A few concurrent users write large objects, read them back and verify every byte. k6 holds each body in memory twice.
  */
 import exec from 'k6/execution';
-import { KeyWatch } from '../lib/key-watch.ts';
-import { failedShare, shown, shownTrends, type Limits } from '../lib/limits.ts';
+import { KeyChecker } from '../lib/key-checker.ts';
+import { failedShare, reportRequests, reportTrends, type Thresholds } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
-import { adminUrls, scenarioOf } from '../k6/config.ts';
-import { findings, mibPerSecond } from '../k6/measures.ts';
-import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
+import { adminUrls, loadScenario } from '../k6/config.ts';
+import { recorder, mibPerSecond } from '../k6/metrics.ts';
+import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { settings, keys } = scenarioOf('large');
+const { settings, keys } = loadScenario('large');
 /** Generous, because transfer time grows with size. The server detects stalled transfers itself. */
 const TIMEOUT_MS = 600_000;
 const store = new GatewayStore(TIMEOUT_MS);
 /** Users overwrite a few keys, so the nodes must reclaim disk space. */
 const KEYS_PER_USER = 2;
-const checkers = new Map<string, KeyWatch>();
-const nodeThresholds: Limits = adminUrls.length === 0 ? {} : { node_rss_mib: [`max<${settings.residentMibMax}`] };
+const checkers = new Map<string, KeyChecker>();
+const nodeThresholds: Thresholds = adminUrls.length === 0 ? {} : { node_rss_mib: [`max<${settings.residentMibMax}`] };
 
 export const options = buildOptions(
   {
@@ -29,29 +29,29 @@ export const options = buildOptions(
       gracefulStop: '600s',
     },
   },
-  shown('scenario:main'),
+  reportRequests('scenario:main'),
   failedShare('scenario:main', 0),
   { 'http_req_waiting{scenario:main}': [`p(95)<${settings.waitingP95Max}`] },
-  shownTrends('mib_per_second{op:put}', 'mib_per_second{op:get}'),
+  reportTrends('mib_per_second{op:put}', 'mib_per_second{op:get}'),
   nodeThresholds,
 );
 
-export const setup = (): Prepared => prepare(keys, 0);
+export const setup = (): SetupData => prepare(keys, 0);
 
 export async function transfer(): Promise<void> {
   const generation = exec.vu.iterationInScenario + 1;
   const key = keys.own(exec.vu.idInTest, generation % KEYS_PER_USER);
-  const checker = checkers.get(key) ?? new KeyWatch(key, expectedDigest, { isOwn: true, initial: null });
+  const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isOwn: true, initial: null });
   checkers.set(key, checker);
   const body = payload(key, generation, settings.mib * 1024 * 1024);
   await recordThroughput('put', async () => {
     const result = await store.put(key, generation, body);
-    checker.wrote(generation, result);
+    checker.recordWrite(generation, result);
     return result.kind === 'acknowledged';
   });
   await recordThroughput('get', async () => {
     const result = await store.get(key);
-    findings.verdict(checker.judge(result));
+    recorder.recordCheck(checker.checkRead(result));
     return result.kind === 'found';
   });
   store.retireNoncurrent(key);

@@ -2,14 +2,14 @@
 import { check } from 'k6';
 import exec from 'k6/execution';
 import type { RefinedResponse, ResponseType } from 'k6/http';
-import { shown, shownOperations } from '../lib/limits.ts';
+import { reportRequests, reportOperations } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
-import { api, profile, scenarioOf } from '../k6/config.ts';
+import { api, profile, loadScenario } from '../k6/config.ts';
 import { generationHeader } from '../k6/requests.ts';
-import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
-import { expectedDigest, GatewayStore, httpAnswer, sha256, xmlValues } from '../k6/store.ts';
+import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
+import { expectedDigest, GatewayStore, toHttpResponse, sha256, xmlValues } from '../k6/store.ts';
 
-const { settings, keys } = scenarioOf('list-head-conditional');
+const { settings, keys } = loadScenario('list-head-conditional');
 const store = new GatewayStore();
 const RANGE_START = 100;
 const RANGE_END = 1099;
@@ -24,12 +24,12 @@ export const options = buildOptions(
       gracefulStop: '60s',
     },
   },
-  shown('scenario:main'),
-  shownOperations('main', 'put', 'get', 'head', 'list', 'delete'),
+  reportRequests('scenario:main'),
+  reportOperations('main', 'put', 'get', 'head', 'list', 'delete'),
   { checks: ['rate==1'] },
 );
 
-export const setup = (): Prepared => prepare(keys, 0);
+export const setup = (): SetupData => prepare(keys, 0);
 
 export function journey(): void {
   const key = keys.own(exec.vu.idInTest, exec.vu.iterationInScenario);
@@ -47,7 +47,7 @@ export function journey(): void {
   };
 
   const created = put(1, { 'if-none-match': '*' });
-  const etag = httpAnswer(created).header('etag') ?? '';
+  const etag = toHttpResponse(created).header('etag') ?? '';
   verify(
     'PUT with If-None-Match: * creates a new object',
     created.status === (api === 's3' ? 200 : 201) && etag !== '',
@@ -58,8 +58,8 @@ export function journey(): void {
   verify(
     'HEAD returns Content-Length and ETag',
     head.status === 200 &&
-      httpAnswer(head).header('content-length') === String(size) &&
-      httpAnswer(head).header('etag') === etag,
+      toHttpResponse(head).header('content-length') === String(size) &&
+      toHttpResponse(head).header('etag') === etag,
   );
   const fullResponse = get();
   verify(
@@ -76,7 +76,7 @@ export function journey(): void {
   verify(
     'a range request returns the requested bytes',
     rangeResponse.status === 206 &&
-      httpAnswer(rangeResponse).header('content-range') === `bytes ${RANGE_START}-${RANGE_END}/${size}` &&
+      toHttpResponse(rangeResponse).header('content-range') === `bytes ${RANGE_START}-${RANGE_END}/${size}` &&
       sha256(rangeResponse.body as ArrayBuffer) === sha256(firstBody.slice(RANGE_START, RANGE_END + 1)),
   );
   verify('a range beyond the end returns 416', get({ range: `bytes=${size}-` }).status === 416);
@@ -96,7 +96,7 @@ export function journey(): void {
       get({ range: 'bytes=0-9', 'if-range': etag }).status === 200,
     );
 
-  const replacedEtag = (httpAnswer(replaced).header('etag') ?? '').replaceAll('"', '');
+  const replacedEtag = (toHttpResponse(replaced).header('etag') ?? '').replaceAll('"', '');
   verify('the listing includes the key and its ETag', listFirst(key) === `${key} ${replacedEtag}`);
 
   verify('DELETE returns 204', store.send('delete', 'DELETE', key, null).status === 204);
@@ -110,7 +110,7 @@ function listFirst(prefix: string): string | null {
   const query = api === 's3' ? { prefix, 'list-type': '2', 'max-keys': '1' } : { prefix, limit: '1' };
   const response = store.send('list', 'GET', '', null, {}, { query });
   if (response.status !== 200) return null;
-  const text = httpAnswer(response).text();
+  const text = toHttpResponse(response).text();
   const fields =
     api === 's3'
       ? [...xmlValues(text, 'Key'), ...xmlValues(text, 'ETag')]

@@ -1,18 +1,18 @@
 /** Log-normally distributed body sizes from 1 KiB to 8 MiB, with a latency threshold per size class. */
 import exec from 'k6/execution';
 import { logNormalSize, SeededRandom, SIZE_CLASSES, sizeClass } from '../lib/keys.ts';
-import { KeyWatch } from '../lib/key-watch.ts';
-import { failedShare, latency, shown } from '../lib/limits.ts';
+import { KeyChecker } from '../lib/key-checker.ts';
+import { failedShare, latency, reportRequests } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
-import { profile, scenarioOf, seed } from '../k6/config.ts';
-import { findings } from '../k6/measures.ts';
-import { afterWarmup, prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
+import { profile, loadScenario, seed } from '../k6/config.ts';
+import { recorder } from '../k6/metrics.ts';
+import { afterWarmup, prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { settings, keys } = scenarioOf('mixed-sizes');
+const { settings, keys } = loadScenario('mixed-sizes');
 const store = new GatewayStore();
 const KEYS_PER_USER = 20;
-const checkers = new Map<string, KeyWatch>();
+const checkers = new Map<string, KeyChecker>();
 let random: SeededRandom | null = null;
 
 export const options = buildOptions(
@@ -37,23 +37,23 @@ export const options = buildOptions(
       ],
     },
   },
-  shown('scenario:main'),
+  reportRequests('scenario:main'),
   failedShare('scenario:main', settings.failedShareMax),
   ...SIZE_CLASSES.map((size) => latency(`scenario:main,size:${size}`, `p(95)<${settings.p95Max[size] ?? Infinity}`)),
 );
 
-export const setup = (): Prepared => prepare(keys, 0);
+export const setup = (): SetupData => prepare(keys, 0);
 
 export async function journey(): Promise<void> {
   random ??= new SeededRandom(seed * 1_000_003 + exec.vu.idInTest);
   const size = logNormalSize(random);
   const generation = exec.vu.iterationInInstance + 1;
   const key = keys.own(exec.vu.idInTest, random.below(KEYS_PER_USER));
-  const checker = checkers.get(key) ?? new KeyWatch(key, expectedDigest, { isOwn: true, initial: null });
+  const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isOwn: true, initial: null });
   checkers.set(key, checker);
   exec.vu.metrics.tags['size'] = sizeClass(size);
-  checker.wrote(generation, await store.put(key, generation, payload(key, generation, size)));
-  findings.verdict(checker.judge(await store.get(key)));
+  checker.recordWrite(generation, await store.put(key, generation, payload(key, generation, size)));
+  recorder.recordCheck(checker.checkRead(await store.get(key)));
   store.retireNoncurrent(key);
 }
 

@@ -4,20 +4,20 @@
  * from the previous step can drain.
  */
 import exec from 'k6/execution';
-import { shown, type Limit, type Limits } from '../lib/limits.ts';
-import { rampSteps, type Measured } from '../lib/report.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
+import { reportRequests, type Threshold, type Thresholds } from '../lib/thresholds.ts';
+import { rampSteps, type K6Summary } from '../lib/report.ts';
+import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
-const { settings, keys } = scenarioOf('ramp');
+const { settings, keys } = loadScenario('ramp');
 const load = new MixedLoad(keys);
 const SETTLING_SHARE = 0.2;
 const ABORT_DELAY = '10s';
 const tag = (rate: number): string => String(rate).padStart(6, '0');
 
-const abortThresholds: Limits = Object.fromEntries<(string | Limit)[]>(
-  settings.rates.flatMap((rate): [string, (string | Limit)[]][] => [
+const abortThresholds: Thresholds = Object.fromEntries<(string | Threshold)[]>(
+  settings.rates.flatMap((rate): [string, (string | Threshold)[]][] => [
     [
       `http_req_failed{step:${tag(rate)}}`,
       [{ threshold: `rate<=${settings.failedShareMax}`, abortOnFail: true, delayAbortEval: ABORT_DELAY }],
@@ -48,11 +48,11 @@ export const options = buildOptions(
       ...afterWarmup(),
     },
   },
-  shown('scenario:main'),
+  reportRequests('scenario:main'),
   abortThresholds,
 );
 
-export const setup = (): Prepared => prepare(keys, profile.keys);
+export const setup = (): SetupData => prepare(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.request();
@@ -69,8 +69,8 @@ export async function stepRequest(): Promise<void> {
 export { observe } from '../k6/observer.ts';
 export const handleSummary = (data: unknown): Record<string, string> =>
   summarize('ramp', data, {
-    isStop: (metric) => metric.includes('{step:'),
-    steps: rampSteps(data as Measured, {
+    isAbortOnly: (metric) => metric.includes('{step:'),
+    steps: rampSteps(data as K6Summary, {
       rates: settings.rates,
       tag,
       seconds: (1 - SETTLING_SHARE) * settings.stepSeconds,

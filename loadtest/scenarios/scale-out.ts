@@ -1,27 +1,27 @@
 /** Constant load while the cluster scales out. The runner adds two nodes after the baseline phase. */
-import { failedShare, shown, shownOperations } from '../lib/limits.ts';
-import { comparison, type Measured } from '../lib/report.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
+import { failedShare, reportRequests, reportOperations } from '../lib/thresholds.ts';
+import { compareP99, type K6Summary } from '../lib/report.ts';
+import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
-const { settings, keys } = scenarioOf('scale-out');
+const { settings, keys } = loadScenario('scale-out');
 const load = new MixedLoad(keys);
 
 export const options = buildOptions(
   {
     ...warmup(settings.rate),
-    baseline: { ...arrivals(settings.rate, settings.baselineSeconds), ...afterWarmup() },
-    growing: { ...arrivals(settings.rate, settings.seconds), ...afterWarmup(settings.baselineSeconds) },
+    baseline: { ...constantRate(settings.rate, settings.baselineSeconds), ...afterWarmup() },
+    growing: { ...constantRate(settings.rate, settings.seconds), ...afterWarmup(settings.baselineSeconds) },
   },
-  shown('scenario:baseline'),
-  shown('scenario:growing'),
-  shownOperations('baseline', 'get', 'put'),
-  shownOperations('growing', 'get', 'put'),
+  reportRequests('scenario:baseline'),
+  reportRequests('scenario:growing'),
+  reportOperations('baseline', 'get', 'put'),
+  reportOperations('growing', 'get', 'put'),
   failedShare('scenario:growing', settings.failedShareMax),
 );
 
-export const setup = (): Prepared => prepare(keys, profile.keys);
+export const setup = (): SetupData => prepare(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.request();
@@ -31,7 +31,7 @@ export { observe } from '../k6/observer.ts';
 export const handleSummary = (data: unknown): Record<string, string> =>
   summarize('scale-out', data, {
     comparisons: [
-      comparison(data as Measured, {
+      compareP99(data as K6Summary, {
         base: 'scenario:baseline',
         other: 'scenario:growing',
         ratio: settings.p99RatioMax,

@@ -1,13 +1,13 @@
 /** Basic functional check: one user writes, reads and deletes a few objects. */
 import exec from 'k6/execution';
-import { smokeJourney } from '../lib/journeys.ts';
-import { failedShare, latency, shownOperations } from '../lib/limits.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
-import { findings } from '../k6/measures.ts';
-import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
+import { runSmokeJourney } from '../lib/journeys.ts';
+import { failedShare, latency, reportOperations } from '../lib/thresholds.ts';
+import { profile, loadScenario } from '../k6/config.ts';
+import { recorder } from '../k6/metrics.ts';
+import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { settings, keys } = scenarioOf('smoke');
+const { settings, keys } = loadScenario('smoke');
 const store = new GatewayStore();
 
 export const options = buildOptions(
@@ -22,13 +22,13 @@ export const options = buildOptions(
   },
   failedShare('scenario:main', 0),
   latency('scenario:main', `p(95)<${settings.p95Max}`),
-  shownOperations('main', 'put', 'get', 'delete'),
+  reportOperations('main', 'put', 'get', 'delete'),
 );
 
-export const setup = (): Prepared => prepare(keys, 0);
+export const setup = (): SetupData => prepare(keys, 0);
 
 export async function journey(): Promise<void> {
-  await smokeJourney(store, findings, expectedDigest, keys.own(1, exec.scenario.iterationInTest), profile.bodyBytes);
+  await runSmokeJourney(store, recorder, expectedDigest, keys.own(1, exec.scenario.iterationInTest), profile.bodyBytes);
 }
 
 export { observe } from '../k6/observer.ts';

@@ -1,14 +1,14 @@
 /** Runs the `steady` workload for hours to detect memory growth, event loop slowdown and rare failures. */
-import { failedShare, shown, shownOperations, type Limits } from '../lib/limits.ts';
-import { adminUrls, profile, scenarioOf } from '../k6/config.ts';
+import { failedShare, reportRequests, reportOperations, type Thresholds } from '../lib/thresholds.ts';
+import { adminUrls, profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
-const { settings, keys } = scenarioOf('soak');
+const { settings, keys } = loadScenario('soak');
 // Accumulating versions would look like a memory leak.
 const load = new MixedLoad(keys, 'prune');
 
-const nodeThresholds: Limits =
+const nodeThresholds: Thresholds =
   adminUrls.length === 0
     ? {}
     : {
@@ -18,14 +18,14 @@ const nodeThresholds: Limits =
       };
 
 export const options = buildOptions(
-  { ...warmup(settings.rate), main: { ...arrivals(settings.rate, settings.seconds), ...afterWarmup() } },
-  shown('scenario:main'),
-  shownOperations('main', 'get', 'put'),
+  { ...warmup(settings.rate), main: { ...constantRate(settings.rate, settings.seconds), ...afterWarmup() } },
+  reportRequests('scenario:main'),
+  reportOperations('main', 'get', 'put'),
   failedShare('scenario:main', settings.failedShareMax),
   nodeThresholds,
 );
 
-export const setup = (): Prepared => prepare(keys, profile.keys);
+export const setup = (): SetupData => prepare(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.request();

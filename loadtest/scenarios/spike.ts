@@ -3,12 +3,12 @@
  * soon after the spike.
  */
 import exec from 'k6/execution';
-import { latency, shown, shownTrends } from '../lib/limits.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
+import { latency, reportRequests, reportTrends } from '../lib/thresholds.ts';
+import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, prepare, buildOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
-const { settings, keys } = scenarioOf('spike');
+const { settings, keys } = loadScenario('spike');
 const load = new MixedLoad(keys);
 const RAMP_SECONDS = 2;
 const PEAK_END_SECONDS = settings.calmSeconds + settings.peakSeconds + 2 * RAMP_SECONDS;
@@ -34,16 +34,16 @@ export const options = buildOptions(
       ...afterWarmup(),
     },
   },
-  shown('scenario:main'),
-  shown('part:before'),
-  shown('part:spike'),
-  shown('part:after'),
-  shownTrends('http_req_duration{part:recovery}'),
+  reportRequests('scenario:main'),
+  reportRequests('part:before'),
+  reportRequests('part:spike'),
+  reportRequests('part:after'),
+  reportTrends('http_req_duration{part:recovery}'),
   { failures_without_retry_after: ['count==0'] },
   latency('part:after', `p(95)<${settings.p95AfterMax}`),
 );
 
-export const setup = (): Prepared => prepare(keys, profile.keys);
+export const setup = (): SetupData => prepare(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.request();

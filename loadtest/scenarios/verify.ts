@@ -5,18 +5,18 @@
 import { sleep } from 'k6';
 import { SharedArray } from 'k6/data';
 import exec from 'k6/execution';
-import { KeyWatch, type Verdict } from '../lib/key-watch.ts';
-import { shown } from '../lib/limits.ts';
-import type { Acknowledged } from '../lib/log-lines.ts';
-import { scenarioOf } from '../k6/config.ts';
-import { findings, unreadObjects } from '../k6/measures.ts';
-import { prepare, buildOptions, summarize, type Prepared } from '../k6/run.ts';
+import { KeyChecker, type CheckResult } from '../lib/key-checker.ts';
+import { reportRequests } from '../lib/thresholds.ts';
+import type { AcknowledgedWrite } from '../lib/log-lines.ts';
+import { loadScenario } from '../k6/config.ts';
+import { recorder, unreadObjects } from '../k6/metrics.ts';
+import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { settings, keys } = scenarioOf('verify');
+const { settings, keys } = loadScenario('verify');
 const file = __ENV['KEYS_FILE'] ?? '';
 const acknowledged = new SharedArray('acknowledged', () =>
-  file === '' ? [] : (JSON.parse(open(file)) as Acknowledged[]),
+  file === '' ? [] : (JSON.parse(open(file)) as AcknowledgedWrite[]),
 );
 const store = new GatewayStore();
 const MAX_ATTEMPTS = 30;
@@ -31,11 +31,11 @@ export const options = buildOptions(
       exec: 'verify',
     },
   },
-  shown('scenario:main'),
+  reportRequests('scenario:main'),
   { unread_objects: ['count==0'], 'iterations{scenario:main}': [`count==${acknowledged.length}`] },
 );
 
-export function setup(): Prepared {
+export function setup(): SetupData {
   if (acknowledged.length === 0) throw new Error('KEYS_FILE contains no acknowledged writes');
   return prepare(keys, 0);
 }
@@ -44,16 +44,16 @@ export async function verify(): Promise<void> {
   const entry = acknowledged[exec.scenario.iterationInTest];
   if (entry === undefined) return;
   const [key, generation, version] = entry;
-  const checker = new KeyWatch(key, expectedDigest, { isOwn: false, initial: generation });
+  const checker = new KeyChecker(key, expectedDigest, { isOwn: false, initial: generation });
   checker.expectAtLeast(version);
-  let result: Verdict = { kind: 'unavailable', detail: '' };
+  let result: CheckResult = { kind: 'unavailable', detail: '' };
   for (let attempt = 0; attempt < MAX_ATTEMPTS && result.kind === 'unavailable'; attempt++) {
     if (attempt > 0) sleep(1);
-    result = checker.judge(await store.get(key));
+    result = checker.checkRead(await store.get(key));
   }
   // An unavailable object is not counted as lost, but it still fails verification.
   unreadObjects.add(result.kind === 'unavailable' ? 1 : 0);
-  findings.verdict(result);
+  recorder.recordCheck(result);
 }
 
 export { observe } from '../k6/observer.ts';

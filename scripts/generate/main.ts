@@ -1,7 +1,7 @@
 /** `npm run generate`: rewrites the generated files that are committed. Tests fail while one of them is out of date. */
 import { spawnSync } from 'node:child_process';
 import path from 'node:path';
-import { endWithUsage, toolArguments } from '../../test/support/tool-arguments.ts';
+import { exitWithUsage, parseToolArguments } from '../../test/support/tool-arguments.ts';
 
 const GENERATORS: Readonly<Record<string, string>> = {
   settings: './settings-reference.ts',
@@ -23,10 +23,10 @@ Runs the given generators, or all except screenshots.
   k8s           k8s/base; requires Helm
   screenshots   the console screenshots; requires Chromium and a build`;
 
-const { positionals } = toolArguments(USAGE, { allowPositionals: true, options: {} });
+const { positionals } = parseToolArguments(USAGE, { allowPositionals: true, options: {} });
 const names = positionals.length > 0 ? positionals : Object.keys(GENERATORS).filter((name) => name !== 'screenshots');
 for (const name of names) {
-  const script = GENERATORS[name] ?? endWithUsage(USAGE, `Unknown generator "${name}".`);
+  const script = GENERATORS[name] ?? exitWithUsage(USAGE, `Unknown generator "${name}".`);
   console.log(`Generating ${name}`);
   const { status } = spawnSync(process.execPath, [path.resolve(import.meta.dirname, script)], { stdio: 'inherit' });
   if (status !== 0) process.exitCode = 1;

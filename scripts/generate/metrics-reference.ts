@@ -5,9 +5,9 @@
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Family } from '../../test/deploy/observability/exposition.ts';
-import { familiesOf, ScrapedRing } from '../../test/deploy/observability/offered-metrics.ts';
+import { mergeFamilies, MetricsCluster } from '../../test/deploy/observability/exported-metrics.ts';
 
-export const REFERENCE = path.resolve(import.meta.dirname, '../../docs/reference/metrics.md');
+export const METRICS_REFERENCE_PATH = path.resolve(import.meta.dirname, '../../docs/reference/metrics.md');
 
 /** Maps metric name prefixes to section titles. The first match wins. */
 const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
@@ -38,7 +38,7 @@ const UNITS: readonly (readonly [suffix: RegExp, unit: string])[] = [
   [/_ratio$/, '0 to 1'],
 ];
 
-export function referenceOf(allFamilies: readonly Family[]): string {
+export function renderMetricsReference(allFamilies: readonly Family[]): string {
   const families = allFamilies.filter(({ name }) => name.startsWith('dht_'));
   const titles = [...new Set(SECTIONS.map(([, title]) => title))];
   const sections = titles.map((title) => {
@@ -84,10 +84,10 @@ function formatRow({ name, type, help, labelNames }: Family): string {
 }
 
 if (process.argv[1] === import.meta.filename) {
-  const cluster = await ScrapedRing.start();
+  const cluster = await MetricsCluster.start();
   try {
-    await cluster.grow();
-    writeFileSync(REFERENCE, referenceOf(await familiesOf(await cluster.scrape())));
+    await cluster.addNode();
+    writeFileSync(METRICS_REFERENCE_PATH, renderMetricsReference(await mergeFamilies(await cluster.scrape())));
   } finally {
     await cluster.stop();
   }

@@ -1,10 +1,10 @@
 /** `npm run generate -- settings` writes settings.md and errors.md in docs/reference from their catalogs. */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { settingsDocument } from '../../src/app/config/settings-help.ts';
-import { errorsDocument } from '../../src/api/errors-document.ts';
+import { formatSettingsDocument } from '../../src/app/config/settings-help.ts';
+import { renderErrorsDocument } from '../../src/api/errors-document.ts';
 
 const DOCS = path.resolve(import.meta.dirname, '../../docs');
 
-writeFileSync(path.join(DOCS, 'reference/settings.md'), settingsDocument());
-writeFileSync(path.join(DOCS, 'reference/errors.md'), errorsDocument());
+writeFileSync(path.join(DOCS, 'reference/settings.md'), formatSettingsDocument());
+writeFileSync(path.join(DOCS, 'reference/errors.md'), renderErrorsDocument());

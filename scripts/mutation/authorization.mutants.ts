@@ -2,38 +2,38 @@ import { mutantsOf, type Mutant } from './mutant.ts';
 
 const POLICY = ['test/unit/model/access/policy.test.ts'];
 const DECISION = ['test/unit/model/access/decision.test.ts'];
-const GATEKEEPER = ['test/unit/model/objects/gatekeeper.test.ts'];
+const GATEKEEPER = ['test/unit/model/objects/authorizer.test.ts'];
 const API = ['test/integration/authorization.test.ts'];
-const ROUTES = ['test/integration/rights.test.ts'];
+const ROUTES = ['test/integration/permissions.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...mutantsOf('src/model/access/policy.ts', POLICY, [
     ['policy: Deny is ignored', "else if (applies && statement.isDeny) return 'deny';", ''],
-    ['policy: an Allow hides a pending Deny', "applies && verdict === 'none'", 'applies'],
+    ['policy: an Allow hides a pending Deny', "applies && result === 'none'", 'applies'],
     ['policy: an exhausted budget goes on', "if (evaluation.budget.steps < 0) return 'deny';", ''],
     ['policy: always provisional', 'request.isProvisional === true ?', 'true ?'],
-    ['policy: any principal matches', "one === '*' || one === id", 'true'],
-    ['policy: an Allow matches a reused name', '(isDeny && one === name)', 'one === name'],
-    ['policy: a Deny misses a reused name', '(isDeny && one === name)', 'false'],
+    ['policy: any principal matches', "candidate === '*' || candidate === id", 'true'],
+    ['policy: an Allow matches a reused name', '(isDeny && candidate === name)', 'candidate === name'],
+    ['policy: a Deny misses a reused name', '(isDeny && candidate === name)', 'false'],
     ['policy: any action matches', '=== isNotAction) return false;', '=== null) return false;'],
     ['policy: any resource matches', '!== isNotResource,', '!== null,'],
     ['policy: an unknown value counts as absent', 'if (values === undefined) this.#unknownReads++;', ''],
-    ['policy: keys apply to every action', 'appliesTo(key, partOf ?? action) ?', 'true ?'],
-    ['public: negated conditions limit', '!one.isNegated &&', ''],
-    ['public: IfExists limits', '!one.isIfExists &&', ''],
-    ['public: ForAllValues limits', "one.setOperator !== 'ForAllValues'", 'true'],
+    ['policy: keys apply to every action', 'appliesTo(key, primaryAction ?? action) ?', 'true ?'],
+    ['public: negated conditions limit', '!candidate.isNegated &&', ''],
+    ['public: IfExists limits', '!candidate.isIfExists &&', ''],
+    ['public: ForAllValues limits', "candidate.setOperator !== 'ForAllValues'", 'true'],
     ['public: any key names users', "(key === 'aws:username' || key === 'aws:userid') &&", ''],
     ['public: any operator names users', "operator.startsWith('String') &&", ''],
     ['public: wildcards name users', '!/[*?$]|^anonymous$/i.test(value)', 'true'],
     ['public: any key limits addresses', "|| key !== 'aws:SourceIp'", ''],
     ['public: one narrow range suffices', 'ranges.every(isNarrow)', 'ranges.some(isNarrow)'],
-    ['public: many ranges stay private', 'ipv4Addresses > IPV4_ADDRESSES_MAX', 'false'],
+    ['public: many ranges stay private', 'ipv4Addresses > MAX_IPV4_ADDRESSES', 'false'],
   ]),
   ...mutantsOf('src/model/access/policy-condition.ts', POLICY, [
-    ['condition: a missing key is met', 'given.length === 0 && isIfExists', 'given.length === 0'],
-    ['condition: Null is inverted', 'String(given.length === 0)', 'String(given.length > 0)'],
-    ['condition: negation is dropped', 'given.some(isMatch) !== isNegated', 'given.some(isMatch)'],
-    ['condition: ForAllValues needs one value', 'given.every(holds)', 'given.length === 0 || given.some(holds)'],
+    ['condition: a missing key is met', 'actual.length === 0 && isIfExists', 'actual.length === 0'],
+    ['condition: Null is inverted', 'String(actual.length === 0)', 'String(actual.length > 0)'],
+    ['condition: negation is dropped', 'actual.some(isMatch) !== isNegated', 'actual.some(isMatch)'],
+    ['condition: ForAllValues needs one value', 'actual.every(holds)', 'actual.length === 0 || actual.some(holds)'],
     ['condition: StringEquals has wildcards', "!operator.startsWith('StringEquals')", 'true'],
   ]),
   ...mutantsOf('src/model/access/policy-parser.ts', POLICY, [
@@ -53,7 +53,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['wildcard: a prefix matches', 'return at === text.length;', 'return true;'],
   ]),
   ...mutantsOf('src/model/access/acl.ts', DECISION, [
-    ['acl: any permission suffices', "permission !== wanted && permission !== 'FULL_CONTROL'", 'false'],
+    ['acl: any permission suffices', "permission !== required && permission !== 'FULL_CONTROL'", 'false'],
     ['acl: any grantee matches', 'return grantee.user === id;', 'return true;'],
     ['acl: public grants are never ignored', '!isPublicIgnored &&', ''],
     ['acl: anonymous is authenticated', 'id !== null', 'true'],
@@ -65,33 +65,37 @@ export const MUTANTS: readonly Mutant[] = [
       ['decision: anonymous lists buckets', 'id === null ? DENIED', 'false ? DENIED'],
       ['decision: every user creates buckets', '&& principal.mayCreateBuckets', ''],
       ['decision: every user owns the bucket', 'settings.owner === id', 'id !== null'],
-      ['decision: every user manages the policy', 'isBucketOwner && ABOUT_POLICY', 'ABOUT_POLICY'],
+      ['decision: every user manages the policy', 'isBucketOwner && POLICY_ACTIONS', 'POLICY_ACTIONS'],
       ['decision: the owner escapes every Deny', '&& ABOUT_POLICY.includes(action)', ''],
-      ['decision: Deny is ignored', "if (verdict === 'deny') return DENIED;", ''],
-      ['decision: tags are not awaited', "if (verdict === 'unknown') return ASK_OBJECT;", ''],
+      ['decision: Deny is ignored', "if (policyResult === 'deny') return DENIED;", ''],
+      ['decision: tags are not awaited', "if (policyResult === 'unknown') return NEEDS_OBJECT;", ''],
       [
         'decision: RestrictPublicBuckets is ignored',
-        "verdict === 'allow' && !isPolicyRestricted(settings)",
-        "verdict === 'allow'",
+        "policyResult === 'allow' && !isPolicyRestricted(settings)",
+        "policyResult === 'allow'",
       ],
       ['decision: disabled ACLs apply', 'settings.hasAcls ?', 'true ?'],
       ['decision: WRITE changes existing ACLs', "request.mode === 'upload-option' && UPLOAD", 'UPLOAD'],
       ['decision: WRITE locks objects', '&& UPLOAD_OPTIONS.includes(action)', ''],
       ['decision: anonymous owns ownerless objects', 'object.owner !== null &&', ''],
-      ['decision: every user owns the object', 'object.owner === canonicalIdOf(principal)', 'true'],
+      ['decision: every user owns the object', 'object.owner === getCanonicalId(principal)', 'true'],
       ['decision: old ownership outlives the grant', 'object.isWriterOwned ||', 'true ||'],
       ['decision: an old ACL outlives the grant', 'const acl = isObjectOwner ?', 'const acl = false ?'],
       [
         'decision: a restricted policy keeps old ownership',
-        "verdictOf(upload) === 'allow' && !isPolicyRestricted(settings)",
-        "verdictOf(upload) === 'allow'",
+        "evaluateBucketPolicy(upload) === 'allow' && !isPolicyRestricted(settings)",
+        "evaluateBucketPolicy(upload) === 'allow'",
       ],
       ['decision: a grant covers every key', 'resource.startsWith(grant.resource) &&', ''],
-      ['decision: a grant covers every action', 'right === rightFor(action)', 'true'],
+      ['decision: a grant covers every action', 'permission === requiredPermission(action)', 'true'],
       ['decision: a prefix covers bucket settings', 'LISTINGS.includes(action) ?', 'true ?'],
       ['backup: overwrites without versioning', 'return settings?.isVersioned === true;', 'return true;'],
       ['backup: retags', "return mode === 'upload-option';", 'return true;'],
-      ['backup: deletes versions', "rightFor(action) === 'list' ||", "rightFor(action) !== 'administer' ||"],
+      [
+        'backup: deletes versions',
+        "requiredPermission(action) === 'list' ||",
+        "requiredPermission(action) !== 'administer' ||",
+      ],
     ],
   ),
   ...mutantsOf('src/model/objects/bucket.ts', API, [
@@ -102,39 +106,39 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ]),
   ...mutantsOf(
-    'src/model/objects/gatekeeper.ts',
+    'src/model/objects/authorizer.ts',
     [...GATEKEEPER, ...API],
     [
       ['gatekeeper: a missing key is revealed', 'return mayList ?', 'return true ?'],
       ['gatekeeper: listing reads objects', '|| record !== null', ''],
-      ['gatekeeper: listing writes missing keys', "|| OBJECT_PERMISSIONS[asked.action] !== 'READ'", ''],
+      ['gatekeeper: listing writes missing keys', "|| OBJECT_PERMISSIONS[query.action] !== 'READ'", ''],
       ['gatekeeper: any tag key matches', 'EXISTING_TAG + tag === name', 'true'],
       ['gatekeeper: existing tags are provisional', '{ ...request, isProvisional: false }', 'request'],
-      ['gatekeeper: the current version decides', 'asked.versionId ?? null', 'null'],
+      ['gatekeeper: the current version decides', 'query.versionId ?? null', 'null'],
     ],
   ),
-  ...mutantsOf('src/model/objects/gatekeeper.ts', ROUTES, [
+  ...mutantsOf('src/model/objects/authorizer.ts', ROUTES, [
     ['gatekeeper: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
   ]),
   ...mutantsOf('src/model/objects/objects.ts', API, [
-    ['recheck: reads', "outcome.kind !== 'found' || isAsDecided(permit, outcome.record)", 'true'],
+    ['recheck: reads', "outcome.kind !== 'found' || isStillAuthorized(authz, outcome.record)", 'true'],
     [
       'recheck: metadata updates',
-      'if (!isAsDecided(permit, record)) throw new DhtError(CHANGED.code, CHANGED.detail); const',
+      'if (!isStillAuthorized(authz, record)) throw new DhtError(ACCESS_CHANGED.code, ACCESS_CHANGED.detail); const',
       'const',
     ],
     ['recheck: version deletes', 'versionId, ifStillAuthorized,', 'versionId, mayDelete,'],
-    ['recheck: unversioned writes', 'mayReplace(permit, record)', 'true'],
-    ['recheck: versioned writes', 'mayReplace(permit, live)', 'true'],
+    ['recheck: unversioned writes', 'mayReplace(authz, record)', 'true'],
+    ['recheck: versioned writes', 'mayReplace(authz, live)', 'true'],
   ]),
   ...mutantsOf('src/api/s3/authorization.ts', API, [
-    ['s3: versions need no version action', 'versionId === null ? needed : ofVersion(needed)', 'needed'],
+    ['s3: versions need no version action', 'versionId === null ? needed : toVersionedAction(needed)', 'needed'],
     ['s3: attributes need no GetObject', "action !== 's3:GetObjectAttributes'", 'true'],
     ['s3: every upload is provisional', 'if (upload === null) return', 'return'],
     ['s3: the SSE-C key is stored', '(?!-customer-key)', ''],
     ['s3: a copy keeps its provisional permit', 'copiedTags === null ? putPermit', 'true ? putPermit'],
     ['s3: any ACL is private', 'isPrivateAcl(acl, owner, bucket.owner)', 'true'],
-    ['s3: tags need no permission', "await need('s3:PutObjectTagging');", ';'],
+    ['s3: tags need no permission', "await authorize('s3:PutObjectTagging');", ';'],
     ['s3: retention needs no permission', "request.header('x-amz-object-lock-mode') !== null", 'false'],
     ['s3: a legal hold needs no permission', "request.header('x-amz-object-lock-legal-hold') !== null", 'false'],
     ['s3: uploads skip BlockPublicAcls', 'checkObjectAcl(request, bucket, acl);', ';'],
@@ -144,9 +148,9 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...mutantsOf('src/api/s3/acl-document.ts', API, [
     ['s3: grantees need not exist', 'knownIds.includes(grant.value)', 'true'],
-    ['s3: a canned ACL names the caller', 'expandAcl(known, owner,', 'expandAcl(known, request.user,'],
+    ['s3: a canned ACL names the caller', 'expandAcl(cannedAcl, owner,', 'expandAcl(cannedAcl, request.user,'],
   ]),
-  ...mutantsOf('src/api/s3/known-users.ts', API, [
+  ...mutantsOf('src/api/s3/user-lookup.ts', API, [
     ['s3: principals need not exist', 'user === null && !bound.has(name)', 'false && !bound.has(name)'],
     ['s3: an ID matches by its name', 'user?.name === nameOrId ||', 'true ||'],
   ]),
@@ -163,8 +167,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...mutantsOf('src/api/s3/object-version.ts', API, [
     [
       's3: bodies keep their provisional permit',
-      'key, versionParameter(request)); }',
-      'key, versionParameter(request), { valuesOf: () => undefined, isProvisional: true }); }',
+      'key, parseVersionId(request)); }',
+      'key, parseVersionId(request), { valuesOf: () => undefined, isProvisional: true }); }',
     ],
   ]),
   ...mutantsOf('src/api/s3/operations/object-acl.ts', API, [
@@ -173,8 +177,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...mutantsOf('src/api/s3/operations/object-retention.ts', API, [
     [
       's3: shortening retention needs no bypass permission',
-      "described.need('s3:BypassGovernanceRetention'",
-      "described.need('s3:PutObjectRetention'",
+      "withRetention.authorize('s3:BypassGovernanceRetention'",
+      "withRetention.authorize('s3:PutObjectRetention'",
     ],
   ]),
   ...mutantsOf('src/api/s3/operations/delete-object.ts', API, [
@@ -183,8 +187,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...mutantsOf('src/api/s3/copy-source.ts', API, [
     [
       's3: a copy source needs no permission',
-      'request.need(action, bucket, key, versionId)',
-      "request.need('s3:PutObject', bucket, key, versionId)",
+      'request.authorize(action, bucket, key, versionId)',
+      "request.authorize('s3:PutObject', bucket, key, versionId)",
     ],
     ['s3: a source version needs only GetObject', "'s3:GetObjectVersion';", "'s3:GetObject';"],
   ]),
@@ -198,14 +202,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['s3: the copy source is not normalized', 'splitCopySource(value).path', 'value'],
   ]),
   ...mutantsOf('src/model/identity/identities.ts', API, [
-    ['users: a name is reused with its ID', 'canonicalId(name, await this.#deletionsOf(name))', 'name'],
+    ['users: a name is reused with its ID', 'formatCanonicalId(name, await this.#countDeletions(name))', 'name'],
   ]),
   ...mutantsOf(
     'src/api/admin/admin-app.ts',
-    ['test/integration/gateway-access.test.ts'],
+    ['test/integration/gateway-authentication.test.ts'],
     [
       ['admin: see looks up objects', "'/v1/ring/lookup', 'own'", "'/v1/ring/lookup', 'see'"],
-      ['admin: see lists keys', "decide(req, 'own', requestId)", "decide(req, 'see', requestId)"],
+      ['admin: see lists keys', "checkRole(req, 'own', requestId)", "checkRole(req, 'see', requestId)"],
     ],
   ),
 ];

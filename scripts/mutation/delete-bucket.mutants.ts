@@ -35,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['an update applies to a re-created bucket', 'document.createdMs !== target.createdMs', 'false'],
       [
         'a name is reused while the old bucket is cached',
-        'await this.#untilKnown(); return await documents.write(',
+        'await this.#waitForCacheExpiry(); return await documents.write(',
         'return await documents.write(',
       ],
       ['CreateBucket replaces a concurrently created bucket', "{ kind: 'absent' }", "{ kind: 'none' }"],
@@ -46,11 +46,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/objects/delete-bucket.test.ts'],
     [
       ['a permit applies to a re-created bucket', 'bucketCreatedMs === bucket.createdMs', 'true'],
-      ['a version of another bucket is deleted', "if (bucket === 'gone') throw failureOf(NO_BUCKET);", ''],
-      ['a version of another bucket is updated', "(await this.#bucketOf(permit)) === 'gone'", 'false'],
-      ['a write is not confirmed', '!(await buckets.confirm(bucket.name))', 'false'],
+      ['a version of another bucket is deleted', "if (bucket === 'gone') throw toDhtError(NO_BUCKET);", ''],
+      ['a version of another bucket is updated', "(await this.#findBucket(authz)) === 'gone'", 'false'],
+      ['a write is not confirmed', '!(await buckets.confirmExists(bucket.name))', 'false'],
       ['a rollback deletes another object', "{ kind: 'version', versions: [version] }", "{ kind: 'none' }"],
-      ['a rollback deletes another null version', 'clockOf(record) === version.hlc', 'true'],
+      ['a rollback deletes another null version', 'getVersionHlc(record) === version.hlc', 'true'],
     ],
   ),
   ...mutantsOf(
@@ -64,13 +64,13 @@ export const MUTANTS: readonly Mutant[] = [
     [
       [
         'settings apply to a re-created bucket',
-        'buckets.update(bucket, change); request.answer(status);',
-        'buckets.update(bucket.name, change); request.answer(status);',
+        'buckets.update(bucket, change); request.respond(status);',
+        'buckets.update(bucket.name, change); request.respond(status);',
       ],
       [
         'versioning applies to a re-created bucket',
-        'buckets.updateEverywhere(bucket,',
-        'buckets.updateEverywhere(bucket.name,',
+        'buckets.updateOnAllNodes(bucket,',
+        'buckets.updateOnAllNodes(bucket.name,',
       ],
     ],
   ),

@@ -3,12 +3,16 @@ import { mutantsOf, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...mutantsOf(
-    'src/model/objects/sweeper.ts',
+    'src/model/objects/garbage-collector.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
       ['there is no grace period', '? this.#options.graceMs : 0', '? 0 : 0'],
       ['references are checked only once', 'rules.partsLookedAtTwice && !(await this.#isUnused(id))', 'false'],
-      ['the first check is skipped', 'if (await this.#isUnused(id)) this.unused(id);', 'this.unused(id);'],
+      [
+        'the first check is skipped',
+        'if (await this.#isUnused(id)) this.scheduleCheck(id);',
+        'this.scheduleCheck(id);',
+      ],
       [
         'a scan collects the parts of a write in flight',
         'clock.wallNow() - manifest.decidedMs < MANIFEST_AGE_MS_MIN',
@@ -16,15 +20,15 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       [
         'parts without a manifest are unreferenced',
-        'if (list === null) return false;',
-        'if (list === null) return true;',
+        'if (manifest === null) return false;',
+        'if (manifest === null) return true;',
       ],
       ['an aborted manifest is collected at once', 'clock.wallNow() - list.decidedMs < FORGOTTEN_MS', 'false'],
-      ['an open upload is not a reference', '(await uploads.read(uploadName({ ...list, id }))) !== null', 'false'],
+      ['an open upload is not a reference', '(await uploads.read(uploadName({ ...manifest, id }))) !== null', 'false'],
       [
         'an unavailable upload is not a reference',
-        'uploads.read(uploadName({ ...list, id }))',
-        'uploads.read(uploadName({ ...list, id })).catch(() => null)',
+        'uploads.read(uploadName({ ...manifest, id }))',
+        'uploads.read(uploadName({ ...manifest, id })).catch(() => null)',
       ],
       [
         'an unavailable object is not a reference',
@@ -32,20 +36,24 @@ export const MUTANTS: readonly Mutant[] = [
         '',
       ],
       ['the current version is not a reference', "found.kind === 'found' && names(found.record)", 'false'],
-      ['a noncurrent version is not a reference', '(await findFiled(registers, bucket, key, names)) !== null', 'false'],
+      [
+        'a noncurrent version is not a reference',
+        '(await findNoncurrent(registers, bucket, key, names)) !== null',
+        'false',
+      ],
       [
         'unavailable noncurrent versions are not references',
-        'findFiled(registers, bucket, key, names)',
-        'findFiled(registers, bucket, key, names).catch(() => null)',
+        'findNoncurrent(registers, bucket, key, names)',
+        'findNoncurrent(registers, bucket, key, names).catch(() => null)',
       ],
       [
         'an unavailable bucket counts as deleted',
-        "found.kind === 'absent' || isAnother",
-        "found.kind !== 'found' || isAnother",
+        "found.kind === 'absent' || isRecreated",
+        "found.kind !== 'found' || isRecreated",
       ],
       ['every bucket counts as re-created', '&& found.record.createdMs !== bucketMs', ''],
       ['an upload without a bucket creation time is aborted', 'bucketMs !== undefined &&', ''],
-      ['new parts count as orphaned', 'clock.wallNow() - part.record.createdMs < FORGOTTEN_MS', 'false'],
+      ['new parts count as orphaned', 'clock.wallNow() - part.record.createdMs < ORPHAN_AGE_MS', 'false'],
       [
         'parts of an open upload count as orphaned',
         'upload !== null && (await uploads.read(upload)) !== null',
@@ -60,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...mutantsOf(
-    'src/model/objects/parts.ts',
+    'src/model/objects/manifests.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
       [
@@ -69,7 +77,11 @@ export const MUTANTS: readonly Mutant[] = [
         "if (found.kind !== 'found') return null;",
       ],
       ['a manifest can be overwritten', "? 'unused' : 'none'", "? 'none' : 'none'"],
-      ['an abort empties the manifest', "{ ...list, state: 'aborted' }", "{ ...list, parts: [], state: 'aborted' }"],
+      [
+        'an abort empties the manifest',
+        "{ ...manifest, state: 'aborted' }",
+        "{ ...manifest, parts: [], state: 'aborted' }",
+      ],
     ],
   ),
   ...mutantsOf(
@@ -84,10 +96,14 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...mutantsOf(
-    'src/model/objects/uploads.ts',
+    'src/model/objects/multipart-uploads.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
-      ['an abort overtakes a completion in flight', 'clock.wallNow() - list.decidedMs < COMPLETING_MS_MAX', 'false'],
+      [
+        'an abort overtakes a completion in flight',
+        'clock.wallNow() - manifest.decidedMs < MAX_COMPLETION_MS',
+        'false',
+      ],
       ['an abort ignores the manifest', '((await parts.read(id)) ?? aborted)', 'aborted'],
       [
         'an abort treats an unavailable manifest as missing',
@@ -100,14 +116,14 @@ export const MUTANTS: readonly Mutant[] = [
         'let bytes = 0; const prefix = partsPrefix(id);',
         'let bytes = 0; const prefix = partsPrefix(id).slice(0, 6);',
       ],
-      ['an aborted upload can be completed', "if (list.state === 'aborted') throw noSuchUpload();", ''],
+      ['an aborted upload can be completed', "if (manifest.state === 'aborted') throw noSuchUpload();", ''],
       [
         'a completion that loses to an abort succeeds',
-        'if (await parts.decide(id, list)) return list;',
-        'await parts.decide(id, list); return list;',
+        'if (await parts.decide(id, manifest)) return manifest;',
+        'await parts.decide(id, manifest); return manifest;',
       ],
       ['a retried completion is applied again', "hash('sha256', `complete ${id}`, 'hex')", 'this.#deps.random.hex(32)'],
-      ['an upload outlives its bucket', 'isOfPresent ? upload : null', 'upload'],
+      ['an upload outlives its bucket', 'isInCurrentBucket ? upload : null', 'upload'],
     ],
   ),
 ];

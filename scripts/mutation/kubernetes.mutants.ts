@@ -18,8 +18,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...mutantsOf('src/platform/kubernetes/kubernetes-cluster-info.ts', TESTS, [
     [
       'a failed listing counts as no claims',
-      "if (claims.kind !== 'answer') return { kind: 'unknown', detail: claims.detail };",
-      "if (claims.kind !== 'answer') return { kind: 'known', statefulSetUid: uid, names: [] };",
+      "if (claims.kind !== 'ok') return { kind: 'unknown', detail: claims.detail };",
+      "if (claims.kind !== 'ok') return { kind: 'known', statefulSetUid: uid, names: [] };",
     ],
   ]),
 ];

@@ -1,15 +1,15 @@
 /** Generates docs/reference/errors.md from the error catalog. */
-import { ERRORS, type CatalogueEntry } from '../common/domain/error-catalogue.ts';
+import { ERRORS, type ErrorCatalogEntry } from '../common/domain/error-catalog.ts';
 
-export function errorsDocument(): string {
-  const entries: [string, CatalogueEntry][] = Object.entries(ERRORS);
+export function renderErrorsDocument(): string {
+  const entries: [string, ErrorCatalogEntry][] = Object.entries(ERRORS);
   const rows = entries.map(
     ([code, { status, retryable, title, remedy }]) =>
       `| \`${code}\` | ${status} | ${retryable ? 'yes' : 'no'} | ${title}. | ${remedy} |`,
   );
   return `# Errors
 
-Generated from \`src/common/domain/error-catalogue.ts\` by \`npm run generate\`. Do not edit.
+Generated from \`src/common/domain/error-catalog.ts\` by \`npm run generate\`. Do not edit.
 
 The \`/v1\` and admin APIs return errors as \`application/problem+json\` with \`type\`, \`title\`, \`status\`,
 \`code\`, \`detail\`, \`retryable\` and \`requestId\` (also in the \`x-request-id\` header).

@@ -5,8 +5,15 @@
 import type { IncomingMessage, RequestListener } from 'node:http';
 import { addBucketRoutes } from './v1/bucket-routes.ts';
 import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission.ts';
-import { announcesBody } from './http/body-collector.ts';
-import { answerError, fallThrough, hasTwoHosts, methodNotAllowed, plainApp, requireRight } from './http/plain-app.ts';
+import { hasRequestBody } from './http/body-collector.ts';
+import {
+  sendError,
+  addFallbackHandlers,
+  hasDuplicateHost,
+  methodNotAllowed,
+  createExpressApp,
+  requireRole,
+} from './http/express-app.ts';
 import { closeOnRevocation } from './http/revocation.ts';
 import { ObjectRoutes, type ObjectRoutesOptions } from './v1/objects/object-routes.ts';
 import { serveOpenApi } from './openapi-document.ts';
@@ -27,22 +34,22 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const admission = new Admission(deps, options);
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
-  const app = plainApp(deps.requestIds);
+  const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
   addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
-  app.use(requireRight('open', deps));
+  app.use(requireRole('open', deps));
   app
     .route('/v1/openapi.json')
     .get(serveOpenApi('gateway', options.version, deps.requestIds))
     .all(methodNotAllowed('GET, HEAD', deps.requestIds));
-  fallThrough(app, deps);
+  addFallbackHandlers(app, deps);
   const listener: RequestListener = (req, res) => {
     try {
-      if (announcesBody(req)) closeOnRevocation(deps.clock, req, res);
+      if (hasRequestBody(req)) closeOnRevocation(deps.clock, req, res);
       // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
-      if (hasTwoHosts(req) || (!s3.tryHandle(req, res) && !objects.tryHandle(req, res))) app(req, res);
+      if (hasDuplicateHost(req) || (!s3.tryHandle(req, res) && !objects.tryHandle(req, res))) app(req, res);
     } catch (error) {
-      answerError(req, res, error, deps);
+      sendError(req, res, error, deps);
     }
   };
   // Expose the router, as an express app does, so that tests can enumerate the routes.

@@ -5,26 +5,26 @@
 import type { RequestListener } from 'node:http';
 import { z } from 'zod';
 import * as api from '../common/domain/api-types.ts';
-import { ERRORS } from '../common/domain/error-catalogue.ts';
-import { LIST_PAGE_MAX, OBJECT_NAME_BYTES_MAX, OBJECT_BYTES_MAX } from '../common/domain/limits.ts';
-import type { Receipt } from '../common/domain/object-operation.ts';
+import { ERRORS } from '../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES, MAX_OBJECT_BYTES } from '../common/domain/limits.ts';
+import type { WriteReceipt } from '../common/domain/object-operation.ts';
 import type * as status from '../node/status/node-service.ts';
 import { RING_EVENT_KINDS } from '../node/status/node-service.ts';
-import { answerText } from './http/plain-app.ts';
+import { sendText } from './http/express-app.ts';
 import type { RequestIds } from './http/request-ids.ts';
 import * as requests from './request-schemas.ts';
 
-export type Port = 'gateway' | 'admin';
+export type ApiPort = 'gateway' | 'admin';
 
 export interface OpenApiDocument {
   readonly openapi: '3.1.0';
   readonly info: { readonly title: string; readonly version: string; readonly description: string };
   /** Keyed by path, then by lowercase method. */
-  readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
+  readonly paths: Readonly<Record<string, Readonly<Record<string, OpenApiOperation>>>>;
   readonly components: unknown;
 }
 
-export interface Operation {
+export interface OpenApiOperation {
   readonly summary: string;
   readonly parameters?: readonly unknown[];
   readonly requestBody?: unknown;
@@ -73,7 +73,7 @@ const SCHEMAS = {
     ),
   }) satisfies z.ZodType<status.CapacityView>,
   Health: z.object({ status: z.enum(['ok', 'unavailable']), reason: z.string() }),
-  Receipt: api.receiptSchema satisfies z.ZodType<Receipt>,
+  Receipt: api.receiptSchema satisfies z.ZodType<WriteReceipt>,
   Node: api.nodeSchema satisfies z.ZodType<status.NodeView>,
   Ring: api.ringSchema satisfies z.ZodType<status.RingView>,
   Preview: api.previewSchema satisfies z.ZodType<status.ChangePreview>,
@@ -128,7 +128,7 @@ const pathName = (description: string): unknown => ({
 });
 
 const OBJECT_NAME = pathName(
-  `The object key: 1 to ${OBJECT_NAME_BYTES_MAX} bytes of UTF-8 without NUL, percent-encoded once ("?" is %3F). ` +
+  `The object key: 1 to ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL, percent-encoded once ("?" is %3F). ` +
     'Slashes need no encoding. "." and ".." segments are rejected.',
 );
 const USER_NAME = pathName('The user name.');
@@ -177,7 +177,7 @@ const WRITE_RESPONSES = {
 };
 const PART_RESULTS = json({ type: 'array', items: { anyOf: [ref('Receipt'), ref('Problem')] } });
 
-const OPEN_API: Operation = {
+const OPEN_API: OpenApiOperation = {
   summary: 'Get this OpenAPI document',
   responses: { 200: response('OpenAPI 3.1', json({ type: 'object' })), ...FORBIDDEN_OR_THROTTLED },
 };
@@ -192,7 +192,7 @@ const OBJECT_PATHS: Paths = {
         query('limit', 'Maximum number of objects and common prefixes per page.', {
           type: 'integer',
           minimum: 1,
-          maximum: LIST_PAGE_MAX,
+          maximum: MAX_LIST_PAGE_SIZE,
         }),
         query('cursor', 'The cursor of the previous page.'),
       ],
@@ -260,7 +260,7 @@ const OBJECT_PATHS: Paths = {
       ],
       requestBody: {
         description:
-          `At most ${OBJECT_BYTES_MAX} bytes, with Content-Length or chunked. Content-Type and x-dht-meta-* are ` +
+          `At most ${MAX_OBJECT_BYTES} bytes, with Content-Length or chunked. Content-Type and x-dht-meta-* are ` +
           'stored. To upload a form, POST it to /v1/objects.',
         required: true,
         content: BYTES,
@@ -462,7 +462,11 @@ const MANAGEMENT_PATHS: Paths = {
 };
 
 /** Adds responses, and optionally a security scheme, to every operation. Existing responses take precedence. */
-function withDefaults(paths: Paths, responses: Operation['responses'], scheme?: 'gatewayToken' | 'adminToken'): Paths {
+function withDefaults(
+  paths: Paths,
+  responses: OpenApiOperation['responses'],
+  scheme?: 'gatewayToken' | 'adminToken',
+): Paths {
   const mapValues = <T>(record: Readonly<Record<string, T>>, map: (value: T) => T): Record<string, T> =>
     Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]));
   const authErrors = {
@@ -478,12 +482,12 @@ function withDefaults(paths: Paths, responses: Operation['responses'], scheme?: 
   );
 }
 
-const healthCheck = (summary: string, failure?: string): Operation => ({
+const healthCheck = (summary: string, failure?: string): OpenApiOperation => ({
   summary,
   responses: { 200: jsonResponse('Healthy.', 'Health'), ...(failure && { 503: jsonResponse(failure, 'Health') }) },
 });
 
-const PATHS: Readonly<Record<Port, Paths>> = {
+const PATHS: Readonly<Record<ApiPort, Paths>> = {
   gateway: {
     ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS }, UNAVAILABLE, 'gatewayToken'),
     '/v1/openapi.json': { get: OPEN_API },
@@ -505,7 +509,7 @@ const PATHS: Readonly<Record<Port, Paths>> = {
   },
 };
 
-export function openApiDocument(port: Port, version: string): OpenApiDocument {
+export function buildOpenApiDocument(port: ApiPort, version: string): OpenApiDocument {
   return {
     openapi: '3.1.0',
     info: {
@@ -529,7 +533,7 @@ export function openApiDocument(port: Port, version: string): OpenApiDocument {
 }
 
 /** Returns the handler of GET /v1/openapi.json. It serializes once, so that unread responses share one buffer. */
-export function serveOpenApi(port: Port, version: string, requestIds: RequestIds): RequestListener {
-  const body = Buffer.from(`${JSON.stringify(openApiDocument(port, version), null, 2)}\n`);
-  return (_req, res) => answerText(res, 200, 'application/json', body, requestIds.next());
+export function serveOpenApi(port: ApiPort, version: string, requestIds: RequestIds): RequestListener {
+  const body = Buffer.from(`${JSON.stringify(buildOpenApiDocument(port, version), null, 2)}\n`);
+  return (_req, res) => sendText(res, 200, 'application/json', body, requestIds.next());
 }

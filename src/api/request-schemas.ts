@@ -1,8 +1,8 @@
 /** Request bodies and query parameters of the JSON APIs. The response schemas are in api-types.ts. */
 import { z } from 'zod';
-import { FILES_PAGE_MAX, OBJECT_NAME_BYTES_MAX } from '../common/domain/limits.ts';
+import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
 import { parseAddress } from '../common/domain/node-address.ts';
-import { RIGHTS } from '../model/access/actions.ts';
+import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
 import { parseQueryText } from './v1/objects/object-name.ts';
 
@@ -32,7 +32,7 @@ const grant = z.object({
     .string()
     .regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets')
     .describe('BUCKET/, BUCKET/PREFIX, or "" for all buckets.'),
-  rights: subsetOf(RIGHTS, 1),
+  rights: subsetOf(USER_PERMISSIONS, 1),
 });
 
 export const putUserBody = z
@@ -67,7 +67,7 @@ export const putQuotaBody = z
   .refine(({ bytes, objects }) => bytes !== null || objects !== null, 'Specify bytes, objects, or both');
 
 export const permissionsQuery = z.object({
-  prefix: percentEncoded(OBJECT_NAME_BYTES_MAX).default('').describe('The key prefix to evaluate.'),
+  prefix: percentEncoded(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.'),
 });
 
 export const nodeQuery = z.object({
@@ -82,8 +82,8 @@ export const filesPageQuery = z.object({
     .string()
     .regex(/^\d{1,6}$/, 'Expected an integer')
     .transform(Number)
-    .pipe(z.int().min(1).max(FILES_PAGE_MAX))
-    .default(FILES_PAGE_MAX)
+    .pipe(z.int().min(1).max(MAX_FILES_PAGE_SIZE))
+    .default(MAX_FILES_PAGE_SIZE)
     .describe('Maximum number of keys per page.'),
   cursor: z
     .string()

@@ -6,7 +6,7 @@
  */
 import { EXIT } from '../cli/commands/exit-code.ts';
 import { parseSettings } from './config/parse-settings.ts';
-import { settingsHelp } from './config/settings-help.ts';
+import { formatSettingsHelp } from './config/settings-help.ts';
 import { assertNever } from '../common/domain/assert.ts';
 import { runCommand } from './program/commands.ts';
 import { runNode } from './program/run-node.ts';
@@ -24,7 +24,7 @@ async function runNodeCommand(args: readonly string[]): Promise<void> {
   const outcome = parseSettings(args, process.env);
   switch (outcome.kind) {
     case 'help':
-      new ProcessTerminal().print(settingsHelp());
+      new ProcessTerminal().print(formatSettingsHelp());
       return;
     case 'invalid':
       process.stderr.write(`dht node: ${outcome.message}\n`);

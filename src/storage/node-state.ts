@@ -11,7 +11,7 @@ import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 import type { LayoutSlot } from './register-store.ts';
 
-export interface RememberedPeer {
+export interface PeerPosition {
   readonly boot: number;
   readonly position: number;
 }
@@ -24,13 +24,13 @@ export class NodeState {
   layout: Layout | null = null;
   slot: LayoutSlot = EMPTY_SLOT;
   caught: ReadonlySet<Position> = new Set();
-  promisedFounder: NodeId | null = null;
+  promisedBootstrapNode: NodeId | null = null;
   /** Promise ceiling: promises up to this ballot may have been acknowledged before being logged. */
   ceiling: Ballot = ZERO_BALLOT;
   /** The ceiling found at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
   floor: Ballot = ZERO_BALLOT;
   /** Ordered from least to most recently updated. */
-  readonly #peers = new Map<NodeId, RememberedPeer>();
+  readonly #peers = new Map<NodeId, PeerPosition>();
 
   adoptLayout(layout: Layout): void {
     this.layout = layout;
@@ -39,7 +39,7 @@ export class NodeState {
   }
 
   /** Records the caught-up token ranges. Ignored unless `epoch` is the current one. */
-  setCaught(epoch: Epoch, rangeEnds: readonly Position[]): void {
+  setCaughtUpRanges(epoch: Epoch, rangeEnds: readonly Position[]): void {
     if (epoch === this.layout?.epoch) this.caught = new Set(rangeEnds);
   }
 
@@ -48,31 +48,32 @@ export class NodeState {
     this.layout = null;
     this.slot = EMPTY_SLOT;
     this.caught = new Set();
-    this.promisedFounder = null;
+    this.promisedBootstrapNode = null;
     this.ceiling = ZERO_BALLOT;
     this.floor = ZERO_BALLOT;
   }
 
   /** Returns the log records that rebuild this state from an empty one. */
   records(): readonly LogRecord[] {
-    const { layout, slot, caught, promisedFounder } = this;
+    const { layout, slot, caught, promisedBootstrapNode } = this;
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
     records.push({ kind: 'slot', slot });
     if (layout !== null && caught.size > 0)
       records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caught] });
-    if (promisedFounder !== null) records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedFounder });
+    if (promisedBootstrapNode !== null)
+      records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedBootstrapNode });
     if (!isZeroBallot(this.ceiling)) records.push({ kind: 'ceiling', ballot: this.ceiling });
     for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'peer-position', peer, boot, position });
     return records;
   }
 
-  remembered(peer: NodeId): RememberedPeer | null {
+  getPeerPosition(peer: NodeId): PeerPosition | null {
     return this.#peers.get(peer) ?? null;
   }
 
   /** Records a peer's boot number and log position if they are higher. Returns whether they were. */
-  remember(peer: NodeId, boot: number, position: number): boolean {
+  recordPeerPosition(peer: NodeId, boot: number, position: number): boolean {
     const existing = this.#peers.get(peer);
     const isHigher =
       existing === undefined || boot > existing.boot || (boot === existing.boot && position > existing.position);

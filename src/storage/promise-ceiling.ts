@@ -13,7 +13,7 @@
  * Source: protocol R1.
  */
 import {
-  ceilingOf,
+  toCeilingBallot,
   compareBallots,
   equalBallots,
   HLC_STEPS_PER_MS,
@@ -52,12 +52,12 @@ export class PromiseCeiling {
     const leadMs = ceiling.epoch === layout.epoch ? ceiling.hlc / HLC_STEPS_PER_MS - wallMs : 0;
     if (leadMs > CEILING_LEAD_MS / 2 && leadMs <= CEILING_LEAD_MS) return null;
     const hlc = Math.floor(wallMs + CEILING_LEAD_MS) * HLC_STEPS_PER_MS;
-    const next = maxBallot(floor, ceilingOf({ epoch: layout.epoch, hlc }));
+    const next = maxBallot(floor, toCeilingBallot({ epoch: layout.epoch, hlc }));
     return equalBallots(next, ceiling) ? null : next;
   }
 
   /** Must be called when a batch becomes durable. */
-  synced(): void {
+  onDurable(): void {
     this.#durable = this.#state.ceiling;
   }
 

@@ -9,13 +9,13 @@
  * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
 import type { Ballot } from '../common/domain/ballot.ts';
-import type { DhtError } from '../common/domain/error-catalogue.ts';
+import type { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { Layout } from '../common/domain/layout.ts';
-import type { ObjectKey, Position, RingArc } from '../common/domain/ring-position.ts';
+import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../common/domain/stored-object.ts';
 
-export type { RingArc };
+export type { TokenRange };
 
 /** Immutable snapshot of a register's in-memory index entry. */
 export interface RegisterHead {
@@ -140,7 +140,7 @@ export interface RegisterStore {
    */
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'>;
   /** Returns whether the body is staged or referenced by the accepted record. It is durable only after `settled`. */
-  holdsBody(key: ObjectKey, bodyId: BodyId): boolean;
+  hasBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if the body is not stored or is corrupt.
    * A large body that is replaced during a download stays readable for the linger time.
@@ -154,7 +154,7 @@ export interface RegisterStore {
 
   /** Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. */
   scan(
-    range: RingArc,
+    range: TokenRange,
     after: ObjectKey | null,
     limit: number,
   ): { readonly entries: readonly ScanEntry[]; readonly isLast: boolean };
@@ -173,7 +173,7 @@ export interface RegisterStore {
    * following call, or null at the end.
    */
   scanTombstones(
-    range: RingArc,
+    range: TokenRange,
     after: ObjectKey | null,
     maxScanned: number,
   ): { readonly entries: readonly TombstoneEntry[]; readonly next: ObjectKey | null };
@@ -181,12 +181,12 @@ export interface RegisterStore {
    * Purges each tombstone that is still promised and accepted at exactly the given ballot, and atomically raises its
    * bucket's watermark to that ballot (R13). Resolves to the number purged.
    */
-  erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number>;
+  purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number>;
 
   /** Returns the highest watermark among the buckets that overlap the token range. */
-  watermarkOf(range: RingArc): Ballot;
+  getRangeWatermark(range: TokenRange): Ballot;
   /** Raises the watermark of the buckets that overlap the token range. Used by catch-up (R11). */
-  raiseWatermark(range: RingArc, watermark: Ballot): Promise<void>;
+  raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void>;
   /** Drops registers that this node no longer replicates (R15), skipping any whose `accepted` has changed. */
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
 
@@ -194,9 +194,9 @@ export interface RegisterStore {
    * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges: one per page or, if `page` is given, one
    * per bucket of that page. Each is DIGEST_WORDS words. Equal digests imply equal accepted ballots.
    */
-  digests(ranges: readonly RingArc[], page: number | null): Uint32Array;
+  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array;
   /** Counts the live objects in the token ranges. */
-  objectsIn(ranges: readonly RingArc[]): number;
+  countObjects(ranges: readonly TokenRange[]): number;
 
   /**
    * Returns the error with which a write of this key from `source` must be rejected for lack of disk space or index
@@ -206,7 +206,7 @@ export interface RegisterStore {
    * `promise` with a body are rejected when the volume is nearly full. `promise` and `accept` are rejected when the log
    * is out of space, or when the key is new and the index is full.
    */
-  noRoom(key: ObjectKey, source: ObjectSource): DhtError | null;
+  checkCapacity(key: ObjectKey, source: ObjectSource): DhtError | null;
 
   totals(): StoreTotals;
 }
@@ -225,21 +225,21 @@ export interface NodeStateStore {
   layout(): Layout | null;
   slot(): LayoutSlot;
   /** Returns the end tokens of the ranges that are caught up in the current epoch. */
-  caught(): ReadonlySet<Position>;
-  promisedFounder(): NodeId | null;
+  caughtUpRanges(): ReadonlySet<Position>;
+  promisedBootstrapNode(): NodeId | null;
   /** Returns the highest boot number and durable log position recorded for a peer (R16). */
-  remembered(peer: NodeId): { readonly boot: number; readonly position: number } | null;
+  getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null;
 
   /**
    * Adopts a newer layout and atomically drops the registers in `discards` (L10; R14). A bucket's watermark is cleared
    * only if the discarded ranges cover the entire bucket. Resets the acceptor slot and the caught-up ranges.
    */
-  adoptLayout(layout: Layout, discards: readonly RingArc[]): Promise<void>;
+  adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void>;
   saveSlot(slot: LayoutSlot): Promise<void>;
-  saveCaught(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void>;
-  savePromisedFounder(bootstrapNode: NodeId): Promise<void>;
+  saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void>;
+  savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void>;
   /** Records a peer's position. Persisted with the next batch, without forcing a commit. */
-  remember(peer: NodeId, boot: number, position: number): void;
+  recordPeerPosition(peer: NodeId, boot: number, position: number): void;
   /** Abandons an empty single-node cluster, clearing the layout and the promised bootstrap node. */
   abandonLayout(clusterId: ClusterId): Promise<void>;
   /** Returns the durable log position, which increases monotonically. */

@@ -14,14 +14,14 @@ import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import type { ObjectKey } from '../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
-import { openIfThere } from './bodies/body-disk.ts';
+import { openIfExists } from './bodies/disk-errors.ts';
 
 /** The store operations that the scrub needs. */
 export interface ScrubbedStore {
   /** Returns the next key after `after` (the first key if null), or null if there is none. */
   keyAfter(after: ObjectKey | null): ObjectKey | null;
   /** Verifies a register's record and body, awaiting `pause` between chunks. Disk errors propagate. */
-  verify(key: ObjectKey, pause: () => Promise<void>): Promise<Verified>;
+  verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
   /** Verifies the checkpoints and replaces corrupt ones. Returns false if any was corrupt. Rejects if `pause` does. */
   verifyCheckpoints(pause: () => Promise<void>): Promise<boolean>;
   /** Returns the register count and total body size. */
@@ -36,7 +36,7 @@ export interface ScrubDeps {
   readonly onCorrupt: (key: ObjectKey) => void;
 }
 
-export interface Verified {
+export interface VerifyResult {
   readonly bytes: number;
   readonly isIntact: boolean;
 }
@@ -45,9 +45,9 @@ export interface ScrubTuning {
   /** Duration of one pass. A lower value detects corruption sooner but causes more reads. */
   readonly passMs: number;
   /** Delay between chunks of a body. */
-  readonly pieceMs: number;
+  readonly chunkDelayMs: number;
   /** Interval between saves of the progress file. */
-  readonly noteMs: number;
+  readonly saveIntervalMs: number;
 }
 
 export interface ScrubOptions extends ScrubTuning {
@@ -117,12 +117,12 @@ export class Scrub {
         }
         this.#cursor = null;
         await this.#saveProgress().catch(() => undefined);
-        await this.#sleep(registers === 0 ? EMPTY_POLL_MS : this.#options.pieceMs);
+        await this.#sleep(registers === 0 ? EMPTY_POLL_MS : this.#options.chunkDelayMs);
         continue;
       }
       const bytes = await this.#verify(key);
       this.#cursor = key;
-      if (elapsedMs(this.#savedAt, this.#deps.clock.monotonicNow()) >= this.#options.noteMs)
+      if (elapsedMs(this.#savedAt, this.#deps.clock.monotonicNow()) >= this.#options.saveIntervalMs)
         await this.#saveProgress().catch(() => undefined);
       // Cap the fraction: a record may exceed its nominal size, and the delay could then overflow the timer.
       const fraction = Math.min(1, (bytes + RECORD_BYTES) / (bodyBytes + RECORD_BYTES * registers + 1));
@@ -132,7 +132,7 @@ export class Scrub {
 
   async #verify(key: ObjectKey): Promise<number> {
     try {
-      const { bytes, isIntact } = await this.#deps.store.verify(key, () => this.#sleep(this.#options.pieceMs));
+      const { bytes, isIntact } = await this.#deps.store.verify(key, () => this.#sleep(this.#options.chunkDelayMs));
       if (this.#isStopped) return bytes;
       this.#deps.onVerified(isIntact ? 'ok' : 'corrupt');
       if (!isIntact) {
@@ -148,7 +148,7 @@ export class Scrub {
 
   async #verifyCheckpoints(): Promise<void> {
     const pause = async (): Promise<void> => {
-      await this.#sleep(this.#options.pieceMs);
+      await this.#sleep(this.#options.chunkDelayMs);
       if (this.#isStopped) throw new Error('the scrub was stopped');
     };
     try {
@@ -171,7 +171,7 @@ export class Scrub {
   }
 
   async #loadProgress(): Promise<void> {
-    const file = await openIfThere(this.#deps.disk, this.#path, 'read');
+    const file = await openIfExists(this.#deps.disk, this.#path, 'read');
     if (file === null) return;
     const text = (await file.read(0, MAX_PROGRESS_FILE_BYTES).finally(() => file.close())).toString('utf8').trim();
     const { after, lastPassAtMs } = JSON.parse(text) as { after?: unknown; lastPassAtMs?: unknown };
@@ -184,7 +184,7 @@ export class Scrub {
     this.#savedAt = this.#deps.clock.monotonicNow();
     const text = JSON.stringify({ after: this.#cursor, lastPassAtMs: this.#lastPassAtMs }).padEnd(128);
     const file =
-      (await openIfThere(this.#deps.disk, this.#path, 'update')) ?? (await this.#deps.disk.open(this.#path, 'create'));
+      (await openIfExists(this.#deps.disk, this.#path, 'update')) ?? (await this.#deps.disk.open(this.#path, 'create'));
     await file.write(0, [Buffer.from(`${text}\n`)]).finally(() => file.close());
   }
 }

@@ -46,10 +46,10 @@ export class StoreOperations {
   }
 
   end(op: StoreOperation, startedAt: MonotonicMs, isOk: boolean): void {
-    this.took(op, elapsedMs(startedAt, this.#clock.monotonicNow()), isOk);
+    this.observe(op, elapsedMs(startedAt, this.#clock.monotonicNow()), isOk);
   }
 
-  took(op: StoreOperation, durationMs: number, isOk: boolean): void {
+  observe(op: StoreOperation, durationMs: number, isOk: boolean): void {
     const labels = LABELS.get(op);
     this.#operations.add(1, isOk ? labels?.ok : labels?.error);
     this.#seconds.observe(durationMs / 1000, labels?.op);

@@ -18,12 +18,12 @@ import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import { BUCKET_COUNT } from './index/bucket-table.ts';
 import { checkpointName, isUnfinishedCheckpoint, parseCheckpointName } from './checkpoint/checkpoint-format.ts';
-import { readCheckpoint, type CheckpointRead } from './checkpoint/checkpoint-reader.ts';
+import { readCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
 import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
 import type { LogEnd } from './log/write-ahead-log.ts';
-import { recoverLog, type BatchBytes, type LogDamage } from './log/log-recovery.ts';
+import { recoverLog, type BatchBytes, type LogCorruption } from './log/log-recovery.ts';
 import { LogSegments } from './log/log-segments.ts';
-import { SegmentCensus } from './log/segment-census.ts';
+import { SegmentUsage } from './log/segment-usage.ts';
 import type { StoreState } from './store-state.ts';
 
 export interface StoreRecoveryDeps {
@@ -41,13 +41,13 @@ export interface StoreRecoveryOptions {
   readonly salt: Buffer;
 }
 
-export interface StoreRecovered {
+export interface RecoveredStore {
   readonly kind: 'recovered';
   readonly state: StoreState;
   readonly segments: LogSegments;
   readonly end: LogEnd;
   /** Live bytes per segment. */
-  readonly usage: SegmentCensus;
+  readonly usage: SegmentUsage;
   /** The checkpoint that was loaded, if any. */
   readonly checkpoint: Checkpoint | null;
   /** Whether a newer checkpoint exists but is corrupt. */
@@ -55,14 +55,15 @@ export interface StoreRecovered {
   /** Number of inline bodies that accepted records reference but that are corrupt or missing. */
   readonly lostBodies: number;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
-  readonly cutBytes: number | null;
+  readonly truncateTo: number | null;
   /** The final batch, to be rewritten (see log-recovery.ts). Null if no batch follows the checkpoint. */
   readonly lastBatch: BatchBytes | null;
   /** Files left by a crash, to be removed. */
   readonly leftovers: readonly string[];
 }
 
-export type StoreRecoveryOutcome = StoreRecovered | { readonly kind: 'newer'; readonly version: number } | LogDamage;
+export type StoreRecoveryOutcome =
+  RecoveredStore | { readonly kind: 'newer'; readonly version: number } | LogCorruption;
 
 /** Delay before retrying a failed read. */
 const READ_RETRY_MS = 1000;
@@ -80,8 +81,8 @@ export async function recoverStore(
     .filter((position) => position !== null)
     .sort((a, b) => b - a);
   const unfinished = names.filter(isUnfinishedCheckpoint).map((name) => `${directory}/${name}`);
-  let corruption: LogDamage | null = null;
-  const from = (state: StoreState, start: CheckpointRead | null): ReplayPlan => ({
+  let corruption: LogCorruption | null = null;
+  const from = (state: StoreState, start: LoadedCheckpoint | null): ReplayPlan => ({
     state,
     start,
     unfinished,
@@ -92,7 +93,7 @@ export async function recoverStore(
     const file = `${directory}/${checkpointName(position)}`;
     const state = deps.newState();
     const read = await readCheckpoint(
-      { disk, pause: createRetryDelay(clock) },
+      { disk, delay: createRetryDelay(clock) },
       file,
       options,
       state,
@@ -118,7 +119,7 @@ export async function recoverStore(
 interface ReplayPlan {
   readonly state: StoreState;
   /** Null to replay from the start of the log. */
-  readonly start: CheckpointRead | null;
+  readonly start: LoadedCheckpoint | null;
   readonly unfinished: readonly string[];
   /** Whether a newer checkpoint exists but is corrupt. */
   readonly isOutdated: boolean;
@@ -137,7 +138,7 @@ async function replayLog(
   const { disk, clock } = deps;
   const { state, start, unfinished, isOutdated, mayLackBodies } = from;
   const recovered = await recoverLog(
-    { disk, pause: createRetryDelay(clock) },
+    { disk, retryDelay: createRetryDelay(clock) },
     options,
     start,
     (record, at, bodyBytes) => {
@@ -145,13 +146,13 @@ async function replayLog(
     },
   );
   if (recovered.kind !== 'recovered') return recovered;
-  const { end, cutBytes: truncateTo, lastBatch, corruptBodies } = recovered;
+  const { end, truncateTo, lastBatch, corruptBodies } = recovered;
   state.names.seal();
   const segments = new LogSegments(recovered.segments);
   let usage = computeSegmentUsage(state, segments);
   let lostBodies = 0;
   if (corruptBodies.size > 0 || (mayLackBodies && usage.dangling !== null)) {
-    lostBodies = state.forgetBodiesAt((at) => corruptBodies.has(at) || (mayLackBodies && segments.find(at) === null));
+    lostBodies = state.markBodiesLost((at) => corruptBodies.has(at) || (mayLackBodies && segments.find(at) === null));
     usage = computeSegmentUsage(state, segments);
   }
   if (usage.dangling !== null) {
@@ -170,18 +171,18 @@ async function replayLog(
     checkpoint,
     isOutdated,
     lostBodies,
-    cutBytes: truncateTo,
+    truncateTo,
     lastBatch,
     leftovers,
   };
 }
 
-function computeSegmentUsage(state: StoreState, segments: LogSegments): SegmentCensus {
-  const usage = new SegmentCensus(segments);
+function computeSegmentUsage(state: StoreState, segments: LogSegments): SegmentUsage {
+  const usage = new SegmentUsage(segments);
   const { index } = state;
   for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
-    usage.addEntries(index.entriesOf(bucket));
-  for (const { at, size } of state.stagedNow().locations) usage.addBody(at, size);
+    usage.addEntries(index.readBucket(bucket));
+  for (const { at, size } of state.snapshotStaged().locations) usage.addBody(at, size);
   return usage;
 }
 

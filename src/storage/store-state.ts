@@ -9,22 +9,22 @@ import type { BodyLimits } from '../common/domain/body-limits.ts';
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
 import type { BodyId } from '../common/domain/ids.ts';
-import type { ObjectKey, RingArc } from '../common/domain/ring-position.ts';
+import type { ObjectKey, TokenRange } from '../common/domain/ring-position.ts';
 import {
   BUCKET_COUNT,
-  bucketOfAligned,
-  bucketOfKey,
-  bucketsOf,
-  spansOf,
-  wholeBucketsOf,
+  positionToBucket,
+  keyToBucket,
+  findOverlappingBuckets,
+  toSpans,
+  findContainedBuckets,
 } from './index/bucket-table.ts';
 import { WatermarkMap } from './index/watermark-map.ts';
-import { addDigest, digestOf, DIGEST_WORDS, PAGE_BUCKETS, PAGE_COUNT } from './index/hash-tree.ts';
-import { visitStretches } from './index/hash-stretches.ts';
-import { namesOf, visitPlaces, type IndexEntry } from './index/entry-format.ts';
+import { addDigest, computeRegisterDigest, DIGEST_WORDS, PAGE_BUCKETS, PAGE_COUNT } from './index/hash-tree.ts';
+import { visitIntervals } from './index/hash-intervals.ts';
+import { readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
 import { KeyIndex } from './index/key-index.ts';
-import { keyOfName, objectKey } from '../common/domain/hasher.ts';
-import type { Appended } from './log/write-ahead-log.ts';
+import { computeObjectKey, objectKey } from '../common/domain/hasher.ts';
+import type { AppendResult } from './log/write-ahead-log.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { NameIndex } from './index/name-index.ts';
@@ -67,7 +67,7 @@ export class StoreState {
   constructor(options: StoreStateOptions) {
     this.#keyBits = options.keyBits;
     this.names = new NameIndex({
-      keyOf: (name) => keyOfName(name, options.keyBits),
+      hashName: (name) => computeObjectKey(name, options.keyBits),
       isLive: (key) => this.index.isAccepted(key),
     });
     this.#staged = new StagedBodies({
@@ -80,7 +80,7 @@ export class StoreState {
   }
 
   /** Applies a record. `at` is its location in the log and `bodyBytes` the size of its inline body. */
-  apply(record: LogRecord, at: Appended, bodyBytes: number, now: MonotonicMs): void {
+  apply(record: LogRecord, at: AppendResult, bodyBytes: number, now: MonotonicMs): void {
     this.#applyRecord(record, at, bodyBytes, now);
     if (this.#unsweptNames === 0) return;
     const names = Math.min(this.#unsweptNames, SWEEP_BATCH_SIZE);
@@ -88,7 +88,7 @@ export class StoreState {
     this.#unsweptNames = this.#unsweptBlocks > 0 ? this.#unsweptNames - names : 0;
   }
 
-  #applyRecord(record: LogRecord, at: Appended, bodyBytes: number, now: MonotonicMs): void {
+  #applyRecord(record: LogRecord, at: AppendResult, bodyBytes: number, now: MonotonicMs): void {
     switch (record.kind) {
       case 'promise': {
         const promised = this.index.find(record.key)?.promised ?? ZERO_BALLOT;
@@ -109,7 +109,8 @@ export class StoreState {
         this.#staged.add(record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       case 'watermark':
-        for (const buckets of bucketsOf(record.range, this.#keyBits)) this.watermarks.raise(buckets, record.watermark);
+        for (const buckets of findOverlappingBuckets(record.range, this.#keyBits))
+          this.watermarks.raise(buckets, record.watermark);
         return;
       case 'release':
         for (const key of record.keys) this.#removeRegister(key);
@@ -117,7 +118,7 @@ export class StoreState {
       case 'purge':
         for (const { key, ballot } of record.entries) {
           this.#removeRegister(key);
-          const bucket = bucketOfKey(key);
+          const bucket = keyToBucket(key);
           this.watermarks.raise({ first: bucket, last: bucket }, ballot);
         }
         return;
@@ -129,13 +130,13 @@ export class StoreState {
         this.node.slot = record.slot;
         return;
       case 'caught-up':
-        this.node.setCaught(record.epoch, record.rangeEnds);
+        this.node.setCaughtUpRanges(record.epoch, record.rangeEnds);
         return;
       case 'promised-bootstrap':
-        this.node.promisedFounder = record.bootstrapNode;
+        this.node.promisedBootstrapNode = record.bootstrapNode;
         return;
       case 'peer-position':
-        this.node.remember(record.peer, record.boot, record.position);
+        this.node.recordPeerPosition(record.peer, record.boot, record.position);
         return;
       case 'abandon-layout':
         this.node.abandonLayout(record.clusterId);
@@ -154,8 +155,8 @@ export class StoreState {
   }
 
   /** Returns a snapshot of the staged bodies, oldest first. */
-  stagedNow(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
-    return this.#staged.now();
+  snapshotStaged(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
+    return this.#staged.snapshot();
   }
 
   /** Loads a staged body from a checkpoint. */
@@ -164,7 +165,7 @@ export class StoreState {
   }
 
   /** Locates a body that is staged or referenced by the key's accepted record. Returns null if it is not stored. */
-  bodyLocation(key: ObjectKey, bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
+  locateBody(key: ObjectKey, bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
     const staged = this.#staged.get(bodyId, now);
     if (staged !== null) return staged;
     const entry = this.index.find(key);
@@ -175,32 +176,33 @@ export class StoreState {
 
   /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
   isBodyAt(key: ObjectKey | null, bodyId: BodyId, at: number): boolean {
-    if (this.#staged.locationOf(bodyId)?.at === at) return true;
+    if (this.#staged.peek(bodyId)?.at === at) return true;
     const entry = key === null ? null : this.index.find(key);
     return entry !== null && entry.bodyId === bodyId && entry.bodyAt === at;
   }
 
   /** Marks a corrupt or missing body as not stored. `key` is null for a staged body. */
-  forgetBody(key: ObjectKey | null, bodyId: BodyId, at: number): void {
-    if (this.#staged.locationOf(bodyId)?.at === at) this.#staged.delete(bodyId);
+  markBodyLost(key: ObjectKey | null, bodyId: BodyId, at: number): void {
+    if (this.#staged.peek(bodyId)?.at === at) this.#staged.delete(bodyId);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyAt(key, 0);
   }
 
   /** Marks the inline bodies at matching positions as not stored. Returns how many belonged to accepted records. */
-  forgetBodiesAt(isLost: (at: number) => boolean): number {
+  markBodiesLost(isLost: (at: number) => boolean): number {
     const lost: { readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly at: number }[] = [];
     for (const [bodyId, { at }] of this.#staged.entries()) {
       if (at !== BODY_IN_FILE && isLost(at)) lost.push({ key: null, bodyId, at });
     }
     const stagedCount = lost.length;
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
-      const entries = this.index.entriesOf(bucket);
-      visitPlaces(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, entryAt) => {
-        if (bodyAt > BODY_IN_FILE && isLost(bodyAt)) lost.push({ ...namesOf(bucket, entries, entryAt), at: bodyAt });
+      const entries = this.index.readBucket(bucket);
+      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, entryAt) => {
+        if (bodyAt > BODY_IN_FILE && isLost(bodyAt))
+          lost.push({ ...readEntryIds(bucket, entries, entryAt), at: bodyAt });
       });
     }
-    for (const { key, bodyId, at } of lost) this.forgetBody(key, bodyId, at);
+    for (const { key, bodyId, at } of lost) this.markBodyLost(key, bodyId, at);
     return lost.length - stagedCount;
   }
 
@@ -210,7 +212,7 @@ export class StoreState {
   }
 
   /** Returns and clears the body files that became unreferenced since the last call. */
-  takeUnnamed(): readonly BodyId[] {
+  takeUnreferenced(): readonly BodyId[] {
     if (this.#unreferenced.size === 0) return NO_BODIES;
     const unreferenced = [...this.#unreferenced];
     this.#unreferenced = new Set();
@@ -223,14 +225,14 @@ export class StoreState {
   }
 
   /** Maps each body that has its own file to the referencing key, or to null if it is staged. */
-  bodiesInFiles(): ReadonlyMap<BodyId, ObjectKey | null> {
+  listBodyFiles(): ReadonlyMap<BodyId, ObjectKey | null> {
     const bodies = new Map<BodyId, ObjectKey | null>();
     for (const [bodyId, { at }] of this.#staged.entries()) if (at === BODY_IN_FILE) bodies.set(bodyId, null);
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
-      const entries = this.index.entriesOf(bucket);
-      visitPlaces(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, at) => {
+      const entries = this.index.readBucket(bucket);
+      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, at) => {
         if (bodyAt !== BODY_IN_FILE) return;
-        const { key, bodyId } = namesOf(bucket, entries, at);
+        const { key, bodyId } = readEntryIds(bucket, entries, at);
         bodies.set(bodyId, key);
       });
     }
@@ -244,19 +246,19 @@ export class StoreState {
 
   /** Returns the watermark of the key's bucket. */
   watermark(key: ObjectKey): Ballot {
-    return this.watermarks.get(bucketOfKey(key));
+    return this.watermarks.get(keyToBucket(key));
   }
 
   /** Returns the highest watermark among the buckets that overlap the token range. */
-  watermarkOf(range: RingArc): Ballot {
-    return bucketsOf(range, this.#keyBits)
-      .map((buckets) => this.watermarks.highestOf(buckets))
+  getRangeWatermark(range: TokenRange): Ballot {
+    return findOverlappingBuckets(range, this.#keyBits)
+      .map((buckets) => this.watermarks.getMax(buckets))
       .reduce(maxBallot);
   }
 
-  scan(range: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
     const entries: ScanEntry[] = [];
-    const result = this.walk(range, after, (key, entry) => {
+    const result = this.visitRange(range, after, (key, entry) => {
       if (entries.length === limit) return 'stop';
       entries.push({ key, ...toHead(entry) });
       return 'continue';
@@ -270,7 +272,7 @@ export class StoreState {
     limit: number,
   ): ReturnType<RegisterStore['scanNames']> {
     const entries: NamedEntry[] = [];
-    const result = this.names.walk(prefix, from, ({ name, key }) => {
+    const result = this.names.scan(prefix, from, ({ name, key }) => {
       const entry = this.index.find(key);
       if (entry === null || entry.kind === 'none') return 'continue';
       if (entries.length === limit) return 'stop';
@@ -282,14 +284,14 @@ export class StoreState {
   }
 
   scanTombstones(
-    range: RingArc,
+    range: TokenRange,
     after: ObjectKey | null,
     maxScanned: number,
   ): ReturnType<RegisterStore['scanTombstones']> {
     const entries: TombstoneEntry[] = [];
     let remaining = maxScanned;
     let last: ObjectKey | null = null;
-    const result = this.walk(range, after, (key, { kind, accepted, version }) => {
+    const result = this.visitRange(range, after, (key, { kind, accepted, version }) => {
       if (remaining-- === 0) return 'stop';
       last = key;
       if (kind === 'tombstone') entries.push({ key, accepted, version });
@@ -309,30 +311,30 @@ export class StoreState {
   }
 
   /** Visits the keys of the token range after the cursor, clockwise, until `visit` returns 'stop'. */
-  walk(
-    range: RingArc,
+  visitRange(
+    range: TokenRange,
     after: ObjectKey | null,
     visit: (key: ObjectKey, entry: IndexEntry) => 'continue' | 'stop',
   ): 'end' | 'stopped' {
-    let spans = spansOf(range, this.#keyBits);
+    let spans = toSpans(range, this.#keyBits);
     if (after !== null) {
       const position = parseInt(after.slice(0, 12), 16);
       const spanIndex = spans.findIndex(({ first, last }) => position >= first && position <= last);
       spans = spans.slice(Math.max(0, spanIndex));
     }
     for (const [index, span] of spans.entries()) {
-      if (this.index.walk(span, index === 0 ? after : null, visit) === 'stopped') return 'stopped';
+      if (this.index.scan(span, index === 0 ? after : null, visit) === 'stopped') return 'stopped';
     }
     return 'end';
   }
 
   /** Returns the digests of non-overlapping token ranges: one per page or, if `page` is given, one per bucket in it. */
-  digests(ranges: readonly RingArc[], page: number | null): Uint32Array {
+  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
     const { tree } = this.index;
     const digests = new Uint32Array((page === null ? PAGE_COUNT : PAGE_BUCKETS) * DIGEST_WORDS);
     const toChildIndex = (bucket: number): number => (page === null ? bucket >>> 8 : bucket & 255);
-    visitStretches(
-      ranges.flatMap((range) => spansOf(range, this.#keyBits)),
+    visitIntervals(
+      ranges.flatMap((range) => toSpans(range, this.#keyBits)),
       page,
       {
         page:
@@ -345,9 +347,9 @@ export class StoreState {
           tree.addBucket(number, digests, toChildIndex(number));
         },
         part: (span) => {
-          this.index.walk(span, null, (key, { kind, accepted }) => {
+          this.index.scan(span, null, (key, { kind, accepted }) => {
             if (kind !== 'none')
-              addDigest(digestOf(key, accepted), 0, digests, toChildIndex(bucketOfAligned(span.first)));
+              addDigest(computeRegisterDigest(key, accepted), 0, digests, toChildIndex(positionToBucket(span.first)));
             return 'continue';
           });
         },
@@ -357,21 +359,21 @@ export class StoreState {
   }
 
   /** Counts the live objects in the token ranges. */
-  objectsIn(ranges: readonly RingArc[]): number {
+  countObjects(ranges: readonly TokenRange[]): number {
     const { tree } = this.index;
     let objects = 0;
-    visitStretches(
-      ranges.flatMap((range) => spansOf(range, this.#keyBits)),
+    visitIntervals(
+      ranges.flatMap((range) => toSpans(range, this.#keyBits)),
       null,
       {
         page: (number) => {
-          objects += tree.objectsInPage(number);
+          objects += tree.countPageObjects(number);
         },
         bucket: (number) => {
-          objects += tree.objectsInBucket(number);
+          objects += tree.countBucketObjects(number);
         },
         part: (span) => {
-          this.index.walk(span, null, (_key, { kind }) => {
+          this.index.scan(span, null, (_key, { kind }) => {
             if (kind === 'object') objects++;
             return 'continue';
           });
@@ -381,7 +383,7 @@ export class StoreState {
     return objects;
   }
 
-  #accept(record: LogRecord & { kind: 'accept' }, at: Appended): void {
+  #accept(record: LogRecord & { kind: 'accept' }, at: AppendResult): void {
     const { key, ballot: accepted, bodyAt, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
     const replaced = this.index.setAccepted(key, {
@@ -401,7 +403,7 @@ export class StoreState {
   }
 
   #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
-    if (this.#staged.locationOf(bodyId)?.at === from) this.#staged.move(bodyId, to);
+    if (this.#staged.peek(bodyId)?.at === from) this.#staged.move(bodyId, to);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry !== null && entry.bodyId === bodyId && entry.bodyAt === from)
       this.index.setBodyAt(key, to);
@@ -422,10 +424,10 @@ export class StoreState {
    * Drops the registers in the ranges. Their bodies become staged, as a cache. Only fully covered buckets lose their
    * watermark.
    */
-  #discard(ranges: readonly RingArc[], now: MonotonicMs): void {
+  #discard(ranges: readonly TokenRange[], now: MonotonicMs): void {
     const discarded: ObjectKey[] = [];
     for (const range of ranges) {
-      this.walk(range, null, (key, entry) => {
+      this.visitRange(range, null, (key, entry) => {
         discarded.push(key);
         if (entry.bodyId !== null && entry.bodyAt !== 0)
           this.#staged.add(entry.bodyId, { at: entry.bodyAt, size: entry.size }, now);
@@ -434,7 +436,7 @@ export class StoreState {
     }
     for (const key of discarded) this.index.remove(key);
     this.#scheduleSweep(discarded.length);
-    for (const buckets of wholeBucketsOf(ranges, this.#keyBits)) this.watermarks.clear(buckets);
+    for (const buckets of findContainedBuckets(ranges, this.#keyBits)) this.watermarks.clear(buckets);
   }
 }
 

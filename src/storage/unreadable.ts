@@ -2,27 +2,28 @@
  * Handling of media errors. A bad sector fails with EIO permanently, but a single EIO may be a transient cable or
  * controller fault. A read is therefore retried once after a delay, and a second EIO is treated as corruption.
  */
-import { codeOf } from './bodies/body-disk.ts';
+import { getDiskErrorCode } from './bodies/disk-errors.ts';
 
 export function isUnreadable(error: unknown): boolean {
   return (
-    codeOf(error) === 'EIO' || (error instanceof Error && error.cause !== undefined && codeOf(error.cause) === 'EIO')
+    getDiskErrorCode(error) === 'EIO' ||
+    (error instanceof Error && error.cause !== undefined && getDiskErrorCode(error.cause) === 'EIO')
   );
 }
 
 /** Reads with one retry. Returns null if both attempts fail with EIO; other errors propagate. */
-export async function readTwice<T>(read: () => Promise<T>, retryDelay: () => Promise<void>): Promise<T | null> {
+export async function readWithRetry<T>(read: () => Promise<T>, retryDelay: () => Promise<void>): Promise<T | null> {
   try {
     return await read();
   } catch (error) {
     if (!isUnreadable(error)) throw error;
   }
   await retryDelay();
-  return unlessUnreadable(read());
+  return catchUnreadable(read());
 }
 
 /** Returns null if the read fails with EIO; other errors propagate. */
-export async function unlessUnreadable<T>(pendingRead: Promise<T>): Promise<T | null> {
+export async function catchUnreadable<T>(pendingRead: Promise<T>): Promise<T | null> {
   try {
     return await pendingRead;
   } catch (error) {

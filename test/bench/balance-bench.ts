@@ -3,9 +3,9 @@
  * settings, and the cost of key lookups.
  */
 import type { NodeId } from '../../src/common/domain/ids.ts';
-import { preferenceList } from '../../src/cluster/ring/preference-list.ts';
+import { buildPreferenceList } from '../../src/cluster/ring/preference-list.ts';
 import { allocateTokens, type WeightedMember } from '../../src/cluster/ring/token-allocation.ts';
-import { tokenRing } from '../../src/cluster/ring/token-ring.ts';
+import { buildTokenRing } from '../../src/cluster/ring/token-ring.ts';
 import { hasher } from '../../src/common/domain/hasher.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
 import type { Report } from './report.ts';
@@ -24,24 +24,24 @@ export function runBalanceBench(report: Report): void {
     members.push({ ...joiningNode, tokens: allocateTokens(joiningNode, members, OPTIONS) });
     if (![5, 10, 30].includes(members.length)) continue;
     report({
-      what: `balance of ${members.length} nodes: max/mean replicas per node`,
+      label: `balance of ${members.length} nodes: max/mean replicas per node`,
       perSecond: measureBalance(members),
     });
   }
-  const ring = tokenRing(members);
+  const ring = buildTokenRing(members);
   benchLookups(report, 'hash key to ring position, ops/s', (i) => hasher(`bench/${i}`, 48));
   benchLookups(report, 'hash key to index key, ops/s', (i) => objectKey(`bench/${i}`, 48));
   benchLookups(report, 'preference list (30 nodes, 480 tokens), ops/s', (i) =>
-    preferenceList(ring, hasher(`bench/${i}`, 48), 3),
+    buildPreferenceList(ring, hasher(`bench/${i}`, 48), 3),
   );
 }
 
 /** Returns max/mean replicas per node over a sample of 200,000 keys. */
 function measureBalance(members: readonly WeightedMember[]): number {
-  const ring = tokenRing(members);
+  const ring = buildTokenRing(members);
   const replicaCounts = new Map<NodeId, number>();
   for (let i = 0; i < 200_000; i++) {
-    for (const id of preferenceList(ring, hasher(`name-${i}`, 48), Math.min(3, members.length)))
+    for (const id of buildPreferenceList(ring, hasher(`name-${i}`, 48), Math.min(3, members.length)))
       replicaCounts.set(id, (replicaCounts.get(id) ?? 0) + 1);
   }
   const counts = [...replicaCounts.values()];
@@ -53,5 +53,5 @@ function benchLookups(report: Report, label: string, run: (i: number) => unknown
   for (let i = 0; i < 20_000; i++) run(i);
   const startMs = performance.now();
   for (let i = 0; i < count; i++) run(i);
-  report({ what: label, perSecond: count / ((performance.now() - startMs) / 1000) });
+  report({ label, perSecond: count / ((performance.now() - startMs) / 1000) });
 }

@@ -12,7 +12,8 @@ export class BulkClient {
   #status = 0;
   #bodyBytesLeft = -1;
   #bodyBytes = 0;
-  #pending: { readonly resolve: (response: BulkAnswer) => void; readonly reject: (error: Error) => void } | null = null;
+  #pending: { readonly resolve: (response: BulkResponse) => void; readonly reject: (error: Error) => void } | null =
+    null;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
@@ -45,7 +46,7 @@ export class BulkClient {
   }
 
   /** Sends the chunks as one body, respecting backpressure. */
-  async put(path: string, chunks: readonly Buffer[]): Promise<BulkAnswer> {
+  async put(path: string, chunks: readonly Buffer[]): Promise<BulkResponse> {
     const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     const response = this.#expectResponse();
     this.#socket.write(
@@ -65,7 +66,7 @@ export class BulkClient {
     return await response;
   }
 
-  async get(path: string): Promise<BulkAnswer> {
+  async get(path: string): Promise<BulkResponse> {
     const response = this.#expectResponse();
     this.#socket.write(`GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
     return await response;
@@ -99,7 +100,7 @@ export class BulkClient {
     this.#pending = null;
   }
 
-  #expectResponse(): Promise<BulkAnswer> {
+  #expectResponse(): Promise<BulkResponse> {
     this.#head = '';
     this.#bodyBytesLeft = -1;
     this.#bodyBytes = 0;
@@ -109,7 +110,7 @@ export class BulkClient {
   }
 }
 
-export interface BulkAnswer {
+export interface BulkResponse {
   readonly status: number;
   /** Body length. */
   readonly bytes: number;

@@ -5,12 +5,12 @@
  */
 import { median } from './median.ts';
 import { peakResidentMiB } from '../support/process-memory.ts';
-import { processorSeconds } from '../support/process-time.ts';
+import { readCpuSeconds } from '../support/process-time.ts';
 import { RealRing } from '../support/real-ring.ts';
 import { etcdGetRequest, etcdPutRequest, startEtcd, type Etcd } from './etcd.ts';
 import { runLoad, type LoadTarget } from './http-load.ts';
 import { putAndGetFiles, writePlainFiles } from './large-files.ts';
-import { getRequest, putRequest, rawServer, type RawServer } from './small-objects.ts';
+import { getRequest, putRequest, startRawServer, type RawServer } from './small-objects.ts';
 
 const SYSTEMS = ['dht', 'local files', 'node:http', 'etcd'] as const;
 type System = (typeof SYSTEMS)[number];
@@ -32,7 +32,7 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
   let etcd: Etcd | null = null;
   try {
     await ring.startStable(3);
-    raw = await rawServer();
+    raw = await startRawServer();
     etcd = await startEtcd();
     if (etcd === null) console.log('Skipping etcd: not found on the PATH');
     const pids = ring.nodes.map((node) => node.process?.pid ?? 0);
@@ -67,7 +67,7 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
 async function measureSmall(server: Server, seconds: number, measurements: Measurements): Promise<void> {
   const { system, targets, pids } = server;
   const totalCpuSeconds = async (): Promise<number> =>
-    (await Promise.all(pids.map(processorSeconds))).reduce((sum, value) => sum + value, 0);
+    (await Promise.all(pids.map(readCpuSeconds))).reduce((sum, value) => sum + value, 0);
   const measure = async (kind: string, concurrency: number, request: (i: number) => Buffer): Promise<number> => {
     const before = await totalCpuSeconds();
     const result = await runLoad(targets, { concurrency, seconds, request, expectStatus: [200, 201] });

@@ -7,9 +7,9 @@ import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { freePorts, until } from '../support/real-ring.ts';
+import { reservePorts, until } from '../support/real-ring.ts';
 import type { LoadTarget } from './http-load.ts';
-import { BODY, NAMES } from './small-objects.ts';
+import { BODY, KEY_COUNT } from './small-objects.ts';
 
 const MEMBERS = 3;
 const VALUE = BODY.toString('base64');
@@ -24,7 +24,7 @@ export interface Etcd {
 export async function startEtcd(): Promise<Etcd | null> {
   if (spawnSync('etcd', ['--version']).status !== 0) return null;
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-etcd-'));
-  const ports = await freePorts(2 * MEMBERS);
+  const ports = await reservePorts(2 * MEMBERS);
   const members = Array.from({ length: MEMBERS }, (_, i) => ({
     name: `m${i}`,
     port: ports[i] as number,
@@ -73,9 +73,10 @@ const post = (route: string, body: object): Buffer => {
 };
 const encodeKey = (i: number): string => Buffer.from(`bench/${i}`).toString('base64');
 
-export const etcdPutRequest = (i: number): Buffer => post('/v3/kv/put', { key: encodeKey(i % NAMES), value: VALUE });
+export const etcdPutRequest = (i: number): Buffer =>
+  post('/v3/kv/put', { key: encodeKey(i % KEY_COUNT), value: VALUE });
 
 export const etcdGetRequest =
   (written: number) =>
   (i: number): Buffer =>
-    post('/v3/kv/range', { key: encodeKey(i % Math.min(written, NAMES)) });
+    post('/v3/kv/range', { key: encodeKey(i % Math.min(written, KEY_COUNT)) });

@@ -1,6 +1,6 @@
 /** Measures the CPU usage of an idle three-node cluster. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { processorSeconds } from '../support/process-time.ts';
+import { readCpuSeconds } from '../support/process-time.ts';
 import { RealRing } from '../support/real-ring.ts';
 import type { Report } from './report.ts';
 
@@ -11,7 +11,7 @@ const MINUTES = 2;
 export async function runIdleBench(report: Report): Promise<void> {
   const cluster = await RealRing.create({ isBuilt: true });
   const totalCpuSeconds = async (): Promise<number> =>
-    (await Promise.all(cluster.nodes.map((node) => processorSeconds(node.process?.pid ?? 0)))).reduce((a, b) => a + b);
+    (await Promise.all(cluster.nodes.map((node) => readCpuSeconds(node.process?.pid ?? 0)))).reduce((a, b) => a + b);
   try {
     await cluster.startStable(3);
     console.log(`waiting ${SETTLE_MS / 1000} s for the nodes to settle, then measuring for ${MINUTES} minutes`);
@@ -19,7 +19,7 @@ export async function runIdleBench(report: Report): Promise<void> {
     const before = await totalCpuSeconds();
     await sleep(MINUTES * 60_000);
     report({
-      what: 'idle: CPU seconds per minute, three nodes',
+      label: 'idle: CPU seconds per minute, three nodes',
       perSecond: ((await totalCpuSeconds()) - before) / MINUTES,
     });
   } finally {

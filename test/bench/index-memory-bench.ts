@@ -6,9 +6,9 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Ballot } from '../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import { keyOfName } from '../../src/common/domain/hasher.ts';
+import { computeObjectKey } from '../../src/common/domain/hasher.ts';
 import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
-import { indexBytes } from '../../src/storage/index/index-budget.ts';
+import { estimateIndexBytes } from '../../src/storage/index/index-budget.ts';
 import { KeyIndex } from '../../src/storage/index/key-index.ts';
 import { NameIndex } from '../../src/storage/index/name-index.ts';
 import type { Report } from './report.ts';
@@ -18,7 +18,7 @@ const BALLOT: Ballot = { epoch: 1, hlc: 1_700_000_000_000 * 1024, nodeId: 'a'.re
 
 const KEY_PATTERNS: Readonly<Record<string, (n: number) => string>> = {
   'photos/2026/12/IMG_000001.jpg': (n) => `photos/2026/12/IMG_${String(n).padStart(6, '0')}.jpg`,
-  'random 40-digit keys': (n) => keyOfName(String(n), 48),
+  'random 40-digit keys': (n) => computeObjectKey(String(n), 48),
 };
 
 export function runIndexMemoryBench(report: Report): void {
@@ -36,9 +36,9 @@ export function runIndexMemoryBench(report: Report): void {
       const indexes = fill(count, makeName);
       retained.push(indexes);
       report({
-        what: `${count} ${pattern}: resident bytes per key`,
+        label: `${count} ${pattern}: resident bytes per key`,
         perSecond: (residentBytes() - before) / count,
-        budget: indexBytes(indexes) / count,
+        budget: estimateIndexBytes(indexes) / count,
       });
     }
   }
@@ -46,11 +46,11 @@ export function runIndexMemoryBench(report: Report): void {
 
 function fill(count: number, makeName: (n: number) => string): { readonly index: KeyIndex; readonly names: NameIndex } {
   const index = new KeyIndex();
-  const names = new NameIndex({ keyOf: (name) => keyOfName(name, 48), isLive: () => true });
+  const names = new NameIndex({ hashName: (name) => computeObjectKey(name, 48), isLive: () => true });
   names.seal();
   for (let n = 0; n < count; n++) {
     const name = makeName(n);
-    const key = keyOfName(name, 48);
+    const key = computeObjectKey(name, 48);
     const body = { bodyId: key.slice(0, 32) as BodyId, bodyAt: 1000 * n + 100, size: 1000 };
     index.setAccepted(key, {
       ...NOTHING_ACCEPTED,

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
-import { copiedBytes, fill, lack, objectsOf, untilPolled } from './filled-ring.ts';
+import { sumStreamedBytes, uploadObjects, findPendingWork, planObjects, pollUntil } from './dataset.ts';
 import { runLoad, type LoadResult } from './http-load.ts';
 import { writePlainFiles } from './large-files.ts';
 import type { Report } from './report.ts';
@@ -30,11 +30,15 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
     const bootstrapNode = await cluster.startNew([]);
     for (let i = 1; i < MEMBERS; i++) await cluster.startNew([bootstrapNode]);
     const members = [...cluster.nodes];
-    await until(async () => (await lack(members, MEMBERS)) === null, 60_000, 'the cluster is fully replicated');
-    await fill(members, objectsOf(gib * GIB));
+    await until(
+      async () => (await findPendingWork(members, MEMBERS)) === null,
+      60_000,
+      'the cluster is fully replicated',
+    );
+    await uploadObjects(members, planObjects(gib * GIB));
     const plain = await writePlainFiles(PLAIN_SECONDS);
     const diskRate = plain.megabytesPerSecond * PLAIN_COPIES;
-    report({ what: 'join: raw disk write + fsync, MB/s', perSecond: diskRate });
+    report({ label: 'join: raw disk write + fsync, MB/s', perSecond: diskRate });
 
     const targets = members.map(({ httpPort }) => ({ port: httpPort }));
     const get = getRequest(CLIENT_KEY_COUNT);
@@ -55,7 +59,7 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
     });
     await runClients(BASELINE_SECONDS / 2);
     const baseline = await runClients(BASELINE_SECONDS);
-    report({ what: 'join: client ops/s before the join', ...baseline });
+    report({ label: 'join: client ops/s before the join', ...baseline });
 
     const rounds: LoadResult[] = [];
     let isJoined = false;
@@ -65,17 +69,21 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
     const rate = await measureJoinRate(cluster, bootstrapNode);
     isJoined = true;
     await clientLoop;
-    report({ what: 'join: MB/s to the new node', perSecond: rate, ratioToRaw: rate / diskRate });
+    report({ label: 'join: MB/s to the new node', perSecond: rate, ratioToRaw: rate / diskRate });
     const slowestRound = findSlowest(rounds);
-    report({ what: 'join: client ops/s in the slowest second', ...slowestRound });
+    report({ label: 'join: client ops/s in the slowest second', ...slowestRound });
     const medians = rounds.map(({ p50Ms }) => p50Ms).sort((a, b) => a - b);
     report({
-      what: 'join: median client latency, during / before',
+      label: 'join: median client latency, during / before',
       perSecond: (medians[Math.floor(medians.length / 2)] ?? NaN) / baseline.p50Ms,
     });
     await sleep(THROTTLE_EXPIRY_MS);
     const idleRate = await measureJoinRate(cluster, bootstrapNode);
-    report({ what: 'join: MB/s to a new node, without clients', perSecond: idleRate, ratioToRaw: idleRate / diskRate });
+    report({
+      label: 'join: MB/s to a new node, without clients',
+      perSecond: idleRate,
+      ratioToRaw: idleRate / diskRate,
+    });
   } finally {
     await cluster.stop();
   }
@@ -86,10 +94,10 @@ async function measureJoinRate(cluster: RealRing, seed: RealNode): Promise<numbe
   const startMs = performance.now();
   const newNode = await cluster.startNew([seed]);
   // Poll only the new node while it streams. Polling all nodes would generate more load than the clients.
-  await untilPolled(async () => (await newNode.view()).progress === null, JOIN_TIMEOUT_MS);
-  await untilPolled(async () => (await lack(cluster.nodes, cluster.nodes.length)) === null, JOIN_TIMEOUT_MS);
+  await pollUntil(async () => (await newNode.view()).progress === null, JOIN_TIMEOUT_MS);
+  await pollUntil(async () => (await findPendingWork(cluster.nodes, cluster.nodes.length)) === null, JOIN_TIMEOUT_MS);
   const seconds = (performance.now() - startMs) / 1000;
-  return (await copiedBytes([newNode])) / 1e6 / seconds;
+  return (await sumStreamedBytes([newNode])) / 1e6 / seconds;
 }
 
 function findSlowest(rounds: readonly LoadResult[]): LoadResult {

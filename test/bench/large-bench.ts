@@ -15,7 +15,7 @@ const RESIDENT_BUDGET_MIB = 300;
 export async function runLargeBench(report: Report): Promise<void> {
   const baseline = await writePlainFiles(SECONDS);
   report({
-    what: 'baseline: write + fsync three 64 MiB files, MB/s',
+    label: 'baseline: write + fsync three 64 MiB files, MB/s',
     concurrency: IN_FLIGHT,
     perSecond: baseline.megabytesPerSecond,
   });
@@ -29,7 +29,7 @@ async function benchCluster(isInsecure: boolean, baseline: Rate, report: Report)
     await cluster.startStable(3);
     const { put, get } = await putAndGetFiles(cluster, SECONDS);
     report({
-      what: `${label}: put 64 MiB, MB/s`,
+      label: `${label}: put 64 MiB, MB/s`,
       concurrency: IN_FLIGHT,
       perSecond: put.megabytesPerSecond,
       failures: put.failures,
@@ -37,7 +37,7 @@ async function benchCluster(isInsecure: boolean, baseline: Rate, report: Report)
       budget: BUDGET.put,
     });
     report({
-      what: `${label}: get 64 MiB, MB/s`,
+      label: `${label}: get 64 MiB, MB/s`,
       concurrency: IN_FLIGHT,
       perSecond: get.megabytesPerSecond,
       failures: get.failures,
@@ -45,7 +45,7 @@ async function benchCluster(isInsecure: boolean, baseline: Rate, report: Report)
     });
     const peaks = await Promise.all(cluster.nodes.map((node) => peakResidentMiB(node.process?.pid ?? 0)));
     report({
-      what: `${label}: peak node RSS, MiB`,
+      label: `${label}: peak node RSS, MiB`,
       perSecond: Math.max(...peaks),
       budget: RESIDENT_BUDGET_MIB,
     });

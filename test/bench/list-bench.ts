@@ -9,15 +9,15 @@ import { performance } from 'node:perf_hooks';
 import type { Ballot } from '../../src/common/domain/ballot.ts';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import { LIST_PAGE_MAX } from '../../src/common/domain/limits.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
-import { nodeDirectory } from '../../src/node/lifecycle/node-storage.ts';
+import { getNodeDirectory } from '../../src/node/lifecycle/node-storage.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
-import { ObjectStore } from '../../src/storage/object-store.ts';
+import { LocalStore } from '../../src/storage/local-store.ts';
 import { residentMiB } from '../support/process-memory.ts';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 import { silentLog } from '../support/silent-log.ts';
@@ -48,9 +48,9 @@ export async function runListBench(report: Report): Promise<void> {
     for (const node of cluster.nodes) await preloadStore(path.join(cluster.directory, 'data'), node, epoch);
     const startMs = performance.now();
     for (const node of cluster.nodes) cluster.start(node, ['--join', bootstrapNode.name]);
-    for (const node of cluster.nodes) await cluster.untilReady(node, 120_000);
+    for (const node of cluster.nodes) await cluster.waitUntilReady(node, 120_000);
     report({
-      what: `startup of 3 nodes with ${KEY_COUNT} objects each, seconds`,
+      label: `startup of 3 nodes with ${KEY_COUNT} objects each, seconds`,
       perSecond: (performance.now() - startMs) / 1000,
     });
     // Wait for the anti-entropy pass that follows startup.
@@ -75,7 +75,7 @@ export async function runListBench(report: Report): Promise<void> {
     await benchPages(report, cluster, 'page of 1,000 objects over S3', () => '', fetchS3Page);
     await benchPagination(report, bootstrapNode);
     const resident = await Promise.all(cluster.nodes.map((node) => residentMiB(node.process?.pid ?? 0)));
-    report({ what: 'largest node RSS, MiB', perSecond: Math.max(...resident) });
+    report({ label: 'largest node RSS, MiB', perSecond: Math.max(...resident) });
   } finally {
     await cluster.stop();
   }
@@ -103,7 +103,7 @@ async function stopNode(node: RealNode): Promise<void> {
 
 /** Writes every key to the node's store, since each of three nodes replicates the full ring. */
 async function preloadStore(dataDirectory: string, node: RealNode, epoch: number): Promise<void> {
-  const outcome = await ObjectStore.open(
+  const outcome = await LocalStore.open(
     {
       disk: new NodeDisk(),
       clock: new NodeClock(),
@@ -112,10 +112,10 @@ async function preloadStore(dataDirectory: string, node: RealNode, epoch: number
       onFailure: (error) => {
         throw error;
       },
-      onDamage: () => undefined,
+      onCorruption: () => undefined,
     },
     {
-      directory: nodeDirectory(dataDirectory, { host: 'localhost', port: node.port }),
+      directory: getNodeDirectory(dataDirectory, { host: 'localhost', port: node.port }),
       name: node.name,
       keyBits: KEY_BITS,
       ...NODE_TUNING.store,
@@ -167,13 +167,13 @@ async function benchPages(
     const startMs = performance.now();
     const { objects, commonPrefixes } = await read(node, query(i));
     times.push(performance.now() - startMs);
-    if (objects.length + commonPrefixes.length !== LIST_PAGE_MAX)
+    if (objects.length + commonPrefixes.length !== MAX_LIST_PAGE_SIZE)
       throw new Error(`${label}: unexpected page of ${objects.length} keys and ${commonPrefixes.length} prefixes`);
   }
   times.sort((a, b) => a - b);
   const p50Ms = times[PAGES >> 1] ?? NaN;
   report({
-    what: `listing: ${label}, pages/s`,
+    label: `listing: ${label}, pages/s`,
     perSecond: (1000 * PAGES) / times.reduce((sum, ms) => sum + ms, 0),
     p50Ms,
     p99Ms: times.at(-1) ?? NaN,
@@ -190,11 +190,11 @@ async function benchPagination(report: Report, node: RealNode): Promise<void> {
     if (next.cursor === undefined) break;
     cursor = next.cursor;
   }
-  report({ what: 'listing: pagination, keys/s', perSecond: keyCount / ((performance.now() - startMs) / 1000) });
+  report({ label: 'listing: pagination, keys/s', perSecond: keyCount / ((performance.now() - startMs) / 1000) });
 }
 
 async function fetchPage(node: RealNode, query: string): Promise<Page> {
-  const response = await fetch(`${node.url}/v1/objects?limit=${LIST_PAGE_MAX}${query}`);
+  const response = await fetch(`${node.url}/v1/objects?limit=${MAX_LIST_PAGE_SIZE}${query}`);
   if (!response.ok) throw new Error(`${response.status} ${await response.text()}`);
   return (await response.json()) as Page;
 }

@@ -12,12 +12,12 @@ import { runLargeBench } from './large-bench.ts';
 import { runListBench } from './list-bench.ts';
 import { runPeerBench } from './peer-bench.ts';
 import { runRepairBench } from './repair-bench.ts';
-import { rowText, type Report } from './report.ts';
+import { formatRow, type Report } from './report.ts';
 import { runRestartBench } from './restart-bench.ts';
 import { runRingBench } from './ring-bench.ts';
 import { runS3Bench } from './s3-bench.ts';
 import { runStoreBench } from './store-bench.ts';
-import { endWithUsage, toolArguments } from '../support/tool-arguments.ts';
+import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
 
 const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>> = {
   balance: runBalanceBench,
@@ -42,7 +42,7 @@ With no names, runs all except the last four.
   --seconds 5       compare: duration of each measurement
   --gib 1           repair, join: data set size`;
 
-const { values, positionals: selected } = toolArguments(USAGE, {
+const { values, positionals: selected } = parseToolArguments(USAGE, {
   allowPositionals: true,
   options: {
     rounds: { type: 'string', default: '3' },
@@ -51,14 +51,14 @@ const { values, positionals: selected } = toolArguments(USAGE, {
   },
 });
 const unknown = selected.filter((name) => !OPT_IN_BENCHES.includes(name) && BENCHES[name] === undefined);
-if (unknown.length > 0) endWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
+if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
 // These benchmarks measure the compiled build.
 if (selected.some((name) => OPT_IN_BENCHES.includes(name))) execSync('npm run --silent build', { stdio: 'inherit' });
 for (const [name, run] of Object.entries(BENCHES)) {
   if (selected.length > 0 && !selected.includes(name)) continue;
   console.log(`-- ${name}`);
   await run((row) => {
-    console.log(rowText(row));
+    console.log(formatRow(row));
   });
 }
 if (selected.includes('compare')) {
@@ -66,7 +66,7 @@ if (selected.includes('compare')) {
   await runCompareBench(Number(values.rounds), Number(values.seconds));
 }
 const print: Report = (row) => {
-  console.log(rowText(row));
+  console.log(formatRow(row));
 };
 if (selected.includes('repair')) {
   console.log('-- repair');

@@ -1,7 +1,7 @@
 /** Server side of the peer RPC benchmark, run in a worker thread. Stores nothing and replies with fixed data. */
 import { parentPort, workerData } from 'node:worker_threads';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
-import { FRAME_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../src/rpc/peer/peer-server.ts';
@@ -11,12 +11,12 @@ import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { RecordingLog } from '../support/recording-log.ts';
-import { PEER_OPTIONS } from '../unit/rpc/peer/sim-world.ts';
+import { PEER_OPTIONS } from '../unit/rpc/peer/peer-simulation.ts';
 import { benchNode } from './peer-bench-node.ts';
 
 const { secret, bodyBytes } = workerData as { secret: string | null; bodyBytes: number };
 const body = Buffer.alloc(bodyBytes, 7);
-const largeBody = Buffer.alloc(FRAME_BODY_BYTES_MAX, 8);
+const largeBody = Buffer.alloc(MAX_FRAME_BODY_BYTES, 8);
 
 function buildReply(request: PeerRequest): PeerReply {
   if (request.kind === 'prepare')
@@ -53,6 +53,6 @@ const server = new PeerServer(
     handler,
     log: new RecordingLog(),
   },
-  { ...PEER_OPTIONS, requestsInWorkMax: 1024, bodyRequestsInWorkMax: 32 },
+  { ...PEER_OPTIONS, requestsInFlightMax: 1024, bodyRequestsInFlightMax: 32 },
 );
 parentPort?.postMessage(await server.listen('127.0.0.1', 0));

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
-import { CHUNK_BYTES, FRAME_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { CHUNK_BYTES, MAX_FRAME_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../src/rpc/peer/peer-client.ts';
 import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
@@ -17,7 +17,7 @@ import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import { PEER_OPTIONS } from '../unit/rpc/peer/sim-world.ts';
+import { PEER_OPTIONS } from '../unit/rpc/peer/peer-simulation.ts';
 import { benchNode } from './peer-bench-node.ts';
 import type { Report } from './report.ts';
 
@@ -69,9 +69,9 @@ export async function runPeerBench(report: Report): Promise<void> {
       ['PREPARE with 4 KiB', () => client.call(target, PREPARE, 5000)],
     ] as const) {
       for (const concurrency of CONCURRENCIES)
-        report({ what: `peer call, ${transport}: ${label}`, concurrency, ...(await measure(call, concurrency)) });
+        report({ label: `peer call, ${transport}: ${label}`, concurrency, ...(await measure(call, concurrency)) });
     }
-    for (const bytes of [CHUNK_BYTES, FRAME_BODY_BYTES_MAX]) {
+    for (const bytes of [CHUNK_BYTES, MAX_FRAME_BODY_BYTES]) {
       const body = Buffer.alloc(bytes, 6);
       const bodyId = '1'.repeat(32) as BodyId;
       for (const [label, call] of [
@@ -85,7 +85,7 @@ export async function runPeerBench(report: Report): Promise<void> {
         for (const concurrency of BODY_CONCURRENCIES) {
           const { perSecond, ...rest } = await measure(call, concurrency);
           report({
-            what: `peer call, ${transport}: ${label} of ${bytes / 1024} KiB, MB/s`,
+            label: `peer call, ${transport}: ${label} of ${bytes / 1024} KiB, MB/s`,
             concurrency,
             perSecond: (perSecond * bytes) / 1e6,
             ...rest,

@@ -9,7 +9,7 @@
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
-import { copiedBytes, fill, lack, objectsOf, untilPolled } from './filled-ring.ts';
+import { sumStreamedBytes, uploadObjects, findPendingWork, planObjects, pollUntil } from './dataset.ts';
 import type { Report } from './report.ts';
 
 const NODES = 5;
@@ -22,19 +22,23 @@ export async function runRepairBench(report: Report, { gib }: { readonly gib: nu
   try {
     const bootstrapNode = await cluster.startNew([]);
     for (let i = 1; i < NODES; i++) await cluster.startNew([bootstrapNode]);
-    await until(async () => (await lack(cluster.nodes, NODES)) === null, 60_000, 'the cluster is fully replicated');
+    await until(
+      async () => (await findPendingWork(cluster.nodes, NODES)) === null,
+      60_000,
+      'the cluster is fully replicated',
+    );
 
-    const objects = objectsOf(gib * GIB);
+    const objects = planObjects(gib * GIB);
     const filledAt = performance.now();
-    const storedBytes = await fill(cluster.nodes, objects);
+    const storedBytes = await uploadObjects(cluster.nodes, objects);
     report({
-      what: `repair: load ${gib} GiB, ${objects.length} objects, MB/s`,
+      label: `repair: load ${gib} GiB, ${objects.length} objects, MB/s`,
       perSecond: storedBytes / 1e6 / secondsSince(filledAt),
     });
 
     const victim = cluster.nodes[NODES - 1] as RealNode;
     const survivors = cluster.nodes.filter((node) => node !== victim);
-    const streamedBefore = await copiedBytes(survivors);
+    const streamedBefore = await sumStreamedBytes(survivors);
     const killedAt = performance.now();
     victim.kill('SIGKILL');
     await victim.exited;
@@ -47,18 +51,18 @@ export async function runRepairBench(report: Report, { gib }: { readonly gib: nu
     );
     const startMs = performance.now();
     const detectionSeconds = secondsSince(killedAt);
-    await untilPolled(async () => (await lack(survivors, NODES - 1)) === null, REPAIR_TIMEOUT_MS);
+    await pollUntil(async () => (await findPendingWork(survivors, NODES - 1)) === null, REPAIR_TIMEOUT_MS);
     const streamingSeconds = secondsSince(startMs);
-    const streamedBytes = (await copiedBytes(survivors)) - streamedBefore;
+    const streamedBytes = (await sumStreamedBytes(survivors)) - streamedBefore;
     report({
-      what: `repair: seconds from kill to start of streaming (out-after ${OUT_AFTER_SECONDS} s)`,
+      label: `repair: seconds from kill to start of streaming (out-after ${OUT_AFTER_SECONDS} s)`,
       perSecond: detectionSeconds,
     });
-    report({ what: 'repair: seconds from kill to full redundancy', perSecond: secondsSince(killedAt) });
-    report({ what: 'repair: GiB streamed', perSecond: streamedBytes / GIB });
-    report({ what: 'repair: streaming throughput, MB/s', perSecond: streamedBytes / 1e6 / streamingSeconds });
+    report({ label: 'repair: seconds from kill to full redundancy', perSecond: secondsSince(killedAt) });
+    report({ label: 'repair: GiB streamed', perSecond: streamedBytes / GIB });
+    report({ label: 'repair: streaming throughput, MB/s', perSecond: streamedBytes / 1e6 / streamingSeconds });
     report({
-      what: `repair: under-replicated keys of ${SAMPLE_SIZE} (must be 0)`,
+      label: `repair: under-replicated keys of ${SAMPLE_SIZE} (must be 0)`,
       perSecond: await countUnderReplicated(
         survivors,
         objects.map(({ name }) => name),

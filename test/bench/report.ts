@@ -1,6 +1,6 @@
 /** Benchmark result rows and their formatting. */
 export interface Row {
-  readonly what: string;
+  readonly label: string;
   readonly concurrency?: number;
   /** Operations per second, unless `label` gives another unit. */
   readonly perSecond: number;
@@ -16,9 +16,9 @@ export interface Row {
 export type Report = (row: Row) => void;
 
 /** Formats a row as one line of the results table. */
-export function rowText(row: Row): string {
+export function formatRow(row: Row): string {
   const cells = [
-    row.what.padEnd(52),
+    row.label.padEnd(52),
     (row.concurrency === undefined ? '' : `x${row.concurrency}`).padStart(5),
     format(row.perSecond).padStart(12),
     (row.p50Ms === undefined ? '' : `p50 ${row.p50Ms.toFixed(2)} ms`).padStart(14),

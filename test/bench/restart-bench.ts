@@ -18,8 +18,8 @@ import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
-import type { LogUpkeepTuning } from '../../src/storage/log/log-upkeep.ts';
-import { ObjectStore } from '../../src/storage/object-store.ts';
+import type { LogMaintenanceTuning } from '../../src/storage/log/log-maintenance.ts';
+import { LocalStore } from '../../src/storage/local-store.ts';
 import { silentLog } from '../support/silent-log.ts';
 import type { Report } from './report.ts';
 
@@ -52,10 +52,10 @@ export async function runRestartBench(report: Report): Promise<void> {
 
 async function openStore(
   directory: string,
-  maintenance: Partial<LogUpkeepTuning>,
+  maintenance: Partial<LogMaintenanceTuning>,
   segmentBytes = NODE_TUNING.store.segmentBytes,
-): Promise<ObjectStore> {
-  const outcome = await ObjectStore.open(
+): Promise<LocalStore> {
+  const outcome = await LocalStore.open(
     {
       disk: new NodeDisk(),
       clock,
@@ -64,7 +64,7 @@ async function openStore(
       onFailure: (error) => {
         throw error;
       },
-      onDamage: (detail) => {
+      onCorruption: (detail) => {
         throw new Error(detail);
       },
     },
@@ -79,7 +79,7 @@ async function openStore(
       resolveBeforeSync: false,
       unlinkBeforeSync: false,
       keepsIdWithoutDisk: false,
-      upkeep: { ...NODE_TUNING.store.upkeep, ...maintenance },
+      maintenance: { ...NODE_TUNING.store.maintenance, ...maintenance },
     },
   );
   if (outcome.kind !== 'opened') throw new Error(`Failed to open the store: ${JSON.stringify(outcome)}`);
@@ -104,7 +104,7 @@ function makeRecord(n: number, size: number): LiveRecord {
   };
 }
 
-function put(store: ObjectStore, k: number, n: number, body: Buffer): Promise<void> {
+function put(store: LocalStore, k: number, n: number, body: Buffer): Promise<void> {
   const name = `photos/2026/${k.toString().padStart(7, '0')}/original.x`;
   void store.promise(makeKey(k), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
   return store.accept(makeKey(k), name, makeBallot(n), makeRecord(n, body.length));
@@ -122,33 +122,33 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   const logReplayMs = await measureMs(async () => {
     await (await openStore(directory, { checkpointBytes: Infinity })).close();
   });
-  report({ what: `restart with ${OBJECTS} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
+  report({ label: `restart with ${OBJECTS} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
 
   // Closing the store writes a checkpoint.
   const checkpointStore = await openStore(directory, {});
   const closeMs = await measureMs(() => checkpointStore.close());
-  const { checkpointBytes } = checkpointStore.upkeep();
-  report({ what: 'shutdown checkpoint, seconds', perSecond: closeMs / 1000 });
-  report({ what: 'checkpoint size, bytes per object', perSecond: checkpointBytes / OBJECTS });
+  const { checkpointBytes } = checkpointStore.maintenanceStats();
+  report({ label: 'shutdown checkpoint, seconds', perSecond: closeMs / 1000 });
+  report({ label: 'checkpoint size, bytes per object', perSecond: checkpointBytes / OBJECTS });
 
   globalThis.gc?.();
   const before = process.memoryUsage();
-  let store: ObjectStore | null = null;
+  let store: LocalStore | null = null;
   const checkpointLoadMs = await measureMs(async () => {
     store = await openStore(directory, {});
   });
   const after = process.memoryUsage();
   report({
-    what: `restart with ${OBJECTS} objects from a checkpoint, seconds`,
+    label: `restart with ${OBJECTS} objects from a checkpoint, seconds`,
     perSecond: checkpointLoadMs / 1000,
     budget: 5,
     ratioToRaw: checkpointLoadMs / logReplayMs,
   });
-  report({ what: 'RSS growth during restart, MB', perSecond: (after.rss - before.rss) / 1e6 });
+  report({ label: 'RSS growth during restart, MB', perSecond: (after.rss - before.rss) / 1e6 });
   globalThis.gc?.();
   const afterGc = process.memoryUsage();
   report({
-    what: 'key and name index memory, bytes per object',
+    label: 'key and name index memory, bytes per object',
     perSecond: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECTS,
   });
   if (store === null) return;
@@ -156,21 +156,24 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
 }
 
 /** Writes until a background checkpoint completes, and reports its duration and the event loop delay. */
-async function benchWhileWriting(store: ObjectStore, report: Report): Promise<void> {
+async function benchWhileWriting(store: LocalStore, report: Report): Promise<void> {
   const loop = monitorEventLoopDelay({ resolution: 1 });
-  const initialCheckpoints = store.upkeep().checkpoints;
+  const initialCheckpoints = store.maintenanceStats().checkpoints;
   loop.enable();
   let n = OBJECTS;
   const end = performance.now() + 60_000;
-  while (store.upkeep().checkpoints === initialCheckpoints && performance.now() < end) {
+  while (store.maintenanceStats().checkpoints === initialCheckpoints && performance.now() < end) {
     const durable = put(store, n % OBJECTS, n, BODY);
     n++;
     if (n % 50 === 0) await durable;
   }
   loop.disable();
-  report({ what: 'throttled checkpoint under write load, seconds', perSecond: store.upkeep().checkpointMs / 1000 });
   report({
-    what: 'max event loop delay during checkpoint, ms',
+    label: 'throttled checkpoint under write load, seconds',
+    perSecond: store.maintenanceStats().checkpointMs / 1000,
+  });
+  report({
+    label: 'max event loop delay during checkpoint, ms',
     perSecond: loop.max / 1e6,
     p99Ms: loop.percentile(99) / 1e6,
   });
@@ -193,18 +196,21 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
     await durable;
     await delay(Math.max(0, start + (n / writesPerSecond) * 1000 - performance.now()));
     if (n > OVERWRITTEN_KEYS)
-      peakAmplification = Math.max(peakAmplification, store.totals().logBytes / Math.max(1, store.upkeep().liveBytes));
+      peakAmplification = Math.max(
+        peakAmplification,
+        store.totals().logBytes / Math.max(1, store.maintenanceStats().liveBytes),
+      );
   }
-  const { liveBytes, copiedBytes } = store.upkeep();
+  const { liveBytes, copiedBytes } = store.maintenanceStats();
   const { logBytes } = store.totals();
   const rateLabel = Number.isFinite(writesPerSecond) ? `${writesPerSecond} writes/s` : 'unthrottled';
   report({
-    what: `space amplification after ${OVERWRITES} overwrites per key, ${rateLabel}`,
+    label: `space amplification after ${OVERWRITES} overwrites per key, ${rateLabel}`,
     perSecond: logBytes / liveBytes,
     budget: 2,
   });
-  report({ what: 'peak space amplification', perSecond: peakAmplification });
-  report({ what: 'compaction bytes / bytes written', perSecond: copiedBytes / store.durablePosition() });
+  report({ label: 'peak space amplification', perSecond: peakAmplification });
+  report({ label: 'compaction bytes / bytes written', perSecond: copiedBytes / store.durablePosition() });
   await store.close();
 }
 

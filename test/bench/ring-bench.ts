@@ -6,23 +6,23 @@ import { residentMiB } from '../support/process-memory.ts';
 import { RealRing } from '../support/real-ring.ts';
 import { runLoad, type LoadTarget } from './http-load.ts';
 import type { Report } from './report.ts';
-import { getRequest, NAMES, putRequest, rawServer } from './small-objects.ts';
+import { getRequest, KEY_COUNT, putRequest, startRawServer } from './small-objects.ts';
 
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 4);
 const CONCURRENCIES = [1, 16, 64];
 
 export async function runRingBench(report: Report): Promise<void> {
-  const raw = await rawServer();
+  const raw = await startRawServer();
   const rawRates = new Map<string, number>();
   for (const concurrency of CONCURRENCIES) {
     for (const [kind, request, expectStatus] of [
       ['put', putRequest, [201]],
-      ['get', getRequest(NAMES), [200]],
+      ['get', getRequest(KEY_COUNT), [200]],
     ] as const) {
       const result = await runLoad([raw.target], { concurrency, seconds: SECONDS / 2, request, expectStatus });
       rawRates.set(`${kind} ${concurrency}`, result.perSecond);
       report({
-        what: `raw node:http ${kind} 4 KiB`,
+        label: `raw node:http ${kind} 4 KiB`,
         concurrency,
         perSecond: result.perSecond,
         p50Ms: result.p50Ms,
@@ -46,7 +46,7 @@ async function benchCluster(size: number, rawRates: ReadonlyMap<string, number>,
         const request = kind === 'put' ? () => putRequest(written++) : getRequest(written);
         const result = await runLoad(targets, { concurrency, seconds: SECONDS, request, expectStatus: [200, 201] });
         report({
-          what: `${size} nodes: ${kind} 4 KiB`,
+          label: `${size} nodes: ${kind} 4 KiB`,
           concurrency,
           perSecond: result.perSecond,
           p50Ms: result.p50Ms,
@@ -57,7 +57,7 @@ async function benchCluster(size: number, rawRates: ReadonlyMap<string, number>,
       }
     }
     const resident = await Promise.all(cluster.nodes.map(async (node) => residentMiB(node.process?.pid ?? 0)));
-    report({ what: `${size} nodes: largest node RSS, MiB`, perSecond: Math.max(...resident) });
+    report({ label: `${size} nodes: largest node RSS, MiB`, perSecond: Math.max(...resident) });
   } finally {
     await cluster.stop();
   }

@@ -3,7 +3,7 @@
  * and /v1 requests use a bearer token.
  */
 import { randomBytes } from 'node:crypto';
-import { processorSeconds } from '../support/process-time.ts';
+import { readCpuSeconds } from '../support/process-time.ts';
 import { RealRing } from '../support/real-ring.ts';
 import { signedHeaders } from '../support/sign-request.ts';
 import { runLoad } from './http-load.ts';
@@ -29,7 +29,7 @@ export async function runS3Bench(report: Report): Promise<void> {
       DHT_ROOT_SECRET_KEY: KEY.secret,
       DHT_BUCKETS: 'bench',
     });
-    await cluster.untilReady(node);
+    await cluster.waitUntilReady(node);
     const host = `localhost:${node.httpPort}`;
     const body = randomBytes(SIZE);
     const request = (method: string, path: string, headers: Readonly<Record<string, string>>): Buffer => {
@@ -57,7 +57,7 @@ export async function runS3Bench(report: Report): Promise<void> {
       // Alternate between the APIs so that JIT warm-up favors neither. Round 0 is discarded.
       for (let round = 0; round <= ROUNDS; round++)
         for (const { api, requests, cpuSamples } of interfaces) {
-          const before = await processorSeconds(node.process?.pid ?? 0);
+          const before = await readCpuSeconds(node.process?.pid ?? 0);
           const load = await runLoad([{ port: node.httpPort }], {
             concurrency: CONCURRENCY,
             seconds: SECONDS,
@@ -66,11 +66,11 @@ export async function runS3Bench(report: Report): Promise<void> {
           });
           if (load.failures > 0) throw new Error(`${load.failures} of ${load.requests} requests failed`);
           if (round === 0) continue;
-          cpuSamples.push(((await processorSeconds(node.process?.pid ?? 0)) - before) / load.requests);
-          if (round === ROUNDS) report({ what: `${method} 4 KiB via ${api}, ops/s`, ...load });
+          cpuSamples.push(((await readCpuSeconds(node.process?.pid ?? 0)) - before) / load.requests);
+          if (round === ROUNDS) report({ label: `${method} 4 KiB via ${api}, ops/s`, ...load });
         }
       const [v1Cpu = NaN, s3Cpu = NaN] = interfaces.map(({ cpuSamples }) => median(cpuSamples));
-      report({ what: `${method}: CPU time ratio, S3 to /v1`, perSecond: s3Cpu / v1Cpu });
+      report({ label: `${method}: CPU time ratio, S3 to /v1`, perSecond: s3Cpu / v1Cpu });
     }
     await benchMultipartUpload(report, `http://${host}`);
   } finally {
@@ -106,5 +106,5 @@ async function benchMultipartUpload(report: Report, url: string): Promise<void> 
   const startMs = performance.now();
   const document = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
   await (await send('POST', `uploadId=${id}`, document)).text();
-  report({ what: `CompleteMultipartUpload with ${PARTS} parts, ms`, perSecond: performance.now() - startMs });
+  report({ label: `CompleteMultipartUpload with ${PARTS} parts, ms`, perSecond: performance.now() - startMs });
 }

@@ -5,13 +5,13 @@ import { once } from 'node:events';
 import type { LoadTarget } from './http-load.ts';
 
 const SIZE = 4096;
-export const NAMES = 20_000;
+export const KEY_COUNT = 20_000;
 export const BODY = randomBytes(SIZE);
 
 export const putRequest = (i: number): Buffer =>
   Buffer.concat([
     Buffer.from(
-      `PUT /v1/objects/bench/${i % NAMES} HTTP/1.1\r\nhost: localhost\r\ncontent-type: ` +
+      `PUT /v1/objects/bench/${i % KEY_COUNT} HTTP/1.1\r\nhost: localhost\r\ncontent-type: ` +
         `application/octet-stream\r\ncontent-length: ${SIZE}\r\n\r\n`,
     ),
     BODY,
@@ -20,7 +20,7 @@ export const putRequest = (i: number): Buffer =>
 export const getRequest =
   (written: number) =>
   (i: number): Buffer =>
-    Buffer.from(`GET /v1/objects/bench/${i % Math.min(written, NAMES)} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
+    Buffer.from(`GET /v1/objects/bench/${i % Math.min(written, KEY_COUNT)} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
 
 export interface RawServer {
   readonly target: LoadTarget;
@@ -29,7 +29,7 @@ export interface RawServer {
 }
 
 /** Starts the baseline server in a child process. It buffers and discards PUT bodies, and serves 4 KiB from memory. */
-export async function rawServer(): Promise<RawServer> {
+export async function startRawServer(): Promise<RawServer> {
   const code = `
     const body = Buffer.alloc(${SIZE});
     require('node:http').createServer((req, res) => {

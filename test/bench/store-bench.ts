@@ -12,8 +12,8 @@ import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
-import { LIST_PAGE_MAX } from '../../src/common/domain/limits.ts';
-import { keyOfName } from '../../src/common/domain/hasher.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
+import { computeObjectKey } from '../../src/common/domain/hasher.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
@@ -21,7 +21,7 @@ import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
 import { KeyIndex } from '../../src/storage/index/key-index.ts';
 import { NameIndex } from '../../src/storage/index/name-index.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
-import { ObjectStore } from '../../src/storage/object-store.ts';
+import { LocalStore } from '../../src/storage/local-store.ts';
 import { silentLog } from '../support/silent-log.ts';
 import type { Report } from './report.ts';
 
@@ -46,7 +46,7 @@ export async function runStoreBench(report: Report): Promise<void> {
     for (const writers of WRITERS) {
       const baselineRate = await benchPlainAppends(path.join(directory, `plain-${writers}`), writers);
       report({
-        what: 'baseline: file per writer, 4 KiB write + fdatasync',
+        label: 'baseline: file per writer, 4 KiB write + fdatasync',
         concurrency: writers,
         perSecond: baselineRate,
       });
@@ -57,7 +57,7 @@ export async function runStoreBench(report: Report): Promise<void> {
           kind,
         );
         report({
-          what: `store: ${kind}, 4 KiB`,
+          label: `store: ${kind}, 4 KiB`,
           concurrency: writers,
           perSecond,
           ratioToRaw: perSecond / baselineRate,
@@ -102,8 +102,8 @@ async function benchPlainAppends(directory: string, writers: number): Promise<nu
   return perSecond;
 }
 
-async function openStore(directory: string): Promise<ObjectStore> {
-  const outcome = await ObjectStore.open(
+async function openStore(directory: string): Promise<LocalStore> {
+  const outcome = await LocalStore.open(
     {
       disk: new NodeDisk(),
       clock,
@@ -112,7 +112,7 @@ async function openStore(directory: string): Promise<ObjectStore> {
       onFailure: (error) => {
         throw error;
       },
-      onDamage: (detail) => {
+      onCorruption: (detail) => {
         throw new Error(detail);
       },
     },
@@ -125,7 +125,7 @@ async function openStore(directory: string): Promise<ObjectStore> {
       recordCacheBytes: 16 * 1024 * 1024,
       bodyCacheBytes: 16 * 1024 * 1024,
       stagedBodiesMax: 100_000,
-      upkeep: NODE_TUNING.store.upkeep,
+      maintenance: NODE_TUNING.store.maintenance,
       space: NODE_TUNING.store.space,
       bodies: BODY_LIMITS,
       resolveBeforeSync: false,
@@ -187,13 +187,13 @@ async function benchRecovery(directory: string, report: Report): Promise<void> {
   const start = performance.now();
   const recovered = await openStore(directory);
   report({
-    what: 'recovery: registers/s (256 B bodies)',
+    label: 'recovery: registers/s (256 B bodies)',
     perSecond: registers / ((performance.now() - start) / 1000),
   });
   const pages = measureRate(200, (n) => {
-    recovered.scanNames('bench/', { name: `bench/${10 + (n % 80)}`, isInclusive: true }, LIST_PAGE_MAX);
+    recovered.scanNames('bench/', { name: `bench/${10 + (n % 80)}`, isInclusive: true }, MAX_LIST_PAGE_SIZE);
   });
-  report({ what: `listing: pages/s (${LIST_PAGE_MAX} keys each)`, perSecond: pages });
+  report({ label: `listing: pages/s (${MAX_LIST_PAGE_SIZE} keys each)`, perSecond: pages });
   await recovered.close();
 }
 
@@ -213,7 +213,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
       await file.datasync();
       await file.close();
     }));
-  report({ what: `baseline: write + fdatasync a ${megabytes.toFixed(0)} MB file, MB/s`, perSecond: baselineRate });
+  report({ label: `baseline: write + fdatasync a ${megabytes.toFixed(0)} MB file, MB/s`, perSecond: baselineRate });
   const store = await openStore(path.join(directory, 'bodies'));
   const key = makeKey(1);
   let count = 0;
@@ -231,7 +231,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
       });
     }));
   report({
-    what: 'store: write and accept a large body, MB/s',
+    label: 'store: write and accept a large body, MB/s',
     perSecond: writeRate,
     ratioToRaw: writeRate / baselineRate,
   });
@@ -244,36 +244,36 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
           throw new Error('Failed to read the body');
       }
     }));
-  report({ what: 'store: read and verify in 1 MiB chunks, MB/s', perSecond: readRate });
+  report({ label: 'store: read and verify in 1 MiB chunks, MB/s', perSecond: readRate });
   await store.close();
 }
 
 function benchNames(report: Report): void {
   const makeName = (n: number): string =>
     `photos/2026/${((n * 7919) % INDEX_ENTRIES).toString().padStart(7, '0')}/original.x`;
-  const names = new NameIndex({ keyOf: (name) => keyOfName(name, 48), isLive: () => true });
-  for (let n = 0; n < INDEX_ENTRIES; n++) names.add(makeName(n), keyOfName(makeName(n), 48));
+  const names = new NameIndex({ hashName: (name) => computeObjectKey(name, 48), isLive: () => true });
+  for (let n = 0; n < INDEX_ENTRIES; n++) names.add(makeName(n), computeObjectKey(makeName(n), 48));
   const start = performance.now();
   names.seal();
   report({
-    what: `name index: bulk sort of ${INDEX_ENTRIES} names, names/s`,
+    label: `name index: bulk sort of ${INDEX_ENTRIES} names, names/s`,
     perSecond: INDEX_ENTRIES / ((performance.now() - start) / 1000),
   });
   report({
-    what: `name index of ${INDEX_ENTRIES} names: inserts/s`,
+    label: `name index of ${INDEX_ENTRIES} names: inserts/s`,
     perSecond: measureRate(NAMES_ADDED, (n) => {
-      names.add(`${makeName(n * 13)}+`, keyOfName(`${makeName(n * 13)}+`, 48));
+      names.add(`${makeName(n * 13)}+`, computeObjectKey(`${makeName(n * 13)}+`, 48));
     }),
   });
   report({
-    what: 'name index: bytes per 30-byte name',
+    label: 'name index: bytes per 30-byte name',
     perSecond: names.bytes / (INDEX_ENTRIES + NAMES_ADDED),
   });
   report({
-    what: `name index: pages/s (${LIST_PAGE_MAX} names each)`,
+    label: `name index: pages/s (${MAX_LIST_PAGE_SIZE} names each)`,
     perSecond: measureRate(1000, (n) => {
-      let remaining = LIST_PAGE_MAX;
-      names.walk('photos/', { name: makeName(n * 997), isInclusive: true }, () =>
+      let remaining = MAX_LIST_PAGE_SIZE;
+      names.scan('photos/', { name: makeName(n * 997), isInclusive: true }, () =>
         --remaining === 0 ? 'stop' : 'continue',
       );
     }),
@@ -299,11 +299,11 @@ function benchIndex(report: Report): void {
   });
   globalThis.gc?.();
   const after = process.memoryUsage();
-  report({ what: `key index of ${INDEX_ENTRIES} keys: inserts/s`, perSecond: insertRate });
-  report({ what: 'key index: allocated bytes per key', perSecond: index.allocatedBytes / INDEX_ENTRIES });
+  report({ label: `key index of ${INDEX_ENTRIES} keys: inserts/s`, perSecond: insertRate });
+  report({ label: 'key index: allocated bytes per key', perSecond: index.allocatedBytes / INDEX_ENTRIES });
   if (globalThis.gc !== undefined) {
     const total = after.external + after.heapUsed - before.external - before.heapUsed;
-    report({ what: 'key index: heap and external bytes per key', perSecond: total / INDEX_ENTRIES });
+    report({ label: 'key index: heap and external bytes per key', perSecond: total / INDEX_ENTRIES });
   }
   let found = 0;
   const lookupRate = measureRate(LOOKUP_COUNT, (n) => {
@@ -311,7 +311,7 @@ function benchIndex(report: Report): void {
     if (key !== undefined && index.find(key) !== null) found++;
   });
   if (found !== LOOKUP_COUNT) throw new Error('the index lost keys');
-  report({ what: `key index of ${INDEX_ENTRIES} keys: lookups/s`, perSecond: lookupRate });
+  report({ label: `key index of ${INDEX_ENTRIES} keys: lookups/s`, perSecond: lookupRate });
 }
 
 function measureRate(count: number, step: (n: number) => void): number {

@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, tes
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { until } from '../support/real-ring.ts';
-import { EdgeFixture } from './edge-fixture.ts';
+import { HttpFixture } from './http-fixture.ts';
 import { FakeNode } from './fake-node.ts';
 
 const ROOT = { id: 'root-key', secret: 'secret-of-root' };
@@ -17,12 +17,12 @@ const DENIED = { decision: 'deny', outcome: 'error' };
 const Bucket = 'files';
 
 const registers = new MemoryObjects();
-let fixture: EdgeFixture;
+let fixture: HttpFixture;
 let anna: S3;
 
-function start(auditReads: boolean): Promise<EdgeFixture> {
+function start(auditReads: boolean): Promise<HttpFixture> {
   const service = Object.assign(new FakeNode(), { objects: registers });
-  return EdgeFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens('ci:qXv7Rk2mZp9LwT4c'), auditReads });
+  return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens('ci:qXv7Rk2mZp9LwT4c'), auditReads });
 }
 
 function connect({ id, secret }: typeof ROOT): S3 {
@@ -139,7 +139,7 @@ describe('S3', () => {
 
   test('records the bucket of a virtual-hosted-style request', async () => {
     const head = `Host: files.s3.test\r\nAuthorization: ${bearer(ANNA)}\r\nConnection: close\r\nContent-Length: 0`;
-    await fixture.raw(`PUT /own/hosted HTTP/1.1\r\n${head}\r\n\r\n`);
+    await fixture.sendRaw(`PUT /own/hosted HTTP/1.1\r\n${head}\r\n\r\n`);
     expect(takeEntries()).toMatchObject([{ ...ALLOWED, bucket: Bucket, key: 'own/hosted' }]);
   });
 
@@ -190,7 +190,7 @@ describe('client disconnect', () => {
       const outcome = await remove(request);
       socket.resetAndDestroy();
       // Wait one round trip so that the server processes the reset.
-      await fixture.admin('/readyz');
+      await fixture.fetchAdmin('/readyz');
       return outcome;
     });
     socket.write(`${requestHead(`DELETE ${path}`)}\r\n`);
@@ -199,7 +199,7 @@ describe('client disconnect', () => {
   });
 
   test.each(['/files/cut', '/v1/objects/files/cut', '/v1/users/cut'])('during PUT %s is audited', async (path) => {
-    await fixture.raw(`${requestHead(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
+    await fixture.sendRaw(`${requestHead(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
     await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
     expect(takeEntries()).toMatchObject([{ user: 'root', outcome: 'error' }]);
   });
@@ -220,7 +220,7 @@ test('administrative operations record their target', async () => {
   await send(ANNA, 'DELETE', '/v1/keys/second');
   await send(ROOT, 'PUT', '/v1/buckets/files/quota', '{"objects":1000}');
   const init = { method: 'POST', headers: { authorization: bearer(ROOT) }, body: '{"member":"localhost:7401"}' };
-  await fixture.admin('/v1/ring/remove', init);
+  await fixture.fetchAdmin('/v1/ring/remove', init);
   expect(takeEntries()).toMatchObject([
     { ...ALLOWED, user: 'root', operation: 'CreateAccessKey', targetUser: 'anna', targetAccessKeyId: 'second' },
     { ...DENIED, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'second' },
@@ -287,8 +287,8 @@ test('an entry is one line of bounded size', async () => {
 
 test('--audit-reads also records allowed reads', async () => {
   const auditedFixture = await start(true);
-  await (await auditedFixture.admin('/metrics')).text();
-  await (await auditedFixture.object('files/private', { headers: { authorization: bearer(ROOT) } })).text();
+  await (await auditedFixture.fetchAdmin('/metrics')).text();
+  await (await auditedFixture.fetchObject('files/private', { headers: { authorization: bearer(ROOT) } })).text();
   await fetch(`http://127.0.0.1:${auditedFixture.port}/files/private`, {
     headers: { authorization: bearer(ROOT) },
   });

@@ -1,10 +1,10 @@
 /** Authorization through the S3 API: ownership, ACLs, policy conditions, Block Public Access and backup clients. */
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import type { Right } from '../../src/model/access/actions.ts';
+import type { UserPermission } from '../../src/model/access/actions.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { Identities, type IdentitiesDeps } from '../../src/model/identity/identities.ts';
-import { attributesMeta, type Attributes } from '../../src/model/objects/attributes.ts';
+import { encodeAttributes, type Attributes } from '../../src/model/objects/attributes.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
 type Headers = Readonly<Record<string, string>>;
@@ -47,9 +47,10 @@ async function expectDenied(pending: Promise<S3Response>): Promise<void> {
   expect(await awaitResult(pending)).toBe('AccessDenied');
 }
 
-const getAnonymousStatus = async (target: string): Promise<number> => (await gateway.ask('HEAD', target)).status;
+const getAnonymousStatus = async (target: string): Promise<number> =>
+  (await gateway.sendWithToken('HEAD', target)).status;
 
-function grant(name: string, ...permissions: readonly Right[]): Promise<void> {
+function grant(name: string, ...permissions: readonly UserPermission[]): Promise<void> {
   const grants = permissions.length === 0 ? [] : [{ resource: 'files/', rights: permissions }];
   return gateway.identities.saveUser({ name, grants, mayCreateBuckets: false, roles: [] }, 'any');
 }
@@ -107,14 +108,14 @@ async function postForm(fields: Headers, user?: string): Promise<number> {
   for (const [name, value] of Object.entries(fields)) body.set(name, value);
   body.set('file', new Blob(['x']), 'x');
   const key = user === undefined ? {} : { key: `${user}-key:secret-of-the-${user}-key` };
-  const response = await gateway.ask('POST', '/files', { body, ...key });
+  const response = await gateway.sendWithToken('POST', '/files', { body, ...key });
   await response.arrayBuffer();
   return response.status;
 }
 
 /** Stores "files/a" directly, bypassing the gateway. */
 async function storeObject(attributes: Attributes): Promise<void> {
-  const object = { name: 'files/a', body: Buffer.from('x'), contentType: '', meta: attributesMeta(attributes) };
+  const object = { name: 'files/a', body: Buffer.from('x'), contentType: '', meta: encodeAttributes(attributes) };
   await gateway.registers.put({ ...object, condition: { kind: 'none' }, opId: null });
 }
 
@@ -328,7 +329,7 @@ describe('ACL requests', () => {
 
   test('an ACL is not applied to an object that another owner overwrote concurrently', async () => {
     await storeObject({ owner: 'ben', 'writer-owned': 'yes' });
-    injectBefore('amend', 'files/a', () => storeObject({ owner: 'olga' }));
+    injectBefore('updateMetadata', 'files/a', () => storeObject({ owner: 'olga' }));
     expect(await awaitResult(olga('PUT', '/files/a?acl', { 'x-amz-acl': 'private' }))).toBe('OperationAborted');
     await expectDenied(ben('GET', '/files/a'));
   });
@@ -396,7 +397,7 @@ describe('policy conditions', () => {
 
   test('completing a multipart upload requires the permissions for its ACL and Object Lock settings', async () => {
     await expectOk(olga('PUT', '/locked', { 'x-amz-bucket-object-lock-enabled': 'true' }));
-    const grantAll = (...permissions: readonly Right[]): Promise<void> =>
+    const grantAll = (...permissions: readonly UserPermission[]): Promise<void> =>
       gateway.identities.saveUser(
         { name: 'anna', grants: [{ resource: '', rights: permissions }], mayCreateBuckets: false, roles: [] },
         'any',

@@ -7,7 +7,7 @@ import { REVOKED_SESSIONS_PREFIX } from '../../src/model/documents/reserved-name
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
-import { EdgeFixture } from './edge-fixture.ts';
+import { HttpFixture } from './http-fixture.ts';
 import { FakeNode } from './fake-node.ts';
 
 const ROOT = { id: 'rootkey', secret: 'root-secret' };
@@ -26,12 +26,12 @@ class OffsetClock extends NodeClock {
 const clock = new OffsetClock();
 const registers = new MemoryObjects();
 const documents = new Documents(registers);
-let fixture: EdgeFixture;
+let fixture: HttpFixture;
 
 /** Every node started here shares the same registers. */
-function startNode(): Promise<EdgeFixture> {
+function startNode(): Promise<HttpFixture> {
   const service = Object.assign(new FakeNode(), { objects: registers });
-  return EdgeFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens(`ci:${TOKEN}`), clock });
+  return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens(`ci:${TOKEN}`), clock });
 }
 
 beforeAll(async () => {
@@ -141,7 +141,7 @@ describe('session', () => {
 
   test('can be created by a single-use sign-in link with the token in the URL fragment', async () => {
     const authorization = `Bearer ${ROOT.id}:${ROOT.secret}`;
-    const linkResponse = await fixture.admin('/v1/sign-in-link', { method: 'POST', headers: { authorization } });
+    const linkResponse = await fixture.fetchAdmin('/v1/sign-in-link', { method: 'POST', headers: { authorization } });
     const { path } = (await linkResponse.json()) as { path: string };
     expect(path).toMatch(/^\/#\/sign-in\/\w{64}$/);
     const signInWithLink = (): Promise<Response> =>
@@ -156,7 +156,7 @@ describe('session', () => {
     expect((await call('/gateway/v1/users', { headers: { cookie } })).status).toBe(200);
     expect([
       (await signInWithLink()).status,
-      (await fixture.admin('/v1/sign-in-link', { method: 'POST' })).status,
+      (await fixture.fetchAdmin('/v1/sign-in-link', { method: 'POST' })).status,
     ]).toEqual([401, 401]);
   });
 
@@ -358,7 +358,7 @@ describe('console port', () => {
 
 test('no session is required when authentication is disabled', async () => {
   const service = Object.assign(new FakeNode(), { objects: new MemoryObjects() });
-  const noAuthFixture = await EdgeFixture.start({ service });
+  const noAuthFixture = await HttpFixture.start({ service });
   const baseUrl = `http://127.0.0.1:${noAuthFixture.consolePort}`;
   expect(await (await fetch(`${baseUrl}/session`)).json()).toEqual({ isOpen: true, user: null, mayRun: true });
   expect((await fetch(`${baseUrl}/gateway/photos`, { method: 'PUT', headers: CSRF_HEADER })).status).toBe(200);
@@ -367,12 +367,12 @@ test('no session is required when authentication is disabled', async () => {
   expect((await fetch(`${baseUrl}/admin/v1/ring/remove`, { method: 'POST', headers: CSRF_HEADER, body })).status).toBe(
     202,
   );
-  expect(await (await noAuthFixture.admin('/v1/sign-in-link', { method: 'POST' })).json()).toEqual({ path: '/' });
+  expect(await (await noAuthFixture.fetchAdmin('/v1/sign-in-link', { method: 'POST' })).json()).toEqual({ path: '/' });
   await noAuthFixture.stop();
 });
 
 test('an externally reachable console rejects cluster operations when authentication is disabled', async () => {
-  const noAuthFixture = await EdgeFixture.start({ isConsoleExposed: true });
+  const noAuthFixture = await HttpFixture.start({ isConsoleExposed: true });
   const baseUrl = `http://127.0.0.1:${noAuthFixture.consolePort}`;
   expect(await (await fetch(`${baseUrl}/session`)).json()).toEqual({ isOpen: true, user: null, mayRun: false });
   expect((await fetch(`${baseUrl}/admin/v1/ring`)).status).toBe(200);

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { chunkMemory, freeBody } from '../../src/common/domain/body-memory.ts';
+import { allocateChunk, freeBody } from '../../src/common/domain/body-memory.ts';
 import { CHUNK_BYTES } from '../../src/common/domain/limits.ts';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
@@ -13,7 +13,7 @@ test.each([tmpdir(), '/dev/shm'])('aligned chunks and an unaligned tail read bac
   try {
     const disk = new NodeDisk();
     const file = await disk.open(path.join(directory, 'body'), 'create');
-    const chunks = Array.from({ length: 8 }, () => randomFillSync(chunkMemory(CHUNK_BYTES)));
+    const chunks = Array.from({ length: 8 }, () => randomFillSync(allocateChunk(CHUNK_BYTES)));
     const tail = randomFillSync(Buffer.alloc(1001));
     const expected = Buffer.concat([...chunks, tail]);
     await Promise.all([

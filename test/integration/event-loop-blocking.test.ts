@@ -11,7 +11,7 @@ import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 import { silentLog } from '../support/silent-log.ts';
-import { EdgeFixture } from './edge-fixture.ts';
+import { HttpFixture } from './http-fixture.ts';
 import { FakeNode } from './fake-node.ts';
 
 const SCRAPES = 40;
@@ -38,8 +38,8 @@ async function expectSharedRenders(scrape: () => Promise<Response>): Promise<voi
 }
 
 test('concurrent scrapes of the admin port share renders, and later ones are fresh', async () => {
-  const fixture = await EdgeFixture.start();
-  await expectSharedRenders(() => fixture.admin('/metrics')).finally(() => fixture.stop());
+  const fixture = await HttpFixture.start();
+  await expectSharedRenders(() => fixture.fetchAdmin('/metrics')).finally(() => fixture.stop());
 });
 
 test('concurrent scrapes of the canary share renders, and later ones are fresh', async () => {
@@ -53,8 +53,8 @@ test('concurrent scrapes of the canary share renders, and later ones are fresh',
 
 test('concurrent cluster health checks share evaluations', async () => {
   const evaluate = jest.spyOn(FakeNode.prototype, 'clusterHealth');
-  const fixture = await EdgeFixture.start({ service: new FakeNode() });
-  await Promise.all(Array.from({ length: SCRAPES }, async () => (await fixture.admin('/healthz/cluster')).text()));
+  const fixture = await HttpFixture.start({ service: new FakeNode() });
+  await Promise.all(Array.from({ length: SCRAPES }, async () => (await fixture.fetchAdmin('/healthz/cluster')).text()));
   await fixture.stop();
   expect(evaluate).toHaveBeenCalled();
   expect(evaluate.mock.calls.length).toBeLessThan(SCRAPES / 2);

@@ -1,9 +1,9 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
 import { createHash } from 'node:crypto';
-import { ballotText, type Ballot } from '../../src/common/domain/ballot.ts';
-import { DhtError } from '../../src/common/domain/error-catalogue.ts';
+import { formatBallot, type Ballot } from '../../src/common/domain/ballot.ts';
+import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import { CHUNK_BYTES, INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import type {
   BodyReader,
   ByteRange,
@@ -32,7 +32,7 @@ import type {
   NodeView,
   RecoverOutcome,
   RingView,
-  WantedChange,
+  ChangeRequest,
 } from '../../src/node/status/node-service.ts';
 
 const ID = 'ab'.repeat(16) as NodeId;
@@ -45,7 +45,7 @@ export class FakeNode implements NodeService {
   readonly deletes: DeleteRequest[] = [];
   readonly lists: ListRequest[] = [];
   readonly joins: (readonly string[])[] = [];
-  leaves = 0;
+  leaveCount = 0;
   readonly removed: string[] = [];
   removeOutcome: LeaveOutcome = { kind: 'leaving' };
   health: HealthView = { isOk: true, reason: 'serving' };
@@ -59,12 +59,12 @@ export class FakeNode implements NodeService {
   nextGet: GetOutcome | null = null;
   nextList: ListOutcome | null = null;
   /** Consumes streamed bodies without storing them. */
-  isForgetful = false;
+  discardsBodies = false;
   /** Awaited before each read of a streamed body, to simulate a slow cluster. */
   beforeRead: () => Promise<void> = () => Promise.resolve();
   /** Awaited before each read of a large object, to inject a delay or failure at an offset. */
-  atRead: (offset: number) => Promise<void> | null = () => null;
-  readersCancelled = 0;
+  onRead: (offset: number) => Promise<void> | null = () => null;
+  canceledReaderCount = 0;
   #clock = 1_700_000_000_000 * 1024;
 
   readonly objects = {
@@ -73,7 +73,7 @@ export class FakeNode implements NodeService {
     putStream: (request: PutStreamRequest): Promise<PutOutcome> => this.#putStream(request),
     list: (request: ListRequest): Promise<ListOutcome> => this.#list(request),
     delete: (request: DeleteRequest): Promise<DeleteOutcome> => this.#delete(request),
-    amend: (): Promise<PutOutcome> => Promise.reject(new Error('FakeNode does not support metadata updates')),
+    updateMetadata: (): Promise<PutOutcome> => Promise.reject(new Error('FakeNode does not support metadata updates')),
   };
 
   async #put(request: PutRequest): Promise<PutOutcome> {
@@ -99,7 +99,7 @@ export class FakeNode implements NodeService {
           bodyId: ID as unknown as BodyId,
           size,
           sha256,
-          where: size > INLINE_BODY_BYTES_MAX ? 'file' : 'inline',
+          where: size > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
           chunkCrcs: [],
         },
       },
@@ -109,8 +109,8 @@ export class FakeNode implements NodeService {
       key: 1,
       size,
       sha256,
-      etag: `"${ballotText(version)}"`,
-      version: ballotText(version),
+      etag: `"${formatBallot(version)}"`,
+      version: formatBallot(version),
       owner: 'localhost:7400',
       replicas: [{ node: 'localhost:7400', durable: true }],
       replicationFactor: 1,
@@ -130,7 +130,7 @@ export class FakeNode implements NodeService {
         const chunk = await request.source.next();
         if (chunk === null) break;
         size += chunk.length;
-        if (!this.isForgetful) chunks.push(chunk);
+        if (!this.discardsBodies) chunks.push(chunk);
       }
     } catch {
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
@@ -141,7 +141,7 @@ export class FakeNode implements NodeService {
     const rejection = request.verify(() => createHash('sha256').update(body).digest('hex'));
     if (rejection !== null) return { kind: 'not-applied', ...rejection };
     const { name, contentType, condition, opId } = request;
-    const meta = [...request.meta, ...(request.metaOfBody?.() ?? [])];
+    const meta = [...request.meta, ...(request.deriveMeta?.() ?? [])];
     return await this.#put({ name, contentType, meta, condition, opId, body });
   }
 
@@ -172,12 +172,12 @@ export class FakeNode implements NodeService {
     const end = range.offset + range.length;
     return {
       next: async () => {
-        await this.atRead(offset);
+        await this.onRead(offset);
         const chunk = body.subarray(offset, Math.min(offset + CHUNK_BYTES, end));
         offset += chunk.length;
         return chunk.length === 0 ? null : chunk;
       },
-      cancel: () => void this.readersCancelled++,
+      cancel: () => void this.canceledReaderCount++,
     };
   }
 
@@ -343,7 +343,7 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ history: [], firstFull: null, members: [{ name: 'localhost:7400', capacity: null }] });
   }
 
-  preview({ name }: WantedChange): Promise<ChangePreview> {
+  preview({ name }: ChangeRequest): Promise<ChangePreview> {
     if (name === 'unknown:1')
       return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'Unknown member "unknown:1".'));
     return Promise.resolve({
@@ -365,7 +365,7 @@ export class FakeNode implements NodeService {
   }
 
   leave(): Promise<LeaveOutcome> {
-    this.leaves++;
+    this.leaveCount++;
     return Promise.resolve({ kind: 'leaving' });
   }
 

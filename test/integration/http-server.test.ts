@@ -12,9 +12,9 @@ const OPTIONS: HttpServerOptions = {
   host: '127.0.0.1',
   port: 0,
   connectionsMax: 100,
-  progress: { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 },
+  progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
   tls: null,
-  errorAnswer: (code) => Buffer.from(`HTTP/1.1 400 ${code}\r\n\r\n`),
+  formatErrorResponse: (code) => Buffer.from(`HTTP/1.1 400 ${code}\r\n\r\n`),
 };
 const TLS = { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) };
 
@@ -155,7 +155,7 @@ test('a pipelined request with a malformed body is rejected in order', async () 
 });
 
 test('disconnects a client that exceeds the limit of pipelined requests', async () => {
-  const pending = await startManualServer({ waitingRequestsMax: 2 });
+  const pending = await startManualServer({ pipelinedRequestsMax: 2 });
   const [floodingClient, normalClient] = [connect(), connect()];
   normalClient.socket.write(get('/modest'));
   await until(() => pending.length === 1);
@@ -276,7 +276,7 @@ test.each([
 ])(
   'parsing stops at the limit of pipelined requests: %s (%#)',
   async (_name, headers, isTls) => {
-    await startManualServer({ waitingRequestsMax: 8, tls: isTls ? TLS : null });
+    await startManualServer({ pipelinedRequestsMax: 8, tls: isTls ? TLS : null });
     let parsed = 0;
     const count = (): void => void parsed++;
     subscribe('http.server.request.start', count);
@@ -291,7 +291,7 @@ test.each([
 );
 
 test('a pipelined request with large headers counts as several', async () => {
-  await startManualServer({ waitingRequestsMax: 4 });
+  await startManualServer({ pipelinedRequestsMax: 4 });
   const client = connect();
   client.socket.write(get('/a') + get('/b', formatHeaders(200)) + get('/c'));
   await client.ended;

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { cursorText, parseCursor } from '../../src/common/domain/list-cursor.ts';
+import { encodeCursor, parseCursor } from '../../src/common/domain/list-cursor.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;
@@ -18,7 +18,9 @@ test.each([
   await gateway.send('PUT', '/files');
   for (const key of ['a', 'b']) await gateway.send('PUT', `/files/${key}`, { body: 'x' });
   const { id, secret } = await gateway.addUser('lister', [{ resource: '', rights: ['list'] }]);
-  const target = `/v1/objects?limit=1&cursor=${cursorText({ kind, text })}`;
-  const page = (await (await gateway.ask('GET', target, { key: `${id}:${secret}` })).json()) as { cursor: string };
+  const target = `/v1/objects?limit=1&cursor=${encodeCursor({ kind, text })}`;
+  const page = (await (await gateway.sendWithToken('GET', target, { key: `${id}:${secret}` })).json()) as {
+    cursor: string;
+  };
   expect(parseCursor(page.cursor)?.text).toBe('files/a');
 });

@@ -9,15 +9,15 @@ import * as path from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { BodySource } from '../../src/common/domain/object-operation.ts';
 import type { NodeId } from '../../src/common/domain/ids.ts';
-import { FileChanged, type FilePlace } from '../../src/common/ports/local-files.ts';
+import { FileChangedError, type FileTarget } from '../../src/common/ports/local-files.ts';
 import type { HttpResponse } from '../../src/common/ports/http-client.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { NodeLocalFiles } from '../../src/platform/runtime/node-local-files.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
-import { ownSecret } from '../../src/platform/runtime/own-secret.ts';
+import { loadLocalSecret } from '../../src/platform/runtime/local-secret.ts';
 import { SettingFiles } from '../../src/platform/runtime/setting-files.ts';
-import { identityText } from '../../src/storage/volume/identity-file.ts';
+import { formatIdentity } from '../../src/storage/volume/identity-file.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 import { silentLog } from '../support/silent-log.ts';
 
@@ -39,15 +39,15 @@ describe('NodeLocalFiles', () => {
   });
 
   /** Resolves an -o argument to a file target. */
-  async function resolveTarget(file: string): Promise<FilePlace> {
+  async function resolveTarget(file: string): Promise<FileTarget> {
     const destination = await files.destination(file);
     if (destination.kind !== 'file') throw new Error(`${file} is a ${destination.kind}`);
-    return destination.place;
+    return destination.target;
   }
 
-  const save = (target: FilePlace, text: string): Promise<string> => saveAs(target, '1-a', text);
+  const save = (target: FileTarget, text: string): Promise<string> => saveAs(target, '1-a', text);
 
-  async function saveAs(target: FilePlace, tag: string, text: string): Promise<string> {
+  async function saveAs(target: FileTarget, tag: string, text: string): Promise<string> {
     const part = await target.begin(tag);
     await part.append(Buffer.from(text));
     await part.finish();
@@ -55,22 +55,22 @@ describe('NodeLocalFiles', () => {
   }
 
   test('saves under the current directory, creates subdirectories and leaves no part file', async () => {
-    expect(await save(await files.placeBelow(['a', 'b', 'c.txt']), 'x')).toBe('a/b/c.txt');
+    expect(await save(await files.resolveTarget(['a', 'b', 'c.txt']), 'x')).toBe('a/b/c.txt');
     files = new NodeLocalFiles();
-    expect(await save(await files.placeBelow(['a', 'b', 'c.txt']), 'y')).toBe('a/b/c.txt');
+    expect(await save(await files.resolveTarget(['a', 'b', 'c.txt']), 'y')).toBe('a/b/c.txt');
     expect(fs.readFileSync('a/b/c.txt', 'utf8')).toBe('y');
     expect(fs.readdirSync('a/b')).toEqual(['c.txt']);
   });
 
   test('checking for a partial download creates nothing', async () => {
-    expect(await (await files.placeBelow(['a', 'b', 'c.txt'])).unfinished()).toBeNull();
+    expect(await (await files.resolveTarget(['a', 'b', 'c.txt'])).findPartialTag()).toBeNull();
     expect(fs.readdirSync('.')).toEqual([]);
   });
 
   test.each([[['..', 'x']], [['.', 'x']], [['a/b']], [['..']], [['']]])(
     'rejects the path segments %j',
     async (segments) => {
-      await expect(files.placeBelow(segments)).rejects.toThrow('use -o FILE');
+      await expect(files.resolveTarget(segments)).rejects.toThrow('use -o FILE');
       expect(fs.readdirSync(directory)).toEqual(['cwd']);
       expect(fs.readdirSync('.')).toEqual([]);
     },
@@ -82,29 +82,31 @@ describe('NodeLocalFiles', () => {
       ['up', 'x'],
       ['up', 'new', 'x'],
     ]) {
-      const target = await files.placeBelow(segments);
-      await expect(target.unfinished()).rejects.toThrow('is a symlink to outside');
+      const target = await files.resolveTarget(segments);
+      await expect(target.findPartialTag()).rejects.toThrow('is a symlink to outside');
       await expect(target.begin('1')).rejects.toThrow('is a symlink to outside');
     }
     fs.writeFileSync('../outside', 'kept');
     fs.symlinkSync('../outside', 'link');
-    await expect((await files.placeBelow(['link'])).begin('1')).rejects.toThrow(
+    await expect((await files.resolveTarget(['link'])).begin('1')).rejects.toThrow(
       'link is a symlink to outside the current directory; use -o FILE',
     );
     expect(fs.readlinkSync('link')).toBe('../outside');
     fs.symlinkSync('../../outside', '.deep.1-a.dht-part');
-    await expect((await files.placeBelow(['deep'])).begin('1-a')).rejects.toThrow('exists and is not a regular file');
+    await expect((await files.resolveTarget(['deep'])).begin('1-a')).rejects.toThrow(
+      'exists and is not a regular file',
+    );
     expect(fs.readFileSync('../outside', 'utf8')).toBe('kept');
     expect(fs.readdirSync('..').sort()).toEqual(['cwd', 'outside']);
   });
 
   test('never replaces a directory or special file', async () => {
     fs.mkdirSync('d');
-    await expect((await files.placeBelow(['d'])).begin('1')).rejects.toThrow('d is a directory');
+    await expect((await files.resolveTarget(['d'])).begin('1')).rejects.toThrow('d is a directory');
     for (const directory of ['d', './d/', 'none/'])
       await expect(files.destination(directory)).rejects.toThrow(`${directory} is a directory; specify a file name`);
     spawnSync('mkfifo', ['pipe']);
-    await expect((await files.placeBelow(['pipe'])).begin('1')).rejects.toThrow(
+    await expect((await files.resolveTarget(['pipe'])).begin('1')).rejects.toThrow(
       'pipe is not a regular file; use -o FILE',
     );
     expect(fs.readdirSync('.')).toEqual(['d', 'pipe']);
@@ -118,7 +120,7 @@ describe('NodeLocalFiles', () => {
     fs.symlinkSync('d/new', 'dangling');
     expect(await save(await resolveTarget('link-to-link'), 'by -o')).toBe('link-to-link');
     expect(fs.readFileSync('d/real', 'utf8')).toBe('by -o');
-    await save(await files.placeBelow(['current']), 'by name');
+    await save(await files.resolveTarget(['current']), 'by name');
     expect(fs.readFileSync('d/real', 'utf8')).toBe('by name');
     await save(await resolveTarget('dangling'), 'new');
     expect(fs.readFileSync('d/new', 'utf8')).toBe('new');
@@ -168,14 +170,14 @@ describe('NodeLocalFiles', () => {
   ])('keeps the first of two objects whose paths collide through %s', async (_name, first, second, prepare) => {
     fs.mkdirSync('one');
     prepare();
-    const [one, two] = [await files.placeBelow(first.split('/')), await files.placeBelow(second.split('/'))];
+    const [one, two] = [await files.resolveTarget(first.split('/')), await files.resolveTarget(second.split('/'))];
     const message = `${second} would overwrite ${first}, because both names refer to the same file; use -o FILE`;
     await save(one, 'first');
     await expect(save(two, 'second')).rejects.toThrow(message);
     expect(fs.readFileSync(first, 'utf8')).toBe('first');
     // Repeat with concurrent downloads.
     files = new NodeLocalFiles();
-    const targets = [await files.placeBelow(first.split('/')), await files.placeBelow(second.split('/'))];
+    const targets = [await files.resolveTarget(first.split('/')), await files.resolveTarget(second.split('/'))];
     const results = await Promise.allSettled(targets.map((target, i) => saveAs(target, `${i}-x`, `${i}`)));
     expect(results.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
     expect(fs.readFileSync(first, 'utf8')).toBe(results[0]?.status === 'fulfilled' ? '0' : '1');
@@ -190,10 +192,10 @@ describe('NodeLocalFiles', () => {
       ['1-a', '1-a'],
     ] as const) {
       files = new NodeLocalFiles();
-      const one = await (await files.placeBelow(['x'])).begin(tags[0]);
+      const one = await (await files.resolveTarget(['x'])).begin(tags[0]);
       await one.append(Buffer.from('one'));
-      const target = await files.placeBelow(['d', 'x']);
-      expect(await target.unfinished()).toBeNull();
+      const target = await files.resolveTarget(['d', 'x']);
+      expect(await target.findPartialTag()).toBeNull();
       const two = await target.begin(tags[1]);
       await two.append(Buffer.from('2'));
       await one.finish();
@@ -239,10 +241,10 @@ describe('NodeLocalFiles', () => {
     const part = await target.begin('1-a');
     await part.append(Buffer.from('half'));
     await part.abandon('keep');
-    expect(await target.unfinished()).toBe('1-a');
-    expect(await (await resolveTarget('f.b')).unfinished()).toBeNull();
+    expect(await target.findPartialTag()).toBe('1-a');
+    expect(await (await resolveTarget('f.b')).findPartialTag()).toBeNull();
     const second = await target.begin('1-a');
-    const existingData = await second.kept();
+    const existingData = await second.openExisting();
     expect([second.size, (await existingData.next())?.toString(), await existingData.next()]).toEqual([
       4,
       'half',
@@ -262,17 +264,17 @@ describe('NodeLocalFiles', () => {
   test('ignores similarly named files and rejects targets named like part files', async () => {
     const others = ['.f.0123abc.part', '.f.1-a.part', '.f.part'];
     for (const name of others) fs.writeFileSync(name, 'precious');
-    expect(await (await resolveTarget('f')).unfinished()).toBeNull();
+    expect(await (await resolveTarget('f')).findPartialTag()).toBeNull();
     await save(await resolveTarget('f'), 'x');
     expect(fs.readdirSync('.')).toEqual([...others, 'f']);
     const message = '.f.1-a.dht-part is reserved for partial downloads; use -o with another name';
     fs.symlinkSync('.f.1-a.dht-part', 'link');
     for (const target of [
-      await files.placeBelow(['.f.1-a.dht-part']),
+      await files.resolveTarget(['.f.1-a.dht-part']),
       await resolveTarget('.f.1-a.dht-part'),
       await resolveTarget('link'),
     ]) {
-      await expect(target.unfinished()).rejects.toThrow(message);
+      await expect(target.findPartialTag()).rejects.toThrow(message);
       await expect(target.begin('2-b')).rejects.toThrow(message);
     }
     fs.rmSync('link');
@@ -288,11 +290,11 @@ describe('NodeLocalFiles', () => {
 
   test('long names and untagged versions get distinct part files', async () => {
     const long = (end: string): string => `${'ä'.repeat(60)}${end}`;
-    const one = await (await files.placeBelow([long('1')])).begin('1-a');
-    const two = await (await files.placeBelow([long('2')])).begin('2-b');
+    const one = await (await files.resolveTarget([long('1')])).begin('1-a');
+    const two = await (await files.resolveTarget([long('2')])).begin('2-b');
     const [weakTagged, other] = [
-      await (await files.placeBelow(['x'])).begin('W/"weak"'),
-      await (await files.placeBelow(['x'])).begin(''),
+      await (await files.resolveTarget(['x'])).begin('W/"weak"'),
+      await (await files.resolveTarget(['x'])).begin(''),
     ];
     expect(fs.readdirSync('.')).toHaveLength(4);
     for (const part of [one, two, weakTagged, other]) await part.abandon('drop');
@@ -357,7 +359,7 @@ describe('NodeLocalFiles', () => {
           bytesReturned += chunk.length;
         }
       };
-      await expect(readAll()).rejects.toThrow(FileChanged);
+      await expect(readAll()).rejects.toThrow(FileChangedError);
       expect(bytesReturned).toBeLessThan(size);
       await open.close();
     }
@@ -391,7 +393,7 @@ describe('NodeLocalFiles', () => {
       const readRest = async (): Promise<void> => {
         while ((await open.next()) !== null);
       };
-      await expect(readRest().finally(() => open.close())).rejects.toThrow(FileChanged);
+      await expect(readRest().finally(() => open.close())).rejects.toThrow(FileChangedError);
       writer.stdin.end('\n');
       await ended;
     }
@@ -467,7 +469,7 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync(`${directory}/node.json`, identity);
   }
 
-  const IDENTITY = identityText({
+  const IDENTITY = formatIdentity({
     name: 'localhost:7400',
     keyBits: 48,
     nodeId: '8df5bc053bd7b5ad67cd75c40acd8e1f' as NodeId,
@@ -545,9 +547,9 @@ describe('NodeLocalFiles', () => {
 
   test('a joining node waits for the secret that the bootstrap node generates', async () => {
     const deps = { files, random: new NodeRandom(), log: silentLog };
-    const joining = ownSecret(deps, { dataDir: 'data', isJoining: true });
+    const joining = loadLocalSecret(deps, { dataDir: 'data', isJoining: true });
     await new Promise((resolve) => setTimeout(resolve, 50));
-    const generatedSecret = await ownSecret(deps, { dataDir: 'data', isJoining: false });
+    const generatedSecret = await loadLocalSecret(deps, { dataDir: 'data', isJoining: false });
     expect(generatedSecret).toMatch(/^[0-9a-f]{64}\n$/);
     expect(await joining).toBe(generatedSecret);
   });
@@ -756,9 +758,9 @@ describe('HttpServer', () => {
       host: '127.0.0.1',
       port: 0,
       connectionsMax: 10,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 },
+      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
       tls: null,
-      errorAnswer: () => Buffer.alloc(0),
+      formatErrorResponse: () => Buffer.alloc(0),
     });
     const socket = net.connect(server.port, '127.0.0.1');
     let received = '';

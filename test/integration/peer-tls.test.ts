@@ -7,13 +7,13 @@ import * as net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import * as tls from 'node:tls';
-import { CLUSTER_SECRET_BYTES_MIN } from '../../src/common/domain/limits.ts';
-import type { ByteStream, Listener, RefusedStream } from '../../src/common/ports/byte-network.ts';
+import { MIN_CLUSTER_SECRET_BYTES } from '../../src/common/domain/limits.ts';
+import type { ByteStream, Listener, RejectedConnection } from '../../src/common/ports/byte-network.ts';
 import {
-  adminToken,
+  deriveAdminToken,
   deriveSecret,
   parseClusterSecret,
-  transportKey,
+  deriveTransportKey,
 } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 
@@ -35,8 +35,8 @@ const createNetwork = (text: string | null, handshakesMax?: number): NodeNetwork
 async function startEchoServer(
   text: string | null,
   handshakesMax?: number,
-): Promise<{ readonly port: number; readonly rejections: RefusedStream[]; readonly streams: ByteStream[] }> {
-  const rejections: RefusedStream[] = [];
+): Promise<{ readonly port: number; readonly rejections: RejectedConnection[]; readonly streams: ByteStream[] }> {
+  const rejections: RejectedConnection[] = [];
   const streams: ByteStream[] = [];
   const listener: Listener = await createNetwork(text, handshakesMax).listen(
     '127.0.0.1',
@@ -183,7 +183,7 @@ describe('TLS with the cluster secret', () => {
 
   test('rejects a wrong key with a valid PSK identity', async () => {
     const { port, rejections, streams } = await startEchoServer(SECRET);
-    const { identity } = transportKey(Buffer.from(SECRET));
+    const { identity } = deriveTransportKey(Buffer.from(SECRET));
     const error = await new Promise<Error>((resolve) => {
       tls
         .connect({
@@ -307,7 +307,7 @@ describe('cluster secret', () => {
   test.each([
     '',
     '\n',
-    'x'.repeat(CLUSTER_SECRET_BYTES_MIN - 1),
+    'x'.repeat(MIN_CLUSTER_SECRET_BYTES - 1),
     `${SECRET}\nshort`,
     `${SECRET}\n${OTHER_SECRET}\n${SECRET}`,
   ])('rejects %p', (text) => {
@@ -339,8 +339,8 @@ describe('cluster secret', () => {
     const secret = Buffer.from(SECRET);
     expect(deriveSecret(secret, 'admin')).toEqual(deriveSecret(Buffer.from(SECRET), 'admin'));
     expect(deriveSecret(secret, 'admin')).not.toEqual(deriveSecret(secret, 'transport'));
-    expect(adminToken(parseClusterSecret(`${SECRET}\n`))).toBe(deriveSecret(secret, 'admin').toString('hex'));
-    expect(adminToken(parseClusterSecret(OTHER_SECRET))).not.toBe(adminToken(parseClusterSecret(SECRET)));
+    expect(deriveAdminToken(parseClusterSecret(`${SECRET}\n`))).toBe(deriveSecret(secret, 'admin').toString('hex'));
+    expect(deriveAdminToken(parseClusterSecret(OTHER_SECRET))).not.toBe(deriveAdminToken(parseClusterSecret(SECRET)));
   });
 });
 

@@ -1,6 +1,6 @@
 import * as net from 'node:net';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { healthChecks } from '../../src/api/admin/health.ts';
+import { createHealthChecks } from '../../src/api/admin/health.ts';
 import { createProbesApp } from '../../src/api/admin/probes-app.ts';
 import type { HealthView } from '../../src/node/status/node-service.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
@@ -19,21 +19,21 @@ beforeEach(async () => {
   drainReason = null;
   server = await HttpServer.start(
     createProbesApp(
-      healthChecks({
+      createHealthChecks({
         clock: new NodeClock(),
         node: () => node,
-        waitsFor: () => null,
-        heldUp: () => null,
-        drains: () => drainReason,
+        waitReason: () => null,
+        startupDelayReason: () => null,
+        drainReason: () => drainReason,
       }),
     ),
     {
       host: '127.0.0.1',
       port: 0,
       connectionsMax: 16,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 },
+      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
       tls: null,
-      errorAnswer: () => Buffer.from('HTTP/1.1 400 \r\n\r\n'),
+      formatErrorResponse: () => Buffer.from('HTTP/1.1 400 \r\n\r\n'),
     },
   );
 });

@@ -36,8 +36,8 @@ describe('dht node', () => {
 
   test('binds and logs ephemeral ports, and exits with code 0 on SIGTERM', async () => {
     const program = new Program(['node', ...ANY_PORTS]);
-    const { port, httpPort, adminPort } = await program.logged('Node listening');
-    expect(await program.logged('Ready')).toMatchObject({ level: 'info' });
+    const { port, httpPort, adminPort } = await program.waitForLog('Node listening');
+    expect(await program.waitForLog('Ready')).toMatchObject({ level: 'info' });
     const node = (await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/node`)).json()) as Record<
       string,
       unknown
@@ -49,7 +49,7 @@ describe('dht node', () => {
 
   test('ignores non-stop signals without starting a debugger, and exits with code 0 on SIGQUIT', async () => {
     const program = new Program(['node', ...ANY_PORTS]);
-    const { adminPort } = await program.logged('Node listening');
+    const { adminPort } = await program.waitForLog('Node listening');
     for (const signal of ['SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGPIPE'] as const) program.process.kill(signal);
     await until(
       () => program.errors.includes('SIGHUP ignored'),
@@ -63,8 +63,8 @@ describe('dht node', () => {
 
   test('serves clients while idle connections to all ports exceed the open file limit', async () => {
     const program = new Program(['node', ...ANY_PORTS], {}, 256);
-    const { port, httpPort, adminPort } = await program.logged('Node listening');
-    await program.logged('Ready');
+    const { port, httpPort, adminPort } = await program.waitForLog('Node listening');
+    await program.waitForLog('Ready');
     const idleSockets = [port, httpPort, adminPort].flatMap((targetPort) =>
       Array.from({ length: 300 }, () => net.connect(Number(targetPort), '127.0.0.1').on('error', () => undefined)),
     );
@@ -90,7 +90,7 @@ describe('dht node', () => {
 
   test('is its own successor and predecessor before joining a cluster', async () => {
     const program = new Program(['node', ...ANY_PORTS, '--host', '127.0.0.1', '--no-join']);
-    const { port, adminPort } = await program.logged('Node listening');
+    const { port, adminPort } = await program.waitForLog('Node listening');
     const node = await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/node`)).json();
     const self = { host: '127.0.0.1', port, key: (node as { key: number }).key };
     expect(node).toMatchObject({ epoch: 0, successor: self, predecessor: self, successors: [self] });
@@ -98,7 +98,7 @@ describe('dht node', () => {
 
   test('fails to start on a port in use and names the flag', async () => {
     const first = new Program(['node', ...ANY_PORTS, '--host', '127.0.0.1']);
-    const { httpPort } = await first.logged('Node listening');
+    const { httpPort } = await first.waitForLog('Node listening');
     const flags = ['--port', '--http-port', '--admin-port', '--probe-port'];
     const others = flags.map(
       (flag) =>
@@ -112,16 +112,16 @@ describe('dht node', () => {
 
   test('waits for a locked data directory and starts when the holder exits', async () => {
     const first = new Program(['node', ...ANY_PORTS, '--host', '127.0.0.1']);
-    const { port } = await first.logged('Node listening');
+    const { port } = await first.waitForLog('Node listening');
     const args = ['node', '--port', String(port), '--http-port', '0', '--admin-port', '0', '--host', '127.0.0.1'];
     const canceled = new Program(args);
     const second = new Program(args);
     const waitMessage = 'Data directory is locked by another process; waiting for it to exit';
-    await Promise.all([canceled.logged(waitMessage), second.logged(waitMessage)]);
+    await Promise.all([canceled.waitForLog(waitMessage), second.waitForLog(waitMessage)]);
     canceled.process.kill('SIGTERM');
     expect(await canceled.exit).toBe(0);
     first.process.kill('SIGKILL');
-    expect(await second.logged('Ready')).toMatchObject({ level: 'info' });
+    expect(await second.waitForLog('Ready')).toMatchObject({ level: 'info' });
   });
 
   const onLinux = process.platform === 'linux' ? test : test.skip;
@@ -130,11 +130,11 @@ describe('dht node', () => {
   onLinux('exits if another process opens its data directory despite the lock', async () => {
     const args = ['node', '--host', 'localhost', '--http-port', '0', '--admin-port', '0'];
     const first = new Program([...args, '--port', '0', '--listen', '127.0.0.1']);
-    const { port } = await first.logged('Node listening');
-    await first.logged('Ready');
+    const { port } = await first.waitForLog('Node listening');
+    await first.waitForLog('Ready');
     fs.unlinkSync(path.join(directory, `data/localhost_${String(port)}/lock`));
     const second = new Program([...args, '--port', String(port), '--listen', '127.0.0.2']);
-    await second.logged('Node listening');
+    await second.waitForLog('Node listening');
     expect(await first.exit).toBe(1);
     expect(first.errors).toContain('another process, possibly on another machine, has opened the data directory');
     expect(second.hasExited).toBe(false);
@@ -161,22 +161,22 @@ describe('a cluster started without a configured secret', () => {
 
   test('generates a secret that only the same OS user can read', async () => {
     const first = new Program(['node', ...ANY_PORTS]);
-    const { port } = await first.logged('Ready').then(() => first.logged('Node listening'));
+    const { port } = await first.waitForLog('Ready').then(() => first.waitForLog('Node listening'));
     const file = path.join(directory, 'data/cluster-secret');
-    expect(await first.logged('Generated a cluster secret')).toMatchObject({ file });
+    expect(await first.waitForLog('Generated a cluster secret')).toMatchObject({ file });
     expect(fs.statSync(file).mode & 0o777).toBe(0o600);
 
     const join = ['--join', `localhost:${String(port)}`];
     const unauthenticated = new Program(['node', ...ANY_PORTS, ...join, '--data-dir', 'other']);
-    expect(await unauthenticated.logged('No cluster secret')).toMatchObject({
+    expect(await unauthenticated.waitForLog('No cluster secret')).toMatchObject({
       level: 'warn',
       detail: expect.stringContaining('Copy cluster-secret from') as unknown,
     });
     expect(unauthenticated.errors).not.toContain('openssl');
     const second = new Program(['node', ...ANY_PORTS, ...join]);
-    await second.logged('Ready');
+    await second.waitForLog('Ready');
     expect(unauthenticated.errors).not.toContain('"Ready"');
-    const { adminPort } = await first.logged('Node listening');
+    const { adminPort } = await first.waitForLog('Node listening');
     const ring = (await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/ring`)).json()) as {
       members: unknown[];
     };
@@ -186,8 +186,8 @@ describe('a cluster started without a configured secret', () => {
   test('stays on plaintext if it has run without a secret, until a secret file is added', async () => {
     const node = async (...args: string[]): Promise<unknown> => {
       const program = new Program(['node', ...ANY_PORTS, ...args]);
-      await program.logged('Ready');
-      const transport = await fetchTransport(await program.logged('Node listening'));
+      await program.waitForLog('Ready');
+      const transport = await fetchTransport(await program.waitForLog('Node listening'));
       program.process.kill('SIGTERM');
       await program.exit;
       return transport;
@@ -219,8 +219,8 @@ describe('a gateway with tokens and a certificate', () => {
 
   test('serves clients that have a token and trust the certificate', async () => {
     const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS, '--log-level', 'debug']);
-    const { httpPort } = await node.logged('Node listening');
-    await node.logged('Ready');
+    const { httpPort } = await node.waitForLog('Node listening');
+    await node.waitForLog('Ready');
     const environment = {
       DHT_URL: `https://localhost:${String(httpPort)}`,
       DHT_TOKEN: 'anna-token-0123456789',
@@ -243,8 +243,8 @@ describe('a gateway with tokens and a certificate', () => {
 
   test('reloads tokens and the certificate without a restart', async () => {
     const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS]);
-    const { httpPort } = await node.logged('Node listening');
-    await node.logged('Ready');
+    const { httpPort } = await node.waitForLog('Node listening');
+    await node.waitForLog('Ready');
     fs.writeFileSync(path.join(directory, 'tokens'), 'bert:bert-token-0123456789\n');
     fs.writeFileSync(path.join(directory, 'cert.pem'), RENEWED_CERTIFICATE);
     fs.writeFileSync(path.join(directory, 'key.pem'), RENEWED_CERTIFICATE_KEY);

@@ -49,7 +49,7 @@ test('a response retains neither the rest of its object nor a slab of the buffer
 test('unread listings are rejected beyond the limit, until the client disconnects', async () => {
   // Each escaped quote takes six bytes, so a page is 6 MB, which exceeds the kernel's socket buffers.
   const quotes = '%22'.repeat(1000);
-  for (let i = 0; i < 1000; i++) await gateway.ask('PUT', `/files/${quotes}${i}`, { key });
+  for (let i = 0; i < 1000; i++) await gateway.sendWithToken('PUT', `/files/${quotes}${i}`, { key });
   const pendingRequests: ClientRequest[] = [];
   try {
     let status: number | undefined = 200;
@@ -77,7 +77,7 @@ test('the limit applies to objects, /v1 listings, listed uploads and DeleteObjec
   await fillShare();
   for (const target of ['/files/medium', '/files?versions', '/files?uploads'])
     expect((await gateway.send('GET', target)).code).toBe('SlowDown');
-  expect((await gateway.ask('GET', '/v1/objects?prefix=files/', { key })).status).toBe(503);
+  expect((await gateway.sendWithToken('GET', '/v1/objects?prefix=files/', { key })).status).toBe(503);
   const body = `<Delete>${`<Object><Key>${'k'.repeat(1000)}</Key></Object>`.repeat(25)}</Delete>`;
   expect((await gateway.send('POST', '/files?delete', { body })).code).toBe('SlowDown');
 }, 60_000);
@@ -87,12 +87,12 @@ test('the results of a /v1 form count against the limit, even if every file is d
   await fillShare();
   const body = new FormData();
   for (let i = 0; i < 50; i++) body.append('file', new Blob([]), `${'k'.repeat(1000)}${i}`);
-  const response = await gateway.ask('POST', '/v1/objects', { key: `${id}:${secret}`, body });
+  const response = await gateway.sendWithToken('POST', '/v1/objects', { key: `${id}:${secret}`, body });
   expect(await response.json()).toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
 });
 
 test('an error quotes a bounded amount of client input', async () => {
-  const response = await gateway.ask('GET', `/files/${'&'.repeat(15_000)}`);
+  const response = await gateway.sendWithToken('GET', `/files/${'&'.repeat(15_000)}`);
   const text = await response.text();
   expect(text).toContain('KeyTooLongError');
   expect(text.length).toBeLessThan(16 * 1024);
@@ -113,17 +113,18 @@ test("a user's unfinished JSON bodies are limited, and do not block other users"
       });
     }
     expect(status).toBe(503);
-    expect((await gateway.ask('PUT', path, { key, body: '{"objects":5}' })).status).toBe(200);
+    expect((await gateway.sendWithToken('PUT', path, { key, body: '{"objects":5}' })).status).toBe(200);
   } finally {
     for (const pendingRequest of pendingRequests) pendingRequest.destroy();
   }
-  while ((await gateway.ask('PUT', path, { key: `${id}:${secret}`, body: '{}' })).status === 503);
+  while ((await gateway.sendWithToken('PUT', path, { key: `${id}:${secret}`, body: '{}' })).status === 503);
 }, 60_000);
 
 test('ListMultipartUploads finds every upload across internal pages', async () => {
   for (let i = 0; i < 100; i++) await gateway.send('POST', `/files/a/${i}?uploads`);
   await gateway.send('POST', '/files/b/last?uploads');
-  const list = async (query: string): Promise<string> => (await gateway.ask('GET', `/files?${query}`, { key })).text();
+  const list = async (query: string): Promise<string> =>
+    (await gateway.sendWithToken('GET', `/files?${query}`, { key })).text();
   expect((await list('uploads')).match(/<Upload>/g)).toHaveLength(101);
   expect((await list('uploads&delimiter=/')).match(/<CommonPrefixes>/g)).toHaveLength(2);
 }, 60_000);
@@ -140,7 +141,7 @@ test.each(['/files', '/files?versions', '/v1/objects?prefix=files/'])(
       inFlight--;
       return await list(query);
     });
-    const responses = await Promise.all(Array.from({ length: 24 }, () => gateway.ask('GET', url, { key })));
+    const responses = await Promise.all(Array.from({ length: 24 }, () => gateway.sendWithToken('GET', url, { key })));
     expect(responses.filter(({ status }) => status !== 200)).toEqual([]);
     expect(peak).toBeLessThanOrEqual(8);
   },
@@ -160,7 +161,7 @@ test.each([
 ])('PUT %s accepts at most 200 metadata entries', async (url, prefix) => {
   const put = async (length: number): Promise<number> => {
     const headers = Object.fromEntries(Array.from({ length }, (_, i) => [`${prefix}${i}`, 'v']));
-    return (await gateway.ask('PUT', url, { key, body: 'x', headers })).status;
+    return (await gateway.sendWithToken('PUT', url, { key, body: 'x', headers })).status;
   };
   expect(await put(200)).toBeLessThan(300);
   expect(await put(201)).toBe(400);
@@ -175,7 +176,7 @@ test.each(['/', '/v1/buckets'])('GET %s reads buckets with bounded concurrency',
     peak = Math.max(peak, ++inFlight);
     return get(query).finally(() => inFlight--);
   });
-  expect((await gateway.ask('GET', url, { key })).status).toBe(200);
+  expect((await gateway.sendWithToken('GET', url, { key })).status).toBe(200);
   expect(peak).toBe(32);
 });
 
@@ -195,7 +196,7 @@ test('the caches of buckets and parsed policies are bounded', async () => {
 
 test('ListParts and ListMultipartUploads reserve a full page regardless of the requested limit', async () => {
   const authorization = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
-  const { id } = await gateway.store.uploads.begin({ ...authorization, storageClass: null, checksum: null });
+  const { id } = await gateway.store.uploads.create({ ...authorization, storageClass: null, checksum: null });
   const runListing = jest.spyOn(Exchange.prototype, 'runListing');
   await gateway.send('GET', `/files/a?max-parts=1&uploadId=${id}`);
   await gateway.send('GET', '/files?max-uploads=1&uploads');

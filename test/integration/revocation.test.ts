@@ -3,7 +3,7 @@ import { createHmac } from 'node:crypto';
 import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
-import type { Right } from '../../src/model/access/actions.ts';
+import type { UserPermission } from '../../src/model/access/actions.ts';
 import type { Role } from '../../src/model/access/principal.ts';
 import { FairSemaphore } from '../../src/common/pacing/fair-semaphore.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
@@ -53,7 +53,7 @@ async function sendWithRevocation(
   operation: keyof typeof REQUESTS,
   revoked: Revocation,
 ): Promise<boolean> {
-  const saveUser = (permissions: readonly Right[], roles: readonly Role[] = []): Promise<void> =>
+  const saveUser = (permissions: readonly UserPermission[], roles: readonly Role[] = []): Promise<void> =>
     gateway.identities.saveUser(
       { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles },
       'any',
@@ -116,9 +116,9 @@ test('a queued DeleteObjects does not block other users, and fails if its grant 
   await gateway.send('PUT', '/queue');
   await gateway.send('PUT', '/queue/kept', { body: 'original' });
   const gate = Promise.withResolvers<void>();
-  const { gatekeeper: authorizer } = gateway.store;
-  const authorize = authorizer.permit.bind(authorizer);
-  const spy = jest.spyOn(authorizer, 'permit').mockImplementation(async (authRequest, bucket, key) => {
+  const { authorizer } = gateway.store;
+  const authorize = authorizer.authorize.bind(authorizer);
+  const spy = jest.spyOn(authorizer, 'authorize').mockImplementation(async (authRequest, bucket, key) => {
     if (key === 'slow') await gate.promise;
     return await authorize(authRequest, bucket, key);
   });
@@ -145,10 +145,10 @@ test.each(['grant', 'policy'])('a running DeleteObjects stops when its %s is rev
   await gateway.send('PUT', `/${name}/a`, { body: 'original' });
   if (name === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
   else await gateway.identities.saveUser({ ...user, grants: [{ resource: `${name}/`, rights: ['delete'] }] }, 'any');
-  const { gatekeeper: authorizer } = gateway.store;
-  const authorize = authorizer.permit.bind(authorizer);
+  const { authorizer } = gateway.store;
+  const authorize = authorizer.authorize.bind(authorizer);
   let isRevoked = false;
-  const spy = jest.spyOn(authorizer, 'permit').mockImplementation(async (authRequest, bucket, key) => {
+  const spy = jest.spyOn(authorizer, 'authorize').mockImplementation(async (authRequest, bucket, key) => {
     if (key === 'a' && !isRevoked) {
       isRevoked = true;
       if (name === 'policy') await gateway.send('DELETE', `/${name}?policy`);
@@ -168,7 +168,7 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
   let queuedCount = 0;
   const run = Object.getOwnPropertyDescriptor(FairSemaphore.prototype, 'run')?.value as FairSemaphore['run'];
   const list = async (name: string, target: string, revoked: Revocation): Promise<() => Promise<boolean>> => {
-    const saveUser = (permissions: readonly Right[]): Promise<void> =>
+    const saveUser = (permissions: readonly UserPermission[]): Promise<void> =>
       gateway.identities.saveUser(
         { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles: [] },
         'any',

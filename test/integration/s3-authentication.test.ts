@@ -91,7 +91,7 @@ describe('Signature Version 4', () => {
     const request = { method: 'PUT', host, path: '/v1/users/bob', body: '{}' };
     const headers = signedHeaders(ROOT_KEY, request);
     expect((await send('PUT', request.path, { headers, body: '{"roles":["own"]}' })).status).toBe(400);
-    expect(await gateway.identities.user('bob')).toBeNull();
+    expect(await gateway.identities.findUser('bob')).toBeNull();
     expect((await send('PUT', request.path, { headers, body: '{}' })).status).toBe(200);
 
     const form = { ...signedHeaders(ROOT_KEY, { ...request, method: 'POST', path: '/v1/objects' }) };

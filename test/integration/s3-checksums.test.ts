@@ -2,7 +2,7 @@
 import { createHmac, hash, randomBytes } from 'node:crypto';
 import { ChecksumAlgorithm as ModelAlgorithm } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import {
   CHECKSUM_ALGORITHMS,
   isCrc,
@@ -17,7 +17,7 @@ type Fields = Readonly<Record<string, string>>;
 type Transport = (method: string, target: string, body: Buffer, name: string, value: string) => Promise<string>;
 
 const SMALL = Buffer.from('123456789');
-const LARGE = randomBytes(INLINE_BODY_BYTES_MAX + 1);
+const LARGE = randomBytes(MAX_INLINE_BODY_BYTES + 1);
 const FULL_PART = randomBytes(5 * 2 ** 20);
 const UNSUPPORTED = Object.values(ModelAlgorithm).filter(
   (name) => !CHECKSUM_ALGORITHMS.some((supported) => supported === name),
@@ -94,14 +94,16 @@ async function sendSignedChunks(
   }
   encoded += `0;chunk-signature=${sign('PAYLOAD', '', '')}\r\n`;
   if (trailer !== null) encoded += `${trailer}\r\nx-amz-trailer-signature:${sign('TRAILER', `${trailer}\n`)}\r\n`;
-  return readErrorCode(await gateway.ask(method, target, { headers, body: Buffer.from(`${encoded}\r\n`, 'latin1') }));
+  return readErrorCode(
+    await gateway.sendWithToken(method, target, { headers, body: Buffer.from(`${encoded}\r\n`, 'latin1') }),
+  );
 }
 
 async function sendPresigned(method: string, target: string, body: Buffer, parameters: Fields): Promise<string> {
   const [path = '', query] = target.split('?');
   const allFields = { ...Object.fromEntries(new URLSearchParams(query)), ...parameters };
   const signed = signedQuery(ROOT_KEY, { method, host: gateway.host, path }, allFields);
-  return readErrorCode(await gateway.ask(method, `${path}?${signed}`, { body: new Uint8Array(body) }));
+  return readErrorCode(await gateway.sendWithToken(method, `${path}?${signed}`, { body: new Uint8Array(body) }));
 }
 
 const TRANSPORTS: readonly (readonly [string, Transport])[] = [
@@ -157,7 +159,7 @@ async function postForm(path: string, fields: Fields): Promise<string> {
   for (const [name, value] of Object.entries({ ...allFields, AWSAccessKeyId: ROOT_KEY.id, policy, signature }))
     form.append(name, value);
   form.append('file', new Blob([SMALL]));
-  return readErrorCode(await gateway.ask('POST', '/data', { body: form }));
+  return readErrorCode(await gateway.sendWithToken('POST', '/data', { body: form }));
 }
 
 test('the algorithms produce the published check values', () => {

@@ -69,12 +69,12 @@ test("re-creating one's own bucket succeeds only in us-east-1", async () => {
 test('a signed Expect header may be removed by a proxy', async () => {
   const request = { method: 'PUT', host: gateway.host, path: '/data/a', headers: { expect: '100-continue' } };
   const headers = Object.entries(signedHeaders(ROOT_KEY, request)).filter(([name]) => name !== 'expect');
-  expect((await gateway.ask('PUT', '/data/a', { headers: Object.fromEntries(headers) })).status).toBe(200);
+  expect((await gateway.sendWithToken('PUT', '/data/a', { headers: Object.fromEntries(headers) })).status).toBe(200);
 });
 
 function putPresigned(query: Record<string, string>, headers: Record<string, string> = {}): Promise<Response> {
   const signed = signedQuery(ROOT_KEY, { method: 'PUT', host: gateway.host, path: '/data/a' }, query);
-  return gateway.ask('PUT', `/data/a?${signed}`, { body: Buffer.from('text'), headers });
+  return gateway.sendWithToken('PUT', `/data/a?${signed}`, { body: Buffer.from('text'), headers });
 }
 
 test.each(['x-amz-meta-note', 'X-Amz-Security-Token', 'x-amz-tagging', 'Content-Type', 'utm_source', '1700000000'])(
@@ -104,7 +104,7 @@ test('Content-MD5 in the query of a presigned URL is verified regardless of the 
 test('large objects written through /v1 to a versioned bucket have distinct, stable ETags', async () => {
   const write = async (fill: string): Promise<string> => {
     const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-    await gateway.ask('PUT', '/v1/objects/data/a', { key, body: fill.repeat(300_000) });
+    await gateway.sendWithToken('PUT', '/v1/objects/data/a', { key, body: fill.repeat(300_000) });
     return String((await gateway.send('HEAD', '/data/a')).headers.etag);
   };
   const first = await write('1');
@@ -116,10 +116,10 @@ test('large objects written through /v1 to a versioned bucket have distinct, sta
 
 test('/v1 cannot create an object with an empty key, which S3 could neither address nor delete', async () => {
   const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-  expect((await gateway.ask('PUT', '/v1/objects/data/', { key, body: 'x' })).status).toBe(403);
-  expect((await gateway.ask('PUT', '/v1/objects/adopted/', { key, body: 'x' })).status).toBe(201);
+  expect((await gateway.sendWithToken('PUT', '/v1/objects/data/', { key, body: 'x' })).status).toBe(403);
+  expect((await gateway.sendWithToken('PUT', '/v1/objects/adopted/', { key, body: 'x' })).status).toBe(201);
   await gateway.send('PUT', '/adopted');
-  expect((await gateway.ask('DELETE', '/v1/objects/adopted/', { key })).status).toBe(204);
+  expect((await gateway.sendWithToken('DELETE', '/v1/objects/adopted/', { key })).status).toBe(204);
 });
 
 test.each(['&#1;', '&#x1;', '&#x01;', '\x01'])('DeleteObjects accepts %j in a key', async (character) => {

@@ -156,8 +156,8 @@ describe('reads', () => {
     await expectOk('PUT', `${bucket}/a?acl`, '', { 'x-amz-acl': 'public-read' });
     const target = `${bucket}/a?response-content-type=text%2Fhtml`;
     expect((await expectOk('GET', target)).headers['content-type']).toBe('text/html');
-    expect((await gateway.ask('HEAD', `${bucket}/a`)).status).toBe(200);
-    for (const method of ['GET', 'HEAD']) expect((await gateway.ask(method, target)).status).toBe(400);
+    expect((await gateway.sendWithToken('HEAD', `${bucket}/a`)).status).toBe(200);
+    for (const method of ['GET', 'HEAD']) expect((await gateway.sendWithToken(method, target)).status).toBe(400);
   });
 
   test.each<[string, Headers, string]>([
@@ -438,7 +438,7 @@ describe.each(['CopyObject', 'UploadPartCopy'])('%s', (operation) => {
 test('/v1 cannot write a key that is too long for S3, and DeleteObjects removes an existing one', async () => {
   const put = async (length: number): Promise<number> => {
     const init = { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body: 'x' };
-    return (await gateway.ask('PUT', `/v1/objects/long/${'k'.repeat(length)}`, init)).status;
+    return (await gateway.sendWithToken('PUT', `/v1/objects/long/${'k'.repeat(length)}`, init)).status;
   };
   expect(await put(1025)).toBe(201);
   await expectOk('PUT', '/long');
@@ -486,5 +486,5 @@ test.each([
   ['x-amz-future=1', 200],
 ])('an unsigned write with the parameter %s returns %d', async (parameter, status) => {
   const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-  expect((await gateway.ask('PUT', `${await createBucket()}/a?${parameter}`, { key })).status).toBe(status);
+  expect((await gateway.sendWithToken('PUT', `${await createBucket()}/a?${parameter}`, { key })).status).toBe(status);
 });

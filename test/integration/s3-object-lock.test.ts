@@ -3,9 +3,9 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/g
 import { createHash } from 'node:crypto';
 import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
-import { attributeOf, type Attributes } from '../../src/model/objects/attributes.ts';
+import { getAttribute, type Attributes } from '../../src/model/objects/attributes.ts';
 import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
-import { ownersPermit } from '../support/memory-store.ts';
+import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response, type SignedRequestInit } from '../support/s3-gateway.ts';
 
 const NOW = Date.now();
@@ -47,7 +47,7 @@ async function exists(versionId: string): Promise<boolean> {
 }
 
 async function setAttributes(attributes: Attributes): Promise<void> {
-  await gateway.store.objects.amend(ownersPermit(bucket, 'a'), null, () => attributes);
+  await gateway.store.objects.updateAttributes(authorizeOwner(bucket, 'a'), null, () => attributes);
 }
 
 beforeAll(async () => {
@@ -115,8 +115,8 @@ describe.each<readonly [string, (versionId: string, init: SignedRequestInit) => 
 test('DELETE and PUT through /v1 keep a locked version', async () => {
   const versionId = await put(HOLD);
   const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-  expect((await gateway.ask('PUT', `/v1/objects/${bucket}/a`, { key, body: 'new' })).ok).toBe(true);
-  expect((await gateway.ask('DELETE', `/v1/objects/${bucket}/a`, { key })).ok).toBe(true);
+  expect((await gateway.sendWithToken('PUT', `/v1/objects/${bucket}/a`, { key, body: 'new' })).ok).toBe(true);
+  expect((await gateway.sendWithToken('DELETE', `/v1/objects/${bucket}/a`, { key })).ok).toBe(true);
   expect(await exists(versionId)).toBe(true);
 });
 
@@ -200,9 +200,9 @@ test('CopyObject inherits content headers and user metadata, but no lock or inte
   await setAttributes({ ending: 'yes' });
   await expectOk('PUT', '/copy', { headers: { 'x-amz-copy-source': `${bucket}/a`, 'cache-control': 'ignored' } });
   expect((await expectOk('HEAD', '/copy')).headers).toMatchObject(inherited);
-  const copy = await gateway.store.objects.find(ownersPermit(bucket, 'copy'), null);
+  const copy = await gateway.store.objects.find(authorizeOwner(bucket, 'copy'), null);
   const names = ['ending', 'modified', 'version', 'legal-hold', 'retain-until'] as const;
-  expect(copy.kind === 'found' && names.filter((name) => attributeOf(copy.record, name) !== null)).toEqual([]);
+  expect(copy.kind === 'found' && names.filter((name) => getAttribute(copy.record, name) !== null)).toEqual([]);
 });
 
 test.each([
@@ -220,5 +220,5 @@ test.each([
     await store.buckets.create(bucket, { owner: 'anna', versioning: 'enabled' }, false);
   };
   expect((await send(method, query, { body })).code).toBe('NoSuchBucket');
-  expect(await store.buckets.findNow(bucket)).toMatchObject({ owner: 'anna', tags: [], objectLock: null });
+  expect(await store.buckets.findUncached(bucket)).toMatchObject({ owner: 'anna', tags: [], objectLock: null });
 });

@@ -3,14 +3,14 @@ import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { signedHeaders, signedQuery } from '../support/sign-request.ts';
-import { ROOT_KEY, S3Gateway, type Asking } from '../support/s3-gateway.ts';
+import { ROOT_KEY, S3Gateway, type BearerRequestInit } from '../support/s3-gateway.ts';
 
 const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 const ETAG = `"${createHash('md5').update('hello').digest('hex')}"`;
 
 let gateway: S3Gateway;
-const send = (method: string, init: Asking = {}): Promise<Response> =>
-  gateway.ask(method, '/photos/a.txt', { key, ...init });
+const send = (method: string, init: BearerRequestInit = {}): Promise<Response> =>
+  gateway.sendWithToken(method, '/photos/a.txt', { key, ...init });
 const read = async (): Promise<string | null> => {
   const response = await send('GET');
   return response.status === 200 ? await response.text() : null;
@@ -18,7 +18,7 @@ const read = async (): Promise<string | null> => {
 
 beforeAll(async () => {
   gateway = await S3Gateway.start();
-  await gateway.ask('PUT', '/photos', { key });
+  await gateway.sendWithToken('PUT', '/photos', { key });
 });
 afterAll(() => gateway.stop());
 beforeEach(async () => {
@@ -33,11 +33,11 @@ test('a presigned URL carries x-amz-* headers in its query', async () => {
     // The checksum of an empty body, which SDKs compute when presigning.
     'x-amz-checksum-crc32': 'AAAAAA==',
   });
-  expect((await gateway.ask('PUT', `/photos/a.txt?${query}`, { body: 'hello' })).status).toBe(200);
-  const response = await gateway.ask('GET', '/photos/a.txt');
+  expect((await gateway.sendWithToken('PUT', `/photos/a.txt?${query}`, { body: 'hello' })).status).toBe(200);
+  const response = await gateway.sendWithToken('GET', '/photos/a.txt');
   expect([await response.text(), response.headers.get('x-amz-meta-camera')]).toEqual(['hello', 'old one']);
   const tamperedQuery = query.replace('old%20one', 'new%20one');
-  expect((await gateway.ask('PUT', `/photos/a.txt?${tamperedQuery}`, { body: 'hello' })).status).toBe(403);
+  expect((await gateway.sendWithToken('PUT', `/photos/a.txt?${tamperedQuery}`, { body: 'hello' })).status).toBe(403);
 });
 
 test('an XML body must match its signed payload hash and Content-MD5', async () => {
@@ -46,7 +46,7 @@ test('an XML body must match its signed payload hash and Content-MD5', async () 
   const signBody = (text: string): Readonly<Record<string, string>> =>
     signedHeaders(ROOT_KEY, { method: 'POST', host: gateway.host, path: '/photos', query: 'delete=', body: text });
   const post = async (headers: Readonly<Record<string, string>>): Promise<number> =>
-    (await gateway.ask('POST', '/photos?delete=', { body, headers })).status;
+    (await gateway.sendWithToken('POST', '/photos?delete=', { body, headers })).status;
   expect(await post(signBody(body.replace('a.txt', 'b.txt')))).toBe(400);
   expect(await post({ ...signBody(body), 'content-md5': ETAG })).toBe(400);
   expect(await read()).toBe('hello');
@@ -55,8 +55,8 @@ test('an XML body must match its signed payload hash and Content-MD5', async () 
 });
 
 test('a multipart upload does not survive deleting and re-creating its bucket', async () => {
-  const expectOk = async (method: string, target: string, init: Asking = {}): Promise<string> => {
-    const response = await gateway.ask(method, target, { key, ...init });
+  const expectOk = async (method: string, target: string, init: BearerRequestInit = {}): Promise<string> => {
+    const response = await gateway.sendWithToken(method, target, { key, ...init });
     expect([200, 204]).toContain(response.status);
     return await response.text();
   };
@@ -68,18 +68,18 @@ test('a multipart upload does not survive deleting and re-creating its bucket', 
   await expectOk('PUT', '/album');
   expect(await expectOk('GET', '/album?uploads')).not.toContain(id);
   const body = '<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag/></Part></CompleteMultipartUpload>';
-  expect((await gateway.ask('POST', `/album/a?uploadId=${id}`, { key, body })).status).toBe(404);
+  expect((await gateway.sendWithToken('POST', `/album/a?uploadId=${id}`, { key, body })).status).toBe(404);
 });
 
 test('a null version restored by CopyObject is retained when it becomes noncurrent', async () => {
   const setVersioning = async (status: string): Promise<void> => {
     const body = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
-    expect((await gateway.ask('PUT', '/films?versioning', { key, body })).status).toBe(200);
+    expect((await gateway.sendWithToken('PUT', '/films?versioning', { key, body })).status).toBe(200);
   };
-  const put = async (init: Asking): Promise<void> => {
-    expect((await gateway.ask('PUT', '/films/a', { key, ...init })).status).toBe(200);
+  const put = async (init: BearerRequestInit): Promise<void> => {
+    expect((await gateway.sendWithToken('PUT', '/films/a', { key, ...init })).status).toBe(200);
   };
-  await gateway.ask('PUT', '/films', { key });
+  await gateway.sendWithToken('PUT', '/films', { key });
   await put({ body: 'old' });
   await setVersioning('Enabled');
   await put({ body: 'new' });
@@ -87,7 +87,7 @@ test('a null version restored by CopyObject is retained when it becomes noncurre
   await put({ headers: { 'x-amz-copy-source': '/films/a?versionId=null' } });
   await setVersioning('Enabled');
   await put({ body: 'newest' });
-  expect(await (await gateway.ask('GET', '/films/a?versionId=null', { key })).text()).toBe('old');
+  expect(await (await gateway.sendWithToken('GET', '/films/a?versionId=null', { key })).text()).toBe('old');
 });
 
 describe('PutObject integrity', () => {
@@ -97,7 +97,7 @@ describe('PutObject integrity', () => {
     return checksum.toString('base64');
   };
   const TRAILER = 'x-amz-checksum-crc32';
-  const awsChunked = (body: string, length = '5'): Asking => ({
+  const awsChunked = (body: string, length = '5'): BearerRequestInit => ({
     body,
     headers: {
       'content-encoding': 'aws-chunked, gzip',
@@ -123,7 +123,7 @@ describe('PutObject integrity', () => {
     ]);
   });
 
-  test.each<readonly [string, Asking, string]>([
+  test.each<readonly [string, BearerRequestInit, string]>([
     [
       'a mismatched trailing checksum',
       awsChunked(validBody.replace(computeCrc32('hello'), computeCrc32('other'))),
@@ -190,10 +190,10 @@ test("cross-origin requests follow the bucket's CORS rules", async () => {
     `<CORSRule><AllowedOrigin>${origin}</AllowedOrigin><AllowedMethod>${method}</AllowedMethod>${extra}</CORSRule>`;
   const rules = rule('https://*.example', 'PUT', '<AllowedHeader>x-amz-*</AllowedHeader>') + rule('*', 'GET');
   const body = `<CORSConfiguration>${rules}</CORSConfiguration>`;
-  expect((await gateway.ask('PUT', '/photos?cors', { key, body })).status).toBe(200);
+  expect((await gateway.sendWithToken('PUT', '/photos?cors', { key, body })).status).toBe(200);
   const preflight = async (origin: string, method: string, header = ''): Promise<readonly [number, string | null]> => {
     const headers = { origin, 'access-control-request-method': method, 'access-control-request-headers': header };
-    const response = await gateway.ask('OPTIONS', '/photos/a.txt', { headers });
+    const response = await gateway.sendWithToken('OPTIONS', '/photos/a.txt', { headers });
     return [response.status, response.headers.get('access-control-allow-origin')];
   };
   expect(await preflight('https://a.example', 'PUT', 'x-amz-acl')).toEqual([200, 'https://a.example']);
@@ -211,34 +211,36 @@ test('an invalid lifecycle rule is reported before an unsupported transition', a
     '<LifecycleConfiguration><Rule><ID>a</ID><Prefix/><Status>Enabled</Status><Transition>' +
     `<Date>${date}</Date><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>`;
   const put = async (date: string): Promise<number> =>
-    (await gateway.ask('PUT', '/photos?lifecycle', { key, body: rule(date) })).status;
+    (await gateway.sendWithToken('PUT', '/photos?lifecycle', { key, body: rule(date) })).status;
   expect([await put('20220927'), await put('2022-09-27')]).toEqual([400, 501]);
 });
 
 test('BucketOwnerEnforced is rejected while the bucket ACL grants access to others', async () => {
   const ownership =
     '<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule></OwnershipControls>';
-  await gateway.ask('PUT', '/shared', { key, headers: { 'x-amz-acl': 'public-read' } });
+  await gateway.sendWithToken('PUT', '/shared', { key, headers: { 'x-amz-acl': 'public-read' } });
   const enforce = async (): Promise<string> => {
-    const response = await gateway.ask('PUT', '/shared?ownershipControls', { key, body: ownership });
+    const response = await gateway.sendWithToken('PUT', '/shared?ownershipControls', { key, body: ownership });
     return `${response.status} ${/<Code>(\w+)/.exec(await response.text())?.[1] ?? ''}`;
   };
   expect(await enforce()).toBe('400 InvalidBucketAclWithObjectOwnership');
-  await gateway.ask('PUT', '/shared?acl', { key, headers: { 'x-amz-acl': 'private' } });
+  await gateway.sendWithToken('PUT', '/shared?acl', { key, headers: { 'x-amz-acl': 'private' } });
   expect(await enforce()).toBe('200 ');
   const headers = { 'x-amz-acl': 'public-read', 'x-amz-object-ownership': 'BucketOwnerEnforced' };
-  expect((await gateway.ask('PUT', '/shared2', { key, headers })).status).toBe(400);
+  expect((await gateway.sendWithToken('PUT', '/shared2', { key, headers })).status).toBe(400);
 });
 
 test('DeleteObject on a delete marker succeeds with If-Match: * and fails with an ETag', async () => {
   const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
-  await gateway.ask('PUT', '/kept', { key });
-  await gateway.ask('PUT', '/kept?versioning', { key, body });
-  await gateway.ask('PUT', '/kept/a', { key, body: 'x' });
+  await gateway.sendWithToken('PUT', '/kept', { key });
+  await gateway.sendWithToken('PUT', '/kept?versioning', { key, body });
+  await gateway.sendWithToken('PUT', '/kept/a', { key, body: 'x' });
   const remove = async (ifMatch: string): Promise<number> =>
-    (await gateway.ask('DELETE', '/kept/a', { key, headers: { 'if-match': ifMatch } })).status;
+    (await gateway.sendWithToken('DELETE', '/kept/a', { key, headers: { 'if-match': ifMatch } })).status;
   expect([await remove('*'), await remove('*'), await remove('bad')]).toEqual([204, 204, 412]);
-  expect((await gateway.ask('PUT', '/kept/a', { key, body: 'y', headers: { 'if-none-match': '*' } })).status).toBe(200);
+  expect(
+    (await gateway.sendWithToken('PUT', '/kept/a', { key, body: 'y', headers: { 'if-none-match': '*' } })).status,
+  ).toBe(200);
 });
 
 test('GetObjectAttributes on an SSE-C object requires the key', async () => {
@@ -248,27 +250,33 @@ test('GetObjectAttributes on an SSE-C object requires the key', async () => {
     'x-amz-server-side-encryption-customer-key': secret.toString('base64'),
     'x-amz-server-side-encryption-customer-key-md5': createHash('md5').update(secret).digest('base64'),
   };
-  await gateway.ask('PUT', '/photos/encrypted', { key, headers, body: 'x' });
+  await gateway.sendWithToken('PUT', '/photos/encrypted', { key, headers, body: 'x' });
   const attributeHeaders = { 'x-amz-object-attributes': 'ObjectSize' };
   const getAttributesStatus = async (extra: object): Promise<number> =>
-    (await gateway.ask('GET', '/photos/encrypted?attributes', { key, headers: { ...attributeHeaders, ...extra } }))
-      .status;
+    (
+      await gateway.sendWithToken('GET', '/photos/encrypted?attributes', {
+        key,
+        headers: { ...attributeHeaders, ...extra },
+      })
+    ).status;
   expect([await getAttributesStatus({}), await getAttributesStatus(headers)]).toEqual([400, 200]);
-  const missing = await gateway.ask('GET', '/photos/encrypted?partNumber=5', { key });
+  const missing = await gateway.sendWithToken('GET', '/photos/encrypted?partNumber=5', { key });
   expect(await missing.text()).toContain('<Code>InvalidPart</Code>');
 });
 
 test('default retention also applies to writes through /v1', async () => {
-  await gateway.ask('PUT', '/locked', { key, headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
+  await gateway.sendWithToken('PUT', '/locked', { key, headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
   const body =
     '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>' +
     '<Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>';
-  expect((await gateway.ask('PUT', '/locked?object-lock', { key, body })).status).toBe(200);
-  for (const target of ['/locked/s3', '/v1/objects/locked/v1']) await gateway.ask('PUT', target, { key, body: 'x' });
+  expect((await gateway.sendWithToken('PUT', '/locked?object-lock', { key, body })).status).toBe(200);
+  for (const target of ['/locked/s3', '/v1/objects/locked/v1'])
+    await gateway.sendWithToken('PUT', target, { key, body: 'x' });
   for (const name of ['s3', 'v1']) {
-    const versionId = (await gateway.ask('HEAD', `/locked/${name}`, { key })).headers.get('x-amz-version-id') ?? '';
-    expect((await gateway.ask('DELETE', `/locked/${name}?versionId=${versionId}`, { key })).status).toBe(403);
-    expect((await gateway.ask('DELETE', `/locked/${name}`, { key })).status).toBe(204);
+    const versionId =
+      (await gateway.sendWithToken('HEAD', `/locked/${name}`, { key })).headers.get('x-amz-version-id') ?? '';
+    expect((await gateway.sendWithToken('DELETE', `/locked/${name}?versionId=${versionId}`, { key })).status).toBe(403);
+    expect((await gateway.sendWithToken('DELETE', `/locked/${name}`, { key })).status).toBe(204);
   }
 });
 
@@ -276,23 +284,23 @@ test.each(['Suspended', 'Enabled', null])(
   'default encryption also applies to writes through /v1 (versioning: %s)',
   async (status) => {
     const bucket = `encrypted-${String(status).toLowerCase()}`;
-    await gateway.ask('PUT', `/${bucket}`, { key });
+    await gateway.sendWithToken('PUT', `/${bucket}`, { key });
     const versioning = `<VersioningConfiguration><Status>${status ?? ''}</Status></VersioningConfiguration>`;
-    if (status !== null) await gateway.ask('PUT', `/${bucket}?versioning`, { key, body: versioning });
+    if (status !== null) await gateway.sendWithToken('PUT', `/${bucket}?versioning`, { key, body: versioning });
     const encryption =
       '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256' +
       '</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
-    expect((await gateway.ask('PUT', `/${bucket}?encryption`, { key, body: encryption })).status).toBe(200);
+    expect((await gateway.sendWithToken('PUT', `/${bucket}?encryption`, { key, body: encryption })).status).toBe(200);
     for (const text of ['in plain sight', 'in plain sight '.repeat(20_000)]) {
       const name = `${bucket}/${text.length}`;
       const headers = { 'idempotency-key': name };
       for (const _attempt of [1, 2]) {
-        const response = await gateway.ask('PUT', `/v1/objects/${name}`, { key, headers, body: text });
+        const response = await gateway.sendWithToken('PUT', `/v1/objects/${name}`, { key, headers, body: text });
         expect(await response.json()).toMatchObject({ sha256: createHash('sha256').update(text).digest('hex') });
       }
       for (const target of [`/v1/objects/${name}`, `/${name}`])
-        expect(await (await gateway.ask('GET', target, { key })).text()).toBe(text);
-      const head = await gateway.ask('HEAD', `/${name}`, { key });
+        expect(await (await gateway.sendWithToken('GET', target, { key })).text()).toBe(text);
+      const head = await gateway.sendWithToken('HEAD', `/${name}`, { key });
       expect(head.headers.get('x-amz-server-side-encryption')).toBe('AES256');
     }
     expect([...gateway.registers.registers.values()].filter(({ body }) => body.includes('in plain sight'))).toEqual([]);
@@ -309,7 +317,7 @@ test('a body that exceeds its declared length is rejected without waiting for th
     },
   });
   const headers = { 'content-encoding': 'aws-chunked', 'x-amz-decoded-content-length': String(declaredBytes) };
-  const response = await send('PUT', { headers, body, duplex: 'half' } as Asking);
+  const response = await send('PUT', { headers, body, duplex: 'half' } as BearerRequestInit);
   expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('IncompleteBody')]);
   expect(await read()).toBeNull();
 }, 5000);

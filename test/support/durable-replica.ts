@@ -4,7 +4,7 @@ import { Replica } from '../../src/kv/replication/replica.ts';
 import { StoreOperations } from '../../src/storage/store-operations.ts';
 import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import { streamsOf, type ReplicaRing, type RingNode } from './replica-ring.ts';
+import { createStreamOptions, type ReplicaRing, type RingNode } from './replica-ring.ts';
 
 const SYNC_MS = 5;
 
@@ -35,12 +35,12 @@ export class DurableReplica {
 
   /** Performs an unrelated write. Its sync raises the promise ceiling, so that subsequent promises need no sync. */
   async write(): Promise<void> {
-    await this.#ring.clock.until(this.store.saveCaught(this.#node.views.view.layout.epoch, new Set()));
+    await this.#ring.clock.until(this.store.saveCaughtUpRanges(this.#node.views.view.layout.epoch, new Set()));
   }
 
   #start(): void {
     const { clock } = this.#ring;
-    const streams = streamsOf(BODY_LIMITS);
+    const streams = createStreamOptions(BODY_LIMITS);
     this.store = new MemoryStore(this.#log, clock, {
       keyBits: 48,
       bodies: BODY_LIMITS,
@@ -53,14 +53,14 @@ export class DurableReplica {
         caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' }) },
         rules: this.#rules,
         operations: new StoreOperations(SIM_METER, clock),
-        onLacking: () => undefined,
+        onMissingBody: () => undefined,
       },
       {
         inlineBytesMax: BODY_LIMITS.inlineBytesMax,
         bodyFetchTimeoutMs: streams.callTimeoutMs,
         bodyGraceMs: 20,
         pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-        busyNames: { perNameMax: 20, totalMax: 1_000 },
+        hotKeys: { perNameMax: 20, totalMax: 1_000 },
       },
     );
   }

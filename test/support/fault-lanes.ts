@@ -37,11 +37,11 @@ export abstract class FaultLanes {
    * @param isAwaited - Whether `runWhenHealthy` waits for this lane's active fault. Must be false for the lane that
    *   calls it.
    */
-  protected async lane(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
+  protected async runLane(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
     const random = this.#random.fork(name);
     for (;;) {
-      await this.pause(between(random, maxIntervalMs / 5, maxIntervalMs));
-      while (this.#isSuspended && !this.#isStopped) await this.pause(POLL_INTERVAL_MS);
+      await this.sleep(between(random, maxIntervalMs / 5, maxIntervalMs));
+      while (this.#isSuspended && !this.#isStopped) await this.sleep(POLL_INTERVAL_MS);
       if (this.#isStopped) return;
       if (isAwaited) this.#activeFaults += 1;
       try {
@@ -56,14 +56,14 @@ export abstract class FaultLanes {
    * Suspends the other lanes and runs `action` once no fault is active and the cluster is healthy. Logs `skipMessage`
    * instead if the cluster does not recover in time.
    */
-  protected async whenWhole(
+  protected async runWhenHealthy(
     skipMessage: string,
     waitUntilHealthy: () => Promise<unknown>,
     action: () => Promise<void>,
   ): Promise<void> {
     this.#isSuspended = true;
     try {
-      while (this.#activeFaults > 0 && !this.#isStopped) await this.pause(POLL_INTERVAL_MS);
+      while (this.#activeFaults > 0 && !this.#isStopped) await this.sleep(POLL_INTERVAL_MS);
       if (this.#isStopped) return;
       const isHealthy = await waitUntilHealthy().then(
         () => true,
@@ -78,7 +78,7 @@ export abstract class FaultLanes {
     }
   }
 
-  protected count(kind: string, event: string): void {
+  protected recordFault(kind: string, event: string): void {
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
     this.note(`${kind} ${event}`);
   }
@@ -88,7 +88,7 @@ export abstract class FaultLanes {
   }
 
   /** Returns early once `end` is called. */
-  protected async pause(ms: number): Promise<void> {
+  protected async sleep(ms: number): Promise<void> {
     const deadline = performance.now() + ms;
     while (performance.now() < deadline && !this.#isStopped)
       await new Promise((resolve) => {

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import { DhtError } from '../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
@@ -52,7 +52,7 @@ export class FaultyStore extends MemoryStore {
   }
 
   /** Replaces the content of a body until it is written again. Null simulates a lost body. */
-  spoil(bodyId: BodyId, bytes: Buffer | null): void {
+  corruptBody(bodyId: BodyId, bytes: Buffer | null): void {
     this.#corrupted.set(bodyId, bytes);
   }
 
@@ -68,7 +68,7 @@ export class FaultyStore extends MemoryStore {
     this.#promiseFloor = floor;
   }
 
-  override noRoom(key: ObjectKey): DhtError | null {
+  override checkCapacity(key: ObjectKey): DhtError | null {
     return this.isIndexFull && this.head(key) === null ? new DhtError('DHT_ERR_INDEX_FULL', 'Index is full.') : null;
   }
 
@@ -84,8 +84,8 @@ export class FaultyStore extends MemoryStore {
     );
   }
 
-  override holdsBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#corrupted.get(bodyId) !== null && super.holdsBody(key, bodyId);
+  override hasBody(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#corrupted.get(bodyId) !== null && super.hasBody(key, bodyId);
   }
 
   override async readBody(
@@ -101,7 +101,7 @@ export class FaultyStore extends MemoryStore {
 
   override openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck = 'sha256'): Promise<BodyWriter | 'busy'> {
     if (this.isFull) return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'Disk is full.'));
-    if (this.#writers.has(bodyId) || this.holdsBody(key, bodyId)) return Promise.resolve('busy');
+    if (this.#writers.has(bodyId) || this.hasBody(key, bodyId)) return Promise.resolve('busy');
     const chunks = this.staging.get(bodyId) ?? [];
     this.staging.set(bodyId, chunks);
     this.#writers.add(bodyId);

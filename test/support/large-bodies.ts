@@ -10,28 +10,28 @@ import type {
 } from '../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
-import { layoutOf, ReplicaRing, type RingNode } from './replica-ring.ts';
+import { createSingleRangeLayout, ReplicaRing, type RingNode } from './replica-ring.ts';
 
 /** Limits small enough for a test to inspect every chunk. */
-export const SMALL: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 16, chunkBytes: 32, lagBytesMax: 256 };
+export const SMALL_BODY_LIMITS: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 16, chunkBytes: 32, lagBytesMax: 256 };
 
 export const KEY = objectKey('n', 48);
 
 /** Creates nodes a to d, of which a, b and c are the replicas. */
-export const largeRing = (): ReplicaRing =>
-  new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)), ALL_RULES, SMALL);
+export const createLargeBodyRing = (): ReplicaRing =>
+  new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, SMALL_BODY_LIMITS);
 
-export function bytesOf(length: number, salt = 1): Buffer {
+export function generateBytes(length: number, salt = 1): Buffer {
   return Buffer.from(Array.from({ length }, (_, i) => (i * 7 + salt * 13 + (i >> 5)) & 255));
 }
 
 /** A body source that yields fixed-size chunks and counts the bytes consumed. */
 export class TestSource implements BodySource {
-  takenBytes = 0;
+  consumedBytes = 0;
   readonly #bytes: Buffer;
   readonly #chunkBytes: number;
   /** Rejects once this many bytes have been consumed. */
-  breaksAt = Infinity;
+  failAfterBytes = Infinity;
 
   constructor(bytes: Buffer, chunkBytes: number) {
     this.#bytes = bytes;
@@ -39,9 +39,9 @@ export class TestSource implements BodySource {
   }
 
   next(): Promise<Buffer | null> {
-    if (this.takenBytes >= this.breaksAt) return Promise.reject(new Error('Client disconnected.'));
-    const chunk = this.#bytes.subarray(this.takenBytes, this.takenBytes + this.#chunkBytes);
-    this.takenBytes += chunk.length;
+    if (this.consumedBytes >= this.failAfterBytes) return Promise.reject(new Error('Client disconnected.'));
+    const chunk = this.#bytes.subarray(this.consumedBytes, this.consumedBytes + this.#chunkBytes);
+    this.consumedBytes += chunk.length;
     return Promise.resolve(chunk.length === 0 ? null : chunk);
   }
 }
@@ -74,7 +74,7 @@ export function putBytes(
   return ring.clock.until(startPut(node, new TestSource(bytes, 20), overrides));
 }
 
-export async function found(ring: ReplicaRing, node: RingNode): Promise<Extract<GetOutcome, { kind: 'found' }>> {
+export async function getExisting(ring: ReplicaRing, node: RingNode): Promise<Extract<GetOutcome, { kind: 'found' }>> {
   const outcome = await ring.clock.until(
     node.coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
   );
@@ -104,7 +104,7 @@ export async function until(ring: ReplicaRing, condition: () => boolean, maxStep
 }
 
 /** Returns the body ID in the node's accepted record. */
-export function bodyIdAt(node: RingNode): BodyId {
+export function getBodyId(node: RingNode): BodyId {
   const id = node.store.head(KEY)?.bodyId;
   if (id === undefined || id === null) throw new Error('no body');
   return id;

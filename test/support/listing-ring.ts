@@ -15,8 +15,8 @@ import { ListSource, type ListSourceOptions } from '../../src/kv/replication/lis
 import type { OperationContext } from '../../src/kv/replication/operation-context.ts';
 import { OperationTimers } from '../../src/kv/replication/operation-timers.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
-import { AheadBudget } from '../../src/kv/bodies/body-reader.ts';
-import { Pauses } from '../../src/common/pacing/pauses.ts';
+import { ReadAheadBudget } from '../../src/kv/bodies/body-reader.ts';
+import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { StoreOperations } from '../../src/storage/store-operations.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
@@ -25,7 +25,7 @@ import { live } from './register-replica.ts';
 import { FakeViews, ManualClock, OPTIONS } from './replica-ring.ts';
 
 /** Builds the result of a linearizable read that finds this version. */
-export const found = (version: Ballot): GetOutcome => ({
+export const toFoundOutcome = (version: Ballot): GetOutcome => ({
   kind: 'found',
   record: live(version) as LiveRecord,
   body: null,
@@ -100,7 +100,7 @@ export class ListingRing {
   /** The keys that were read, in order. */
   readonly reads: string[] = [];
   /** Stubs the read of a key. Defaults to absent. */
-  found: (name: string) => GetOutcome = () => ({ kind: 'absent' });
+  stubRead: (name: string) => GetOutcome = () => ({ kind: 'absent' });
 
   constructor(layout: Layout, options: ListSourceOptions) {
     this.#keyBits = layout.keyBits;
@@ -146,11 +146,11 @@ export class ListingRing {
       onWrite: () => undefined,
       retries: new RetryBudget(this.clock.monotonicNow(), OPTIONS.retries),
       ballots: new HybridClock(),
-      accepted: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
+      acceptedBallots: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
       timers: new OperationTimers(clock),
-      large: { pauses: new Pauses(clock), readAheadBudget: new AheadBudget(0) },
+      large: { pauses: new Sleeper(clock), readAheadBudget: new ReadAheadBudget(0) },
       options: OPTIONS,
-      repair: { missed: () => undefined, readRepaired: () => undefined },
+      repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },
     };
     const deadline = plusMs(clock.monotonicNow(), OPTIONS.operationDeadlineMs);
     return clock.until(
@@ -165,7 +165,7 @@ export class ListingRing {
 
   #read(name: string): Promise<GetOutcome> {
     this.reads.push(name);
-    return Promise.resolve(this.found(name));
+    return Promise.resolve(this.stubRead(name));
   }
 
   #createCaller(): PeerCaller {

@@ -3,13 +3,19 @@
  * versions, tombstones and listings. Failures occur only when a test injects them.
  */
 import { createHash } from 'node:crypto';
-import { ballotText, ballotWallMs, ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
-import { operationOf, withFingerprint, type BodyId, type NodeId, type OpId } from '../../src/common/domain/ids.ts';
-import { CHUNK_BYTES, INLINE_BODY_BYTES_MAX } from '../../src/common/domain/limits.ts';
-import { behind, cursorText, parseCursor, type ListPoint } from '../../src/common/domain/list-cursor.ts';
+import { formatBallot, getBallotWallMs, ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import {
+  getOperationPrefix,
+  withFingerprint,
+  type BodyId,
+  type NodeId,
+  type OpId,
+} from '../../src/common/domain/ids.ts';
+import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
+import { getResumeBound, encodeCursor, parseCursor, type ListPoint } from '../../src/common/domain/list-cursor.ts';
 import { compareNames } from '../../src/common/domain/name-order.ts';
 import type {
-  AmendRequest,
+  UpdateMetadataRequest,
   BodyReader,
   ByteRange,
   DeleteOutcome,
@@ -24,7 +30,7 @@ import type {
   PutStreamRequest,
 } from '../../src/common/domain/object-operation.ts';
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/domain/stored-object.ts';
-import { buildRecord, fingerprintOf, isConditionMet } from '../../src/kv/register/proposal.ts';
+import { buildRecord, computeWriteFingerprint, isConditionMet } from '../../src/kv/register/proposal.ts';
 
 const NODE = 'ab'.repeat(16) as NodeId;
 const START_MS = 1_700_000_000_000;
@@ -61,7 +67,7 @@ export class MemoryObjects implements ObjectService {
         bodyId: (++this.#bodies).toString(16).padStart(32, '0') as BodyId,
         size: body.length,
         sha256: createHash('sha256').update(body).digest('hex'),
-        where: body.length > INLINE_BODY_BYTES_MAX ? 'file' : 'inline',
+        where: body.length > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
         chunkCrcs: [],
       },
       Buffer.from(body),
@@ -81,11 +87,11 @@ export class MemoryObjects implements ObjectService {
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The body length does not match.' };
     const rejection = request.verify(() => createHash('sha256').update(body).digest('hex'));
     if (rejection !== null) return { kind: 'not-applied', ...rejection };
-    return await this.put({ ...request, meta: [...request.meta, ...(request.metaOfBody?.() ?? [])], body });
+    return await this.put({ ...request, meta: [...request.meta, ...(request.deriveMeta?.() ?? [])], body });
   }
 
-  async amend(request: AmendRequest): Promise<PutOutcome> {
-    await this.before('amend', request.name);
+  async updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome> {
+    await this.before('updateMetadata', request.name);
     const { current } = request;
     const condition = { kind: 'version', versions: [current.version] } as const;
     const body = this.registers.get(request.name)?.body ?? Buffer.alloc(0);
@@ -124,7 +130,7 @@ export class MemoryObjects implements ObjectService {
     const { prefix, delimiter, limit, cursor, records = 'none' } = request;
     const point = cursor === null ? null : parseCursor(cursor);
     if (cursor !== null && point === null) throw new Error('Invalid cursor.');
-    const from = point === null ? (request.from ?? null) : behind(point);
+    const from = point === null ? (request.from ?? null) : getResumeBound(point);
     const isInRange = (name: string): boolean => {
       if (!name.startsWith(prefix) || (point !== null && from === null)) return false;
       const order = from === null ? 1 : compareNames(name, from.name);
@@ -138,7 +144,7 @@ export class MemoryObjects implements ObjectService {
       const group = position < 0 || delimiter === null ? null : name.slice(0, position + delimiter.length);
       if (group !== null && group === commonPrefixes.at(-1)) continue;
       if (objects.length + commonPrefixes.length === limit)
-        return { kind: 'page', objects, commonPrefixes, cursor: cursorText(last) };
+        return { kind: 'page', objects, commonPrefixes, cursor: encodeCursor(last) };
       last = group === null ? { kind: 'name', text: name } : { kind: 'prefix', text: group };
       if (group !== null) commonPrefixes.push(group);
       else {
@@ -147,8 +153,8 @@ export class MemoryObjects implements ObjectService {
         objects.push({
           name,
           size,
-          etag: `"${ballotText(record.version)}"`,
-          modified: new Date(ballotWallMs(record.version)).toISOString(),
+          etag: `"${formatBallot(record.version)}"`,
+          modified: new Date(getBallotWallMs(record.version)).toISOString(),
           ...((records === 'all' || (records === 'empty' && size === 0)) && { record }),
         });
       }
@@ -161,8 +167,11 @@ export class MemoryObjects implements ObjectService {
     const current = this.registers.get(name)?.record ?? null;
     const write = { kind: 'put', condition, body, contentType, meta } as const;
     const id =
-      request.opId === null ? null : withFingerprint(request.opId, request.fingerprint ?? fingerprintOf(write));
-    const previousOp = id === null ? undefined : current?.ops.find(({ opId }) => operationOf(opId) === operationOf(id));
+      request.opId === null
+        ? null
+        : withFingerprint(request.opId, request.fingerprint ?? computeWriteFingerprint(write));
+    const previousOp =
+      id === null ? undefined : current?.ops.find(({ opId }) => getOperationPrefix(opId) === getOperationPrefix(id));
     if (previousOp !== undefined && previousOp.opId !== id)
       return {
         kind: 'not-applied',
@@ -198,7 +207,7 @@ function getVersion(record: ObjectRecord | null): LiveRecord['version'] | null {
 }
 
 function buildReceipt(name: string, { size, sha256 }: RecordBody, ballot: LiveRecord['version']) {
-  const version = ballotText(ballot);
+  const version = formatBallot(ballot);
   return {
     name,
     key: 1,

@@ -14,7 +14,7 @@ export class MeteredRing {
   readonly #meters = new Map<string, RecordingMeter>();
 
   constructor() {
-    this.scenario.meterOf = (name) => {
+    this.scenario.createMeter = (name) => {
       const meter = new RecordingMeter();
       this.#meters.set(name, meter);
       return meter;
@@ -31,7 +31,7 @@ export class MeteredRing {
 
   async run(body: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
     const violations = await this.scenario.run(async () => {
-      const [a, b, c] = await this.scenario.found(METERED_NAMES);
+      const [a, b, c] = await this.scenario.bootstrap(METERED_NAMES);
       await body([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     });
     expect(violations).toEqual([]);

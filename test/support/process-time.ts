@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 /** USER_HZ, which is 100 on every Linux architecture that Node supports. */
 const TICKS_PER_SECOND = 100;
 
-export async function processorSeconds(pid: number): Promise<number> {
+export async function readCpuSeconds(pid: number): Promise<number> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   // The second field is the command name in parentheses, which may contain spaces.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');

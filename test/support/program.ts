@@ -55,7 +55,7 @@ export class Program {
   }
 
   /** Waits for a JSON log line with this message and returns its fields. */
-  async logged(message: string): Promise<Record<string, unknown>> {
+  async waitForLog(message: string): Promise<Record<string, unknown>> {
     const find = (): string | undefined =>
       this.errors.split('\n').find((line) => line.includes(`"message":"${message}"`) && line.endsWith('}'));
     await until(

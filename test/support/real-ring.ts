@@ -144,7 +144,7 @@ export class RealRing {
 
   /** Allocates a node without starting it. `host` affects only its name; all nodes listen on loopback. */
   async add(host = 'localhost'): Promise<RealNode> {
-    const ports = await freePorts(3);
+    const ports = await reservePorts(3);
     const index = this.nodes.length;
     const node = new RealNode(
       index,
@@ -213,7 +213,7 @@ export class RealRing {
     });
   }
 
-  directoryOf(node: RealNode): string {
+  getDataDirectory(node: RealNode): string {
     return path.join(this.directory, 'data', `${node.host}_${node.port}`);
   }
 
@@ -221,7 +221,7 @@ export class RealRing {
   async startNew(seeds: readonly RealNode[], flags: readonly string[] = []): Promise<RealNode> {
     const node = await this.add();
     this.start(node, [...seeds.flatMap((seed) => ['--join', seed.name]), ...flags]);
-    await this.untilReady(node);
+    await this.waitUntilReady(node);
     return node;
   }
 
@@ -229,11 +229,11 @@ export class RealRing {
   async startStable(count: number): Promise<void> {
     const seed = await this.startNew([]);
     for (let i = 1; i < count; i++) await this.startNew([seed]);
-    await this.untilStable();
+    await this.waitUntilStable();
   }
 
   /** Waits until every node reports full membership and a stable layout. */
-  async untilStable(): Promise<void> {
+  async waitUntilStable(): Promise<void> {
     await until(
       async () =>
         (await Promise.all(this.nodes.map((node) => node.ring()))).every(
@@ -244,7 +244,7 @@ export class RealRing {
     );
   }
 
-  async untilReady(node: RealNode, timeoutMs = 60_000): Promise<void> {
+  async waitUntilReady(node: RealNode, timeoutMs = 60_000): Promise<void> {
     await until(
       async () => {
         if (!node.isRunning) throw new Error(`Node ${node.name} exited; see ${node.logFile}`);
@@ -294,7 +294,7 @@ export async function until(
  * stopped node. The reservation is a UDP socket on the same port number. The range lies below the ephemeral ports, so
  * that outgoing connections cannot take one either.
  */
-export async function freePorts(count: number): Promise<number[]> {
+export async function reservePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   while (ports.length < count) {
     const port = MIN_PORT + Math.floor(Math.random() * (MAX_PORT - MIN_PORT));

@@ -11,12 +11,12 @@ import type { Clock, Timer } from '../../src/common/ports/clock.ts';
 import type { PeerReply, PeerRequest, ReplyOf, RequestKind, RequestOf } from '../../src/rpc/protocol/message.ts';
 import { UploadSessions } from '../../src/kv/bodies/upload-sessions.ts';
 import { Coordinator, type CoordinatorOptions } from '../../src/kv/replication/coordinator.ts';
-import type { RepairNotes } from '../../src/kv/replication/operation-context.ts';
+import type { RepairListener } from '../../src/kv/replication/operation-context.ts';
 import { Replica } from '../../src/kv/replication/replica.ts';
 import { NO_OVERLOAD } from '../../src/cluster/ring/cluster-view.ts';
 import type { ClusterView, ViewSource } from '../../src/cluster/ring/cluster-view.ts';
 import { BodyDownloads } from '../../src/kv/bodies/download.ts';
-import { Pauses } from '../../src/common/pacing/pauses.ts';
+import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { StoreOperations } from '../../src/storage/store-operations.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
@@ -67,7 +67,7 @@ export class ManualClock implements Clock {
     });
     watched.catch(() => undefined);
     for (;;) {
-      await drained();
+      await flushMicrotasks();
       if (isDone) return watched;
       this.step();
     }
@@ -75,14 +75,14 @@ export class ManualClock implements Clock {
 }
 
 /** Waits until the microtask queue is empty. */
-export function drained(): Promise<void> {
+export function flushMicrotasks(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
 }
 
 /** Builds a layout with a single token range whose replica set moves from `old` to `next`. */
-export function layoutOf(
+export function createSingleRangeLayout(
   epoch: number,
   members: readonly NodeId[],
   old: readonly NodeId[],
@@ -106,7 +106,7 @@ export function layoutOf(
     })),
     voters: members.slice(0, 1),
     phase: old === next ? 'stable' : 'moving',
-    arcs: [{ end: 0 as Position, old, new: next, since: new Map() }],
+    ranges: [{ end: 0 as Position, old, new: next, since: new Map() }],
     recoveries: [],
   };
 }
@@ -155,13 +155,13 @@ export const OPTIONS: CoordinatorOptions = {
   fanOutsMax: 2,
   fanOutBytesMax: 1 << 30,
   readAheadBytesMax: 1 << 20,
-  senderGiveUpMs: 3_000,
+  senderRetryTimeoutMs: 3_000,
   senderRetryMs: 100,
   bodies: BODY_LIMITS,
-  streams: streamsOf(BODY_LIMITS),
+  streams: createStreamOptions(BODY_LIMITS),
 };
 
-export function streamsOf({ chunkBytes, progressMs }: BodyLimits): CoordinatorOptions['streams'] {
+export function createStreamOptions({ chunkBytes, progressMs }: BodyLimits): CoordinatorOptions['streams'] {
   return { chunkBytes, fetchBytes: 2 * chunkBytes, aheadBytes: 4 * chunkBytes, callTimeoutMs: 2_000, progressMs };
 }
 
@@ -172,9 +172,9 @@ export interface RingNode {
   readonly replica: Replica;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   /** Keys that were queued for repair. */
-  readonly lacking: string[];
+  readonly queuedRepairs: string[];
   readonly coordinator: Coordinator;
 }
 
@@ -193,7 +193,7 @@ export class ReplicaRing {
   }[] = [];
   interfere: Interference = () => undefined;
   /** The delay of a 'late' reply, in microtask ticks. */
-  turnsLate = 0;
+  replyDelayTicks = 0;
   /** Operations that retried a round. */
   readonly retried: string[] = [];
   /** The outcomes of client writes, in order. */
@@ -212,9 +212,9 @@ export class ReplicaRing {
       const store = new FaultyStore(id, this.clock);
       const views = new FakeViews(id, layout(ids));
       const caller = this.#createCaller(id);
-      const pauses = new Pauses(this.clock);
-      const lacking: string[] = [];
-      const streams = streamsOf(bodies);
+      const pauses = new Sleeper(this.clock);
+      const queuedRepairs: string[] = [];
+      const streams = createStreamOptions(bodies);
       const downloads = new BodyDownloads(
         {
           caller,
@@ -224,7 +224,7 @@ export class ReplicaRing {
           onBytes: (bytes) => {
             this.downloadedBytes += bytes;
           },
-          pace: () => Promise.resolve(),
+          throttle: () => Promise.resolve(),
         },
         { ...streams, downloadsMax: 2, waitingMax: 10 },
       );
@@ -234,7 +234,7 @@ export class ReplicaRing {
           chunkBytes: bodies.chunkBytes,
           sessionsMax: 4,
           progressMs: bodies.progressMs,
-          wantedSilenceMs: 2_000,
+          awaitedIdleMs: 2_000,
         },
       );
       const replica = new Replica(
@@ -247,8 +247,8 @@ export class ReplicaRing {
           staging,
           downloads,
           operations: new StoreOperations(SIM_METER, this.clock),
-          onLacking: (name) => {
-            lacking.push(name);
+          onMissingBody: (name) => {
+            queuedRepairs.push(name);
           },
         },
         {
@@ -256,14 +256,14 @@ export class ReplicaRing {
           bodyFetchTimeoutMs: 500,
           bodyGraceMs: 20,
           pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-          busyNames: { perNameMax: 20, totalMax: 1_000 },
+          hotKeys: { perNameMax: 20, totalMax: 1_000 },
         },
       );
-      const repair: RepairNotes = {
-        missed: (missedBy, name, accepted, cause) => {
+      const repair: RepairListener = {
+        onMissedWrite: (missedBy, name, accepted, cause) => {
           this.missed.push({ seenBy: id, missedBy, name, accepted, cause });
         },
-        readRepaired: () => undefined,
+        onReadRepair: () => undefined,
       };
       const coordinator = new Coordinator(
         {
@@ -282,7 +282,7 @@ export class ReplicaRing {
         },
         { ...OPTIONS, bodies, streams },
       );
-      return { id, store, views, replica, staging, downloads, pauses, lacking, coordinator };
+      return { id, store, views, replica, staging, downloads, pauses, queuedRepairs, coordinator };
     });
   }
 
@@ -293,7 +293,7 @@ export class ReplicaRing {
   }
 
   /** Counts the requests of one kind sent so far. */
-  sent(kind: RequestKind): number {
+  countSent(kind: RequestKind): number {
     return this.calls.filter((call) => call.request.kind === kind).length;
   }
 
@@ -315,7 +315,7 @@ export class ReplicaRing {
           });
         });
       const reply = typeof fault === 'object' ? fault : await dispatch(to, request);
-      if (fault === 'late') for (let tick = 0; tick < this.turnsLate; tick++) await Promise.resolve();
+      if (fault === 'late') for (let tick = 0; tick < this.replyDelayTicks; tick++) await Promise.resolve();
       if (fault === 'lose-reply') return { kind: 'no-answer', detail: 'disconnected' };
       return { kind: 'reply', from: to.id, reply: reply as ReplyOf<K> };
     };

@@ -6,18 +6,18 @@ import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
 import type { Grant } from '../../src/model/access/principal.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';
-import { Access } from '../../src/api/http/access.ts';
-import { rawProblem } from '../../src/api/http/problem.ts';
+import { Authenticator } from '../../src/api/http/authenticator.ts';
+import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
-import { bucketOfHost } from '../../src/api/s3/host-bucket.ts';
+import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
-import { Vault } from '../../src/model/identity/vault.ts';
+import { Keyring } from '../../src/model/identity/keyring.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
-import { ObjectStore } from '../../src/model/objects/object-store.ts';
-import { SWEEPER_OPTIONS } from '../../src/model/objects/sweeper.ts';
+import { ObjectModel } from '../../src/model/objects/object-model.ts';
+import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { signedHeaders } from './sign-request.ts';
@@ -26,9 +26,9 @@ import { silentLog } from './silent-log.ts';
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
 
 /** Requests with the host BUCKET.s3.test are virtual-hosted-style. */
-const hostBucket = bucketOfHost('s3.test');
+const hostBucket = createHostBucketResolver('s3.test');
 
-export interface Asking extends Omit<RequestInit, 'headers'> {
+export interface BearerRequestInit extends Omit<RequestInit, 'headers'> {
   /** ID:SECRET, sent as a bearer token. Omit it for an anonymous request. */
   readonly key?: string;
   readonly headers?: Readonly<Record<string, string>>;
@@ -61,12 +61,12 @@ export class S3Gateway {
   /** The express routes, such as "GET /path". */
   readonly routes: readonly string[];
   readonly #server: HttpServer;
-  readonly store: ObjectStore;
+  readonly store: ObjectModel;
 
   private constructor(
     parts: Pick<S3Gateway, 'registers' | 'identities' | 'routes'> & {
       readonly server: HttpServer;
-      readonly store: ObjectStore;
+      readonly store: ObjectModel;
     },
   ) {
     this.registers = parts.registers;
@@ -79,14 +79,14 @@ export class S3Gateway {
   static async start(): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
-    const vault = new Vault({ documents, random, sealingKeys: () => [Buffer.alloc(32, 1)] });
-    const identities = new Identities({ documents, vault, clock, random, log, rootKey: () => ROOT_KEY });
-    const store = new ObjectStore(
-      { registers, clock, random, log, owns: () => true, sealer: vault },
-      { sweeper: SWEEPER_OPTIONS, lifecycle: { walkMs: DAY_MS, dayMs: DAY_MS } },
+    const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
+    const identities = new Identities({ documents, keyring, clock, random, log, rootKey: () => ROOT_KEY });
+    const store = new ObjectModel(
+      { registers, clock, random, log, owns: () => true, keyWrapper: keyring },
+      { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
     );
-    const key = (id: string): ReturnType<Identities['key']> => identities.key(id);
-    const access = new Access(log, {
+    const key = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
+    const access = new Authenticator(log, {
       hosts: { own: [], allowed: [] },
       isOpen: () => false,
       gatewayTokens: () => [],
@@ -97,7 +97,7 @@ export class S3Gateway {
       isAdminExposed: false,
     });
     const requestIds = new RequestIds(random);
-    const findUser = (name: string): ReturnType<Identities['user']> => identities.user(name);
+    const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
     const service = { store, region: 'us-east-1', findUser, accessKey: key };
     const app = createGatewayApp(
       {
@@ -109,7 +109,7 @@ export class S3Gateway {
         hostBucket,
         service: () => service,
         identities: () => identities,
-        clientOf: () => '',
+        getClientId: () => '',
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
@@ -122,8 +122,8 @@ export class S3Gateway {
       port: 0,
       tls: null,
       connectionsMax: 100,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 },
-      errorAnswer: (code) => rawProblem(code, requestIds.next()),
+      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
+      formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
     return new S3Gateway({ registers, identities, routes, server, store });
   }
@@ -184,7 +184,11 @@ export class S3Gateway {
     });
   }
 
-  ask(method: string, target: string, { key, headers = {}, ...init }: Asking = {}): Promise<Response> {
+  sendWithToken(
+    method: string,
+    target: string,
+    { key, headers = {}, ...init }: BearerRequestInit = {},
+  ): Promise<Response> {
     const authHeaders = key === undefined ? {} : { authorization: `Bearer ${key}` };
     const url = `http://127.0.0.1:${this.#server.port}${target}`;
     return fetch(url, { ...init, method, headers: { ...authHeaders, ...headers } });

@@ -5,20 +5,20 @@
 import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 import { hash } from 'node:crypto';
 import { must } from '../../src/common/domain/assert.ts';
-import { operationOf, type OpId } from '../../src/common/domain/ids.ts';
-import { tagOf } from '../simulation/harness/workload.ts';
+import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
+import { getWriteTag } from '../simulation/harness/workload.ts';
 import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
 import { hasher } from '../../src/common/domain/hasher.ts';
-import { replicaSets } from '../../src/cluster/ring/placement.ts';
+import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
 import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';
 import { OBJECT_MODEL } from '../simulation/harness/checkers/object-model.ts';
-import { dhtProgram } from '../simulation/harness/dht-program.ts';
+import { createDhtProgram } from '../simulation/harness/dht-program.ts';
 import { History } from '../simulation/harness/history.ts';
 import { SimCluster } from '../simulation/harness/sim-cluster.ts';
-import { CALM_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
 import type { Meter } from '../../src/common/ports/meter.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import type { NodeProgram, SimNode } from '../simulation/harness/sim-node.ts';
@@ -38,7 +38,7 @@ export class Scenario {
   /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
   /** Supplies the meter each time a node starts. */
-  meterOf: (name: string) => Meter = () => SIM_METER;
+  createMeter: (name: string) => Meter = () => SIM_METER;
   readonly #history = new History();
   #operations = 0;
 
@@ -47,17 +47,17 @@ export class Scenario {
     const transit = { latencyMinMs: TRANSIT_MS, latencyMaxMs: TRANSIT_MS };
     this.network = new SimNetwork(
       { clock: this.sim.clock, random: this.sim.random.fork('network') },
-      { ...CALM_NETWORK, ...transit },
+      { ...HEALTHY_NETWORK, ...transit },
     );
-    const startProgram = dhtProgram({
+    const startProgram = createDhtProgram({
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: {
         ...NODE_TUNING,
-        scrub: { passMs: 5_000, pieceMs: 1, noteMs: 1_000 },
+        scrub: { passMs: 5_000, chunkDelayMs: 1, saveIntervalMs: 1_000 },
         store: {
           ...NODE_TUNING.store,
           segmentBytes: 2 ** 20,
-          space: { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastPieceBytes: 1024 },
+          space: { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
         },
         ...tuning,
       },
@@ -71,7 +71,7 @@ export class Scenario {
         sim: this.sim,
         network: this.network,
         startProgram: (adapters, address) =>
-          startProgram({ ...adapters, meter: this.meterOf(`${address.host}:${address.port}`) }, address),
+          startProgram({ ...adapters, meter: this.createMeter(`${address.host}:${address.port}`) }, address),
       },
       { disk: { capacityBytes: 2 ** 30, syncLatency: sync, otherLatency: { minMs: 0, maxMs: 0 } } },
     );
@@ -88,9 +88,9 @@ export class Scenario {
   }
 
   /** Bootstraps a cluster and waits until it is quiescent. */
-  async found(names: readonly string[]): Promise<readonly SimNode[]> {
+  async bootstrap(names: readonly string[]): Promise<readonly SimNode[]> {
     const nodes = names.map((name) => this.add(name, names, names.length));
-    await this.rest();
+    await this.waitUntilQuiescent();
     return nodes;
   }
 
@@ -99,10 +99,10 @@ export class Scenario {
     return this.cluster.add({ host, port: Number(port), seeds, bootstrapExpect });
   }
 
-  async rest(): Promise<void> {
+  async waitUntilQuiescent(): Promise<void> {
     await this.until(
-      () => this.cluster.isQuiet(),
-      () => `the cluster is quiescent: ${this.cluster.unrest() ?? ''}`,
+      () => this.cluster.isQuiescent(),
+      () => `the cluster is quiescent: ${this.cluster.describeInstability() ?? ''}`,
     );
   }
 
@@ -117,11 +117,11 @@ export class Scenario {
   }
 
   /** Partitions two nodes from each other in both directions. */
-  separate(a: SimNode, b: SimNode): void {
+  partition(a: SimNode, b: SimNode): void {
     this.network.partition([a.name], [b.name]);
   }
 
-  unite(a: SimNode, b: SimNode): void {
+  heal(a: SimNode, b: SimNode): void {
     this.network.heal(a.name, b.name);
     this.network.heal(b.name, a.name);
   }
@@ -131,9 +131,9 @@ export class Scenario {
   }
 
   /** Returns the names of the object's replicas in preference order, according to this node's layout. */
-  replicasOf(name: string, node: SimNode): readonly string[] {
+  findReplicas(name: string, node: SimNode): readonly string[] {
     const layout = must(this.program(node).layout(), 'a layout');
-    const { new: replicas } = replicaSets(layout, hasher(name, layout.keyBits));
+    const { new: replicas } = findReplicaSets(layout, hasher(name, layout.keyBits));
     return replicas.map(
       (nodeId) =>
         must(
@@ -148,7 +148,7 @@ export class Scenario {
     const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
     const operationIndex = this.#history.invoke(through.name, name, {
       kind: 'put',
-      tag: operationOf(opId),
+      tag: getOperationPrefix(opId),
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
@@ -163,7 +163,7 @@ export class Scenario {
     return outcome.then((result) => {
       this.sim.note('client', `put ${name} "${body}" through ${through.name}: ${result.kind}`);
       if (result.kind === 'stored')
-        this.#history.returned(operationIndex, { kind: 'stored', isCreated: result.isCreated });
+        this.#history.recordResult(operationIndex, { kind: 'stored', isCreated: result.isCreated });
       if (result.kind === 'not-applied') this.#history.drop(operationIndex);
       return result.kind;
     });
@@ -178,7 +178,7 @@ export class Scenario {
       .then((result) => {
         this.sim.note('client', `delete ${name} through ${through.name}: ${result.kind}`);
         if (result.kind === 'deleted')
-          this.#history.returned(operationIndex, { kind: 'deleted', wasPresent: result.wasPresent });
+          this.#history.recordResult(operationIndex, { kind: 'deleted', wasPresent: result.wasPresent });
         if (result.kind === 'not-applied') this.#history.drop(operationIndex);
         return result.kind;
       });
@@ -198,8 +198,8 @@ export class Scenario {
     );
     if (result.kind === 'unavailable')
       throw new Error(`Cannot read "${name}" through ${through.name}: ${result.detail}`);
-    const tag = result.kind === 'found' ? tagOf(result.record) : null;
-    this.#history.returned(operationIndex, { kind: 'value', tag });
+    const tag = result.kind === 'found' ? getWriteTag(result.record) : null;
+    this.#history.recordResult(operationIndex, { kind: 'value', tag });
     return result.kind === 'found' ? String(result.body) : null;
   }
 

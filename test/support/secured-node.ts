@@ -35,7 +35,7 @@ export async function startSecuredNode(
     DHT_ROOT_SECRET_KEY: NODE_KEY.secret,
     ...environment,
   });
-  const line = await program.logged('Node listening');
+  const line = await program.waitForLog('Node listening');
   const ports = {
     gateway: Number(line['httpPort']),
     admin: Number(line['adminPort']),

@@ -2,7 +2,7 @@ import type { Rules } from '../../src/common/domain/rules.ts';
 import type { SeedReport } from '../simulation/harness/memory/register-run.ts';
 
 /** Returns the report of the first seed from 1 to `seedsMax` that produces a violation, or null if none does. */
-export async function firstViolation(
+export async function findFirstViolation(
   run: (seed: number, rules: Rules) => Promise<SeedReport>,
   rules: Rules,
   seedsMax: number,

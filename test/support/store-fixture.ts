@@ -1,21 +1,21 @@
 /** Two nodes over shared in-memory registers and a virtual clock, for tests that control the order of operations. */
-import type { Permit } from '../../src/model/access/decision.ts';
-import { owner } from '../../src/model/access/principal.ts';
+import type { Authorization } from '../../src/model/access/decision.ts';
+import { adminUser } from '../../src/model/access/principal.ts';
 import { must } from '../../src/common/domain/assert.ts';
-import { cursorText } from '../../src/common/domain/list-cursor.ts';
+import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
-import { attributesMeta, type Attributes } from '../../src/model/objects/attributes.ts';
+import { encodeAttributes, type Attributes } from '../../src/model/objects/attributes.ts';
 import type { BucketSettings } from '../../src/model/objects/bucket.ts';
 import type { LifecycleRule } from '../../src/model/objects/lifecycle-rules.ts';
 import { listVersions } from '../../src/model/objects/listing.ts';
-import type { ObjectStore } from '../../src/model/objects/object-store.ts';
-import { collect, sourceOf } from '../../src/model/objects/parts.ts';
-import type { Completed, Upload } from '../../src/model/objects/uploads.ts';
+import type { ObjectModel } from '../../src/model/objects/object-model.ts';
+import { readAllBytes, bufferSource } from '../../src/model/objects/manifests.ts';
+import type { CompletionResult, Upload } from '../../src/model/objects/multipart-uploads.ts';
 import { NULL_VERSION } from '../../src/model/objects/versions.ts';
 import { EventQueue } from '../simulation/harness/event-queue.ts';
 import { SimClock } from '../simulation/harness/sim-clock.ts';
 import { MemoryObjects } from './memory-objects.ts';
-import { memoryStore, ownersPermit } from './memory-store.ts';
+import { createTestObjectStore, authorizeOwner } from './object-model-factory.ts';
 
 export const BUCKET = 'photos';
 export const UNCONDITIONAL = { condition: { kind: 'none' }, opId: null } as const;
@@ -30,9 +30,9 @@ export class StoreFixture {
   readonly #events = new EventQueue();
   readonly clock = new SimClock(this.#events);
   /** The node under test. */
-  readonly node = memoryStore(this.registers, ALL_RULES, 'node', this.clock);
+  readonly node = createTestObjectStore(this.registers, ALL_RULES, 'node', this.clock);
   /** The node that the helper methods use. It has its own cache of bucket settings. */
-  readonly peer = memoryStore(this.registers, ALL_RULES, 'peer', this.clock);
+  readonly peer = createTestObjectStore(this.registers, ALL_RULES, 'peer', this.clock);
 
   static async create(settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
     const fixture = new StoreFixture();
@@ -74,41 +74,45 @@ export class StoreFixture {
   }
 
   /** Returns an authorization on `node` that is bound to the current bucket. */
-  async authorize(key = 'a'): Promise<Permit> {
-    const request = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
-    return must(await this.node.gatekeeper.permit(request, await this.node.buckets.get(BUCKET), key), 'permit');
+  async authorize(key = 'a'): Promise<Authorization> {
+    const request = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+    return must(await this.node.authorizer.authorize(request, await this.node.buckets.get(BUCKET), key), 'permit');
   }
 
   /** Returns the version ID. */
   async put(body: string, attributes: Attributes = {}, key = 'a'): Promise<string> {
-    const write = { ...WRITE, meta: attributesMeta(attributes), body: Buffer.from(body) };
-    const outcome = await this.peer.objects.put(ownersPermit(BUCKET, key), write);
+    const write = { ...WRITE, meta: encodeAttributes(attributes), body: Buffer.from(body) };
+    const outcome = await this.peer.objects.put(authorizeOwner(BUCKET, key), write);
     if (outcome.kind !== 'stored') throw new Error(`PutObject failed: ${JSON.stringify(outcome)}`);
     return outcome.versionId ?? NULL_VERSION;
   }
 
   /** Returns the version ID of the delete marker. */
   async delete(key = 'a'): Promise<string> {
-    const outcome = await this.peer.objects.delete(ownersPermit(BUCKET, key), UNCONDITIONAL);
+    const outcome = await this.peer.objects.delete(authorizeOwner(BUCKET, key), UNCONDITIONAL);
     if (outcome.kind !== 'deleted') throw new Error(`DeleteObject failed: ${JSON.stringify(outcome)}`);
     return outcome.marker ?? NULL_VERSION;
   }
 
   async deleteVersion(versionId: string): Promise<void> {
-    await this.peer.objects.deleteVersion(ownersPermit(BUCKET, 'a'), versionId, () => true);
+    await this.peer.objects.deleteVersion(authorizeOwner(BUCKET, 'a'), versionId, () => true);
   }
 
   /** Updates a version's attributes. Returns false if it does not exist. */
   async update(versionId: string | null, attributes: Attributes): Promise<boolean> {
-    return (await this.peer.objects.amend(ownersPermit(BUCKET, 'a'), versionId, () => attributes)) !== null;
+    return (
+      (await this.peer.objects.updateAttributes(authorizeOwner(BUCKET, 'a'), versionId, () => attributes)) !== null
+    );
   }
 
   /** Returns the body, or null if there is no such object. Rejects if a part is missing. */
   async read(versionId: string | null = null, key = 'a'): Promise<string | null> {
     const readOptions = { consistency: 'linearizable', wantBody: true } as const;
-    const outcome = await this.peer.objects.get(ownersPermit(BUCKET, key), readOptions, versionId);
+    const outcome = await this.peer.objects.get(authorizeOwner(BUCKET, key), readOptions, versionId);
     if (outcome.kind === 'unavailable') throw new Error(outcome.detail);
-    return outcome.kind === 'absent' ? null : String(await collect(outcome.open({ offset: 0, length: outcome.size })));
+    return outcome.kind === 'absent'
+      ? null
+      : String(await readAllBytes(outcome.open({ offset: 0, length: outcome.size })));
   }
 
   /** Returns the body of each version, or "marker", by key and newest first. */
@@ -123,14 +127,14 @@ export class StoreFixture {
     const { uploads, buckets } = this.peer;
     const { createdMs: bucketMs } = await buckets.get(BUCKET);
     const settings = { owner: null, contentType: '', meta: [], storageClass: null, checksum: null };
-    const upload = await uploads.begin({ ...settings, bucket: BUCKET, bucketMs, key });
-    await uploads.putPart(upload, 1, streamOf(body));
+    const upload = await uploads.create({ ...settings, bucket: BUCKET, bucketMs, key });
+    await uploads.putPart(upload, 1, createStreamedWrite(body));
     return upload;
   }
 
-  complete({ id, key }: Upload, store: ObjectStore = this.peer): Promise<Completed> {
+  complete({ id, key }: Upload, store: ObjectModel = this.peer): Promise<CompletionResult> {
     const write = { condition: { kind: 'none' }, isMatchWanted: false, checksum: null } as const;
-    return store.uploads.complete(ownersPermit(BUCKET, key), id, [{ number: 1, etag: null, checksum: null }], write);
+    return store.uploads.complete(authorizeOwner(BUCKET, key), id, [{ number: 1, etag: null, checksum: null }], write);
   }
 
   /** Runs `action` once, just before the first register operation that matches. */
@@ -155,7 +159,7 @@ export class StoreFixture {
   /** Makes the first page of every listing empty, as when it reaches its deadline among tombstones. */
   timeOutFirstPages(): void {
     const list = this.registers.list.bind(this.registers);
-    const cursor = cursorText({ kind: 'name', text: '\0' });
+    const cursor = encodeCursor({ kind: 'name', text: '\0' });
     this.registers.list = async (request) =>
       request.cursor === null
         ? { kind: 'page', objects: [], commonPrefixes: [], cursor }
@@ -191,8 +195,8 @@ export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<v
 }
 
 /** Returns the fields of a streamed write. */
-export function streamOf(body: string) {
-  return { ...WRITE, source: sourceOf(Buffer.from(body)), expectedSize: null, verify: () => null };
+export function createStreamedWrite(body: string) {
+  return { ...WRITE, source: bufferSource(Buffer.from(body)), expectedSize: null, verify: () => null };
 }
 
 /** Returns an enabled rule that matches every object and has only the given actions. */

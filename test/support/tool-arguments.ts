@@ -1,7 +1,10 @@
 /** Parses the arguments of a developer tool. Exits with 0 after `--help`, and with 2 on an invalid argument. */
 import { parseArgs, type ParseArgsConfig } from 'node:util';
 
-export function toolArguments<T extends ParseArgsConfig>(usage: string, config: T): ReturnType<typeof parseArgs<T>> {
+export function parseToolArguments<T extends ParseArgsConfig>(
+  usage: string,
+  config: T,
+): ReturnType<typeof parseArgs<T>> {
   const args = process.argv.slice(2);
   if (args.includes('--help') || args.includes('-h')) {
     console.log(usage);
@@ -11,7 +14,7 @@ export function toolArguments<T extends ParseArgsConfig>(usage: string, config: 
   try {
     parsed = parseArgs(config);
   } catch (error) {
-    return endWithUsage(usage, error instanceof Error ? error.message : String(error));
+    return exitWithUsage(usage, error instanceof Error ? error.message : String(error));
   }
   const values: Readonly<Record<string, unknown>> = parsed.values;
   for (const [name, option] of Object.entries(config.options ?? {})) {
@@ -19,12 +22,12 @@ export function toolArguments<T extends ParseArgsConfig>(usage: string, config: 
     const isNumber = typeof option.default === 'string' && /^\d+$/.test(option.default);
     const value = values[name];
     if (isNumber && !(typeof value === 'string' && value !== '' && Number(value) >= 0))
-      return endWithUsage(usage, `--${name} must be a number, got "${String(value)}"`);
+      return exitWithUsage(usage, `--${name} must be a number, got "${String(value)}"`);
   }
   return parsed;
 }
 
-export function endWithUsage(usage: string, message: string): never {
+export function exitWithUsage(usage: string, message: string): never {
   console.error(`${message}\n\n${usage}`);
   process.exit(2);
 }

@@ -5,25 +5,25 @@
 import type { IncomingMessage, RequestListener } from 'node:http';
 import type { Router } from 'express';
 import type { ExplanationJson, NodeJson, SignInLinkJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { JoinOutcome, LeaveOutcome, NodeService, RecoverOutcome } from '../../node/status/node-service.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
-import type { Access } from '../http/access.ts';
-import { auditOf, disconnected } from '../http/audit-log.ts';
-import { announcesBody } from '../http/body-collector.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { getAudit, createDisconnectResult } from '../http/audit-log.ts';
+import { hasRequestBody } from '../http/body-collector.ts';
 import { jsonMiddleware, MAX_JSON_BYTES, requireStarted, validateQuery } from '../http/json-requests.ts';
 import {
-  answerJson,
-  answerRefusal,
-  answerText,
-  fallThrough,
+  sendJson,
+  sendAuthRejection,
+  sendText,
+  addFallbackHandlers,
   methodNotAllowed,
-  plainApp,
-  requireRight,
-} from '../http/plain-app.ts';
+  createExpressApp,
+  requireRole,
+} from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
-import { rawQueryValue, requestTarget } from '../http/request-target.ts';
+import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
 import { closeOnRevocation } from '../http/revocation.ts';
 import { collectSignedBody } from '../http/signed-body.ts';
 import { serveOpenApi } from '../openapi-document.ts';
@@ -38,41 +38,41 @@ import {
 import { parseObjectName } from '../v1/objects/object-name.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
-import { healthChecks, type HealthDeps } from './health.ts';
-import { removeMember, showPreview, type Hosting } from './ring-changes.ts';
+import { createHealthChecks, type HealthDeps } from './health.ts';
+import { removeMember, previewChange, type Hosting } from './membership-changes.ts';
 
 /** The source of the GET /metrics response. */
-export interface MetricsPage {
+export interface MetricsSource {
   readonly contentType: string;
   text(): Promise<string>;
 }
 
 export interface AdminDeps extends HealthDeps {
   readonly log: Log;
-  readonly metrics: MetricsPage;
+  readonly metrics: MetricsSource;
   readonly requestIds: RequestIds;
-  readonly access: Access;
+  readonly access: Authenticator;
   readonly hosting: Hosting;
   readonly signInLinks: SignInLinks;
   /** Returns the administrator's access key ID, or null if none is configured on this node. */
-  readonly ownersKey: () => string | null;
+  readonly adminKeyId: () => string | null;
 }
 
 export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): RequestListener {
   const { requestIds, metrics, clock } = deps;
-  const app = plainApp(requestIds);
+  const app = createExpressApp(requestIds);
   const getOnly = methodNotAllowed('GET, HEAD', requestIds);
   app.use((req, res, next) => {
     if (req.path === '/v1/events') closeOnRevocation(clock, req, res, () => true);
-    else if (announcesBody(req)) closeOnRevocation(clock, req, res);
+    else if (hasRequestBody(req)) closeOnRevocation(clock, req, res);
     next();
   });
-  for (const [path, check] of healthChecks(deps)) {
+  for (const [path, check] of createHealthChecks(deps)) {
     app
       .route(path)
       .get(async (_req, res) => {
         const { isOk, reason } = await check();
-        answerJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
+        sendJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
       })
       .all(getOnly);
   }
@@ -80,10 +80,10 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   // Needs no credentials, so metrics must never expose user names or object keys.
   app
     .route('/metrics')
-    .all(requireRight('open', deps))
-    .get(async (_req, res) => answerText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
+    .all(requireRole('open', deps))
+    .get(async (_req, res) => sendText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
     .all(getOnly);
-  const viewer = requireRight('see', deps);
+  const viewer = requireRole('see', deps);
   app
     .route('/v1/openapi.json')
     .all(viewer)
@@ -92,7 +92,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   addStatusRoutes(app.router, deps);
   addManagementRoutes(app.router, deps);
   app.use(viewer);
-  fallThrough(app, deps);
+  addFallbackHandlers(app, deps);
   return app;
 }
 
@@ -100,18 +100,18 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const { requestIds, access, hosting } = deps;
   const json = jsonMiddleware(requestIds, deps.node);
   const getOnly = methodNotAllowed('GET, HEAD', requestIds);
-  const viewer = requireRight('see', deps);
+  const viewer = requireRole('see', deps);
   const streams = new EventStreams(deps.clock);
   const getRing = json({}, (node) => node.ring());
   const getCapacity = json({}, (node) => node.capacity());
-  const getPreview = json({}, (node, request) => showPreview(hosting, node, request));
+  const getPreview = json({}, (node, request) => previewChange(hosting, node, request));
   const getPlacement = json({}, (node, { req }) => explainPlacement(node, req));
 
   router.route('/v1/ring').all(viewer).get(getRing).all(getOnly);
   router.route('/v1/ring/capacity').all(viewer).get(getCapacity).all(getOnly);
-  router.route('/v1/ring/preview').all(requireRight('run', deps)).get(getPreview).all(getOnly);
+  router.route('/v1/ring/preview').all(requireRole('run', deps)).get(getPreview).all(getOnly);
   // Object keys, sizes and digests are not cluster status. Only administrators can access those of every bucket.
-  router.route('/v1/ring/lookup').all(requireRight('own', deps)).get(getPlacement).all(getOnly);
+  router.route('/v1/ring/lookup').all(requireRole('own', deps)).get(getPlacement).all(getOnly);
   router
     .route('/v1/events')
     .all(viewer)
@@ -123,18 +123,18 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
     .get(async (req, res) => {
       const requestId = requestIds.next();
       const node = requireStarted(deps.node());
-      if (validateQuery(nodeQuery, req).files === 'false') return answerJson(res, 200, node.view(), requestId);
+      if (validateQuery(nodeQuery, req).files === 'false') return sendJson(res, 200, node.view(), requestId);
       const { limit, cursor = null } = validateQuery(filesPageQuery, req);
       // The full page is built only after authorization.
       let page = await node.files(cursor, 1);
       // Authenticating an administrator requires a readable cluster. A node outside one has no object keys to protect.
       if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
-        const decision = await access.decide(req, 'own', requestId);
-        auditOf(req)?.recordDecision(decision.kind === 'allowed');
-        if (decision.kind === 'rejected') return answerRefusal(req, res, decision, requestId);
+        const decision = await access.checkRole(req, 'own', requestId);
+        getAudit(req)?.recordDecision(decision.kind === 'allowed');
+        if (decision.kind === 'rejected') return sendAuthRejection(req, res, decision, requestId);
         page = await node.files(cursor, limit);
       }
-      answerJson(res, 200, { ...node.view(), ...page } satisfies NodeJson, requestId);
+      sendJson(res, 200, { ...node.view(), ...page } satisfies NodeJson, requestId);
     })
     .all(getOnly);
 }
@@ -143,7 +143,7 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
   const { requestIds, hosting } = deps;
   const json = jsonMiddleware(requestIds, deps.node);
   const postOnly = methodNotAllowed('POST', requestIds);
-  const operator = requireRight('run', deps);
+  const operator = requireRole('run', deps);
   const tooLargeCode = 'DHT_ERR_REQUEST_INVALID';
   const join = json({ schema: joinBody }, async (node, { body }) => {
     throwIfFailed(await node.join(body.seeds));
@@ -169,30 +169,30 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
       const node = requireStarted(deps.node());
       // The body is ignored, but an aborted request must not take effect.
       const body = await collectSignedBody(req, res, MAX_JSON_BYTES);
-      if (body.kind === 'aborted') return auditOf(req)?.finish(disconnected(requestId));
+      if (body.kind === 'aborted') return getAudit(req)?.finish(createDisconnectResult(requestId));
       throwIfFailed(await node.leave());
-      answerJson(res, 202, node.view(), requestId);
+      sendJson(res, 202, node.view(), requestId);
     })
     .all(postOnly);
   router
     .route('/v1/sign-in-link')
-    .all(requireRight('own', deps))
-    .post((req, res) => answerJson(res, 200, createSignInLink(deps, req), requestIds.next()))
+    .all(requireRole('own', deps))
+    .post((req, res) => sendJson(res, 200, createSignInLink(deps, req), requestIds.next()))
     .all(postOnly);
 }
 
 function explainPlacement(node: NodeService, req: IncomingMessage): Promise<ExplanationJson> {
-  const parsed = parseObjectName(rawQueryValue(requestTarget(req.url ?? '').query, 'name') ?? '');
+  const parsed = parseObjectName(getRawQueryValue(parseRequestTarget(req.url ?? '').query, 'name') ?? '');
   if (parsed.kind === 'rejected') throw new DhtError(parsed.code, parsed.detail);
   return node.explain(parsed.name);
 }
 
 function createSignInLink(deps: AdminDeps, req: IncomingMessage): SignInLinkJson {
   if (deps.access.isOpen) return { path: '/' };
-  const keyId = deps.ownersKey();
+  const keyId = deps.adminKeyId();
   if (keyId === null) throw new DhtError('DHT_ERR_CONFLICT', 'No administrator access key is configured on this node.');
-  auditOf(req)?.set({ targetAccessKeyId: keyId });
-  return { path: deps.signInLinks.make(keyId) };
+  getAudit(req)?.set({ targetAccessKeyId: keyId });
+  return { path: deps.signInLinks.create(keyId) };
 }
 
 function throwIfFailed(outcome: JoinOutcome | LeaveOutcome | RecoverOutcome): void {

@@ -8,9 +8,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import { auditOf } from '../http/audit-log.ts';
+import { getAudit } from '../http/audit-log.ts';
 import { BROWSER_HEADERS } from '../http/browser-headers.ts';
-import { answerProblem } from '../http/plain-app.ts';
+import { sendProblem } from '../http/express-app.ts';
 
 const MAX_CLIENTS = 32;
 /** Per client. Holds a few hundred events. */
@@ -31,8 +31,8 @@ export class EventStreams {
 
   serve(node: NodeService, req: IncomingMessage, res: ServerResponse, requestId: string): void {
     if (this.#clientCount >= MAX_CLIENTS)
-      return answerProblem(req, res, 'DHT_ERR_OVERLOADED', `Too many event streams (limit ${MAX_CLIENTS}).`, requestId);
-    auditOf(req)?.finish({ requestId, status: 200 });
+      return sendProblem(req, res, 'DHT_ERR_OVERLOADED', `Too many event streams (limit ${MAX_CLIENTS}).`, requestId);
+    getAudit(req)?.finish({ requestId, status: 200 });
     res.writeHead(200, {
       'content-type': 'text/event-stream; charset=utf-8',
       'cache-control': 'no-store',

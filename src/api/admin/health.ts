@@ -8,18 +8,25 @@ export interface HealthDeps {
   /** Returns null while the node is starting. */
   readonly node: () => NodeService | null;
   /** Returns what the process is waiting for before it can create the node, or null. */
-  readonly waitsFor: () => string | null;
+  readonly waitReason: () => string | null;
   /** Returns why startup is delayed, or null if no cause is known. */
-  readonly heldUp: () => string | null;
+  readonly startupDelayReason: () => string | null;
   /** Returns why a serving node should receive no new traffic, or null. */
-  readonly drains: () => string | null;
+  readonly drainReason: () => string | null;
 }
 
 export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
 
 /** Returns the health checks, keyed by path. */
-export function healthChecks({ clock, node, waitsFor, heldUp, drains }: HealthDeps): HealthChecks {
-  const withDelayReason = (state: string): string => (heldUp() === null ? state : `${state}: ${heldUp() ?? ''}`);
+export function createHealthChecks({
+  clock,
+  node,
+  waitReason: waitsFor,
+  startupDelayReason,
+  drainReason,
+}: HealthDeps): HealthChecks {
+  const withDelayReason = (state: string): string =>
+    startupDelayReason() === null ? state : `${state}: ${startupDelayReason() ?? ''}`;
   const createNodeCheck = (read: (node: NodeService) => HealthView, isOkWhileWaiting: boolean) => (): HealthView => {
     const service = node();
     if (service !== null) return read(service);
@@ -34,7 +41,7 @@ export function healthChecks({ clock, node, waitsFor, heldUp, drains }: HealthDe
     [
       '/readyz',
       createNodeCheck((service) => {
-        const reason = drains();
+        const reason = drainReason();
         return reason === null ? service.readiness() : { isOk: false, reason };
       }, false),
     ],

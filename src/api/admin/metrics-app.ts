@@ -2,29 +2,29 @@
 import type { RequestListener } from 'node:http';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import type { MetricsPage } from './admin-app.ts';
+import type { MetricsSource } from './admin-app.ts';
 import { coalesce } from './coalesce.ts';
-import { answerJson, answerText, fallThrough, methodNotAllowed, plainApp } from '../http/plain-app.ts';
+import { sendJson, sendText, addFallbackHandlers, methodNotAllowed, createExpressApp } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 
 export function createMetricsApp(deps: {
   readonly clock: Clock;
   readonly log: Log;
-  readonly metrics: MetricsPage;
+  readonly metrics: MetricsSource;
   readonly requestIds: RequestIds;
 }): RequestListener {
   const { metrics, requestIds } = deps;
   const render = coalesce(deps.clock, async () => Buffer.from(await metrics.text()));
-  const app = plainApp(requestIds);
+  const app = createExpressApp(requestIds);
   const getOnly = methodNotAllowed('GET, HEAD', requestIds);
   app
     .route('/livez')
-    .get((_req, res) => answerJson(res, 200, { status: 'ok', reason: 'the process is responsive' }, requestIds.next()))
+    .get((_req, res) => sendJson(res, 200, { status: 'ok', reason: 'the process is responsive' }, requestIds.next()))
     .all(getOnly);
   app
     .route('/metrics')
-    .get(async (_req, res) => answerText(res, 200, metrics.contentType, await render(), requestIds.next()))
+    .get(async (_req, res) => sendText(res, 200, metrics.contentType, await render(), requestIds.next()))
     .all(getOnly);
-  fallThrough(app, deps);
+  addFallbackHandlers(app, deps);
   return app;
 }

@@ -4,11 +4,11 @@
  */
 import type { RequestListener, ServerResponse } from 'node:http';
 import type { HealthChecks } from './health.ts';
-import { requestTarget } from '../http/request-target.ts';
+import { parseRequestTarget } from '../http/request-target.ts';
 
 export function createProbesApp(checks: HealthChecks): RequestListener {
   return (req, res) => {
-    const check = checks.get(requestTarget(req.url ?? '').path);
+    const check = checks.get(parseRequestTarget(req.url ?? '').path);
     if (check === undefined) return respond(res, 404, 'not found\n');
     Promise.resolve(check()).then(
       ({ isOk }) => (isOk ? respond(res, 200, 'ok\n') : respond(res, 503, 'unavailable\n')),

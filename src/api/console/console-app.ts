@@ -12,22 +12,22 @@ import { gzipSync } from 'node:zlib';
 import { hash } from 'node:crypto';
 import type { SessionJson } from '../../common/domain/api-types.ts';
 import type { Documents } from '../../model/documents/documents.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { encodeKeyPath } from '../../common/domain/url-path.ts';
-import type { KnownKey } from '../../model/identity/identities.ts';
+import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { isBucketName, splitName } from '../../model/objects/bucket.ts';
-import type { Access } from '../http/access.ts';
-import { auditOf } from '../http/audit-log.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { getAudit } from '../http/audit-log.ts';
 import { collectBody } from '../http/body-collector.ts';
 import { markConsoleRequest } from '../http/console-request.ts';
 import { invalidRequest, parseJsonBody, validate } from '../http/json-requests.ts';
-import { answerJson, answerProblem, answerText, fallThrough, plainApp } from '../http/plain-app.ts';
+import { sendJson, sendProblem, sendText, addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
-import { requestTarget } from '../http/request-target.ts';
-import { presignedQuery } from '../http/signature.ts';
+import { parseRequestTarget } from '../http/request-target.ts';
+import { buildPresignedQuery } from '../http/signature.ts';
 import { shareLinkBody, shareLinkExpiry, signInBody } from '../request-schemas.ts';
 import { parseQueryText } from '../v1/objects/object-name.ts';
 import type { SignInLinks } from './sign-in-links.ts';
@@ -39,7 +39,7 @@ export interface ConsoleDeps {
   readonly random: Random;
   readonly documents: Documents;
   readonly requestIds: RequestIds;
-  readonly access: Access;
+  readonly access: Authenticator;
   /** The listeners to which API requests are forwarded. */
   readonly gateway: RequestListener;
   readonly admin: RequestListener;
@@ -73,11 +73,11 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     clock,
     random,
     documents,
-    key: (id) => access.key(id),
+    key: (id) => access.findKey(id),
     isOpen: () => access.isOpen,
     throttle: access.throttle,
   });
-  const app = plainApp(requestIds);
+  const app = createExpressApp(requestIds);
   const page = options.page ?? NOT_BUILT_PAGE;
   const pageHeaders = { 'content-security-policy': buildContentSecurityPolicy(page), 'referrer-policy': 'no-referrer' };
   // Shared by all responses: a string would be copied for each client that does not read it.
@@ -87,59 +87,59 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   app.get('/', (req, res) => {
     const acceptsGzip = /\bgzip\b/.test(String(req.headers['accept-encoding']));
     const headers = { ...pageHeaders, vary: 'accept-encoding', ...(acceptsGzip && { 'content-encoding': 'gzip' }) };
-    answerText(res, 200, 'text/html; charset=utf-8', acceptsGzip ? gzippedPage : plainPage, requestIds.next(), headers);
+    sendText(res, 200, 'text/html; charset=utf-8', acceptsGzip ? gzippedPage : plainPage, requestIds.next(), headers);
   });
   app.use((req, res, next) => {
     markConsoleRequest(req);
     access.beginAudit(req);
     const detail = checkSameOrigin(req);
     if (detail === null) return next();
-    answerProblem(req, res, 'DHT_ERR_CROSS_SITE', detail, requestIds.next());
+    sendProblem(req, res, 'DHT_ERR_CROSS_SITE', detail, requestIds.next());
   });
 
   const sendSession = async (
     req: IncomingMessage,
     res: ServerResponse,
-    key: KnownKey | null,
+    key: ResolvedAccessKey | null,
     requestId: string,
     headers = {},
   ): Promise<void> => {
     attachUser(req, key);
-    const mayRun = (await access.decide(req, 'run', requestId)).kind === 'allowed';
+    const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
     const user = key && { name: key.user.name, roles: key.user.roles, mayCreateBuckets: key.user.mayCreateBuckets };
     const session: SessionJson = { isOpen: access.isOpen, user, mayRun };
-    answerText(res, 200, 'application/json', JSON.stringify(session), requestId, headers);
+    sendText(res, 200, 'application/json', JSON.stringify(session), requestId, headers);
   };
   /** Marks the request as authenticated by the key's user. */
-  const attachUser = (req: IncomingMessage, key: KnownKey | null): void => {
-    if (key !== null) access.vouch(req, key.user, async () => (await sessions.recheck(req))?.user);
+  const attachUser = (req: IncomingMessage, key: ResolvedAccessKey | null): void => {
+    if (key !== null) access.markAuthenticated(req, key.user, async () => (await sessions.recheck(req))?.user);
     auditKey(req, key);
-    if (options.isExposed) access.expose(req);
+    if (options.isExposed) access.markExposed(req);
   };
   app.get('/session', async (req, res) => sendSession(req, res, await sessions.authenticate(req), requestIds.next()));
   app.post('/session', async (req, res) => {
-    auditOf(req)?.set({ operation: 'ConsoleSignIn' });
+    getAudit(req)?.set({ operation: 'ConsoleSignIn' });
     const body = validate(signInBody, await readJsonBody(req, res));
-    let key: KnownKey | null;
+    let key: ResolvedAccessKey | null;
     if ('link' in body) {
-      auditOf(req)?.set({ operation: 'ConsoleSignInByLink' });
-      const keyId = deps.signInLinks.take(body.link);
-      key = keyId === null ? null : await access.key(keyId);
-    } else key = await sessions.check(req, body.accessKey, body.secretKey);
+      getAudit(req)?.set({ operation: 'ConsoleSignInByLink' });
+      const keyId = deps.signInLinks.redeem(body.link);
+      key = keyId === null ? null : await access.findKey(keyId);
+    } else key = await sessions.verifyCredentials(req, body.accessKey, body.secretKey);
     if (key === null) {
       const detail =
         'link' in body ? 'The sign-in link has expired or was already used.' : 'Invalid access key or secret key.';
       throw new DhtError('DHT_ERR_UNAUTHORIZED', detail);
     }
-    await sendSession(req, res, key, requestIds.next(), { 'set-cookie': sessions.cookie(key, req) });
+    await sendSession(req, res, key, requestIds.next(), { 'set-cookie': sessions.createCookie(key, req) });
   });
   app.delete('/session', async (req, res) => {
     const requestId = requestIds.next();
     // The browser drops the cookie even if the revocation fails.
-    res.setHeader('set-cookie', sessions.cookie(null, req));
-    auditOf(req)?.set({ operation: 'ConsoleSignOut' });
+    res.setHeader('set-cookie', sessions.createCookie(null, req));
+    getAudit(req)?.set({ operation: 'ConsoleSignOut' });
     auditKey(req, await sessions.revoke(req));
-    auditOf(req)?.finish({ requestId, status: 200 });
+    getAudit(req)?.finish({ requestId, status: 200 });
     await sendSession(req, res, null, requestId);
     deleteExpiredSessions();
   });
@@ -153,13 +153,13 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     });
   };
   app.post('/links', async (req, res) => {
-    auditOf(req)?.set({ operation: 'CreateShareLink' });
+    getAudit(req)?.set({ operation: 'CreateShareLink' });
     const key = await sessions.authenticate(req);
     auditKey(req, key);
     if (key === null && !access.isOpen) throw new DhtError('DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.');
     const body = validate(shareLinkBody, await readJsonBody(req, res));
     const object = parseSharedObject(body.path);
-    auditOf(req)?.set(object);
+    getAudit(req)?.set(object);
     // Validated last, so that the audit entry of a rejected request names the object.
     const seconds = Math.floor(validate(shareLinkExpiry, body).seconds);
     const origin = resolveGatewayUrl(req, options);
@@ -168,9 +168,9 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     // With authentication disabled, the URL needs no signature.
     if (key !== null) {
       const { host } = new URL(origin);
-      url += `?${presignedQuery(key, { path, host, region: options.region, seconds, nowMs: clock.wallNow() })}`;
+      url += `?${buildPresignedQuery(key, { path, host, region: options.region, seconds, nowMs: clock.wallNow() })}`;
     }
-    answerJson(res, 200, { url }, requestIds.next());
+    sendJson(res, 200, { url }, requestIds.next());
   });
 
   /** Forwards the request to another port's app as the session's user. */
@@ -178,7 +178,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     const key = await sessions.authenticate(req);
     attachUser(req, key);
     if (key === null && !access.isOpen)
-      return answerProblem(req, res, 'DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.', requestIds.next());
+      return sendProblem(req, res, 'DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.', requestIds.next());
     if (key !== null) {
       // A bucket's CORS rules must not let another origin read responses that the cookie authorized.
       delete req.headers.origin;
@@ -196,7 +196,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     const isAllowed = req.method === 'GET' || req.method === 'HEAD' || req.url === '/v1/ring/remove';
     return isAllowed ? forward(req, res, deps.admin) : next();
   });
-  fallThrough(app, deps);
+  addFallbackHandlers(app, deps);
   return app;
 }
 
@@ -205,7 +205,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
  * browsers and proxies rewrite paths: they resolve "." and "..", and may merge or decode slashes.
  */
 function toS3Target(url: string): string {
-  const { path, query } = requestTarget(url);
+  const { path, query } = parseRequestTarget(url);
   const [, bucket = '', encodedKey = ''] = /^\/([^/]+)\/([\w-]+)$/.exec(path) ?? [];
   const key = Buffer.from(encodedKey, 'base64url').toString();
   if (!isBucketName(bucket) || Buffer.from(key).toString('base64url') !== encodedKey)
@@ -213,8 +213,8 @@ function toS3Target(url: string): string {
   return `/${bucket}/${encodeKeyPath(key)}${query === '' ? '' : `?${query}`}`;
 }
 
-function auditKey(req: IncomingMessage, key: KnownKey | null): void {
-  if (key !== null) auditOf(req)?.set({ user: key.user.name, accessKeyId: key.id });
+function auditKey(req: IncomingMessage, key: ResolvedAccessKey | null): void {
+  if (key !== null) getAudit(req)?.set({ user: key.user.name, accessKeyId: key.id });
 }
 
 /** Parses a percent-encoded `/BUCKET/KEY`. */

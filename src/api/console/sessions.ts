@@ -11,13 +11,13 @@ import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Documents } from '../../model/documents/documents.ts';
 import { REVOKED_SESSIONS_PREFIX } from '../../model/documents/reserved-names.ts';
-import type { KnownKey } from '../../model/identity/identities.ts';
+import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { findAndAuditKey } from '../http/access.ts';
-import { auditOf } from '../http/audit-log.ts';
+import { findAndAuditKey } from '../http/authenticator.ts';
+import { getAudit } from '../http/audit-log.ts';
 import { isSameToken } from '../http/bearer-tokens.ts';
-import { remoteClient } from '../http/remote-client.ts';
+import { getRemoteClient } from '../http/remote-client.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 
 export interface SessionsDeps {
@@ -25,7 +25,7 @@ export interface SessionsDeps {
   readonly random: Random;
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
-  readonly key: (id: string) => Promise<KnownKey | null>;
+  readonly key: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Whether authentication is disabled. Cookies are then ignored, so an invalid one is not a denial. */
   readonly isOpen: () => boolean;
   readonly throttle?: SignInThrottle | undefined;
@@ -62,18 +62,18 @@ export class Sessions {
    *
    * @throws DhtError if the key or its revocation list cannot be read.
    */
-  async authenticate(req: IncomingMessage): Promise<KnownKey | null> {
+  async authenticate(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
     const key = await this.#findSessionKey(req, (id) => this.#findAndAuditKey(req, id));
     if (key === null) this.#auditInvalidCookie(req);
     return key;
   }
 
   /** Like `authenticate`, for a request in flight. Leaves its audit entry unchanged. */
-  recheck(req: IncomingMessage): Promise<KnownKey | null> {
+  recheck(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
     return this.#findSessionKey(req, this.#deps.key);
   }
 
-  async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['key']): Promise<KnownKey | null> {
+  async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['key']): Promise<ResolvedAccessKey | null> {
     const verified = await this.#verifyCookie(req, findKey);
     if (verified === null) return null;
     const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + verified.key.id);
@@ -85,7 +85,7 @@ export class Sessions {
    *
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS
    */
-  async check(req: IncomingMessage, id: string, secret: string): Promise<KnownKey | null> {
+  async verifyCredentials(req: IncomingMessage, id: string, secret: string): Promise<ResolvedAccessKey | null> {
     const key = await findAndAuditKey(req, id, this.#deps.key);
     const isValid = key !== null && isSameToken(secret, key.secret);
     await this.#throttle(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
@@ -98,7 +98,7 @@ export class Sessions {
    * @returns The session's access key, or null if the request has no valid cookie.
    * @throws DhtError if the revocation may not have been stored.
    */
-  async revoke(req: IncomingMessage): Promise<KnownKey | null> {
+  async revoke(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
     const verified = await this.#verifyCookie(req, (id) => this.#findAndAuditKey(req, id));
     if (verified === null) {
       this.#auditInvalidCookie(req);
@@ -109,7 +109,7 @@ export class Sessions {
     const name = REVOKED_SESSIONS_PREFIX + key.id;
     const initialList: RevocationList = { revokedThroughMs: 0, sessions: [session] };
     for (;;) {
-      const updated = await documents.change(name, ({ value }) =>
+      const updated = await documents.update(name, ({ value }) =>
         addRevocation(value as RevocationList, session, clock.wallNow()),
       );
       if (updated !== null || (await documents.write(name, initialList, { kind: 'absent' }))) return key;
@@ -119,7 +119,7 @@ export class Sessions {
   /** Deletes the revocation lists whose sessions have all expired. Safe to run on several nodes at once. */
   async deleteExpired(): Promise<void> {
     const { documents, clock } = this.#deps;
-    for (const keyId of await documents.names(REVOKED_SESSIONS_PREFIX)) {
+    for (const keyId of await documents.listNames(REVOKED_SESSIONS_PREFIX)) {
       const document = await documents.read(REVOKED_SESSIONS_PREFIX + keyId);
       if (document === null) continue;
       const { revokedThroughMs, sessions } = document.value as RevocationList;
@@ -130,27 +130,27 @@ export class Sessions {
   }
 
   /** Returns a Set-Cookie header that starts a session or, without a key, clears the cookie. */
-  cookie(key: KnownKey | null, req: IncomingMessage): string {
+  createCookie(key: ResolvedAccessKey | null, req: IncomingMessage): string {
     const { headers } = req;
     const value = key === null ? '' : this.#createCookieValue(key);
     // The header may be untrusted, because it can only restrict the cookie.
-    const isSecure = remoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
+    const isSecure = getRemoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
     const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${key === null ? 0 : SESSION_SECONDS}`;
     return `${getCookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
   }
 
-  #createCookieValue(key: KnownKey): string {
+  #createCookieValue(key: ResolvedAccessKey): string {
     const { clock, random } = this.#deps;
     const session = { id: random.hex(SESSION_ID_BYTES), expiresMs: clock.wallNow() + SESSION_SECONDS * 1000 };
     return [Buffer.from(key.id).toString('base64url'), session.expiresMs, session.id, sign(key, session)].join('.');
   }
 
-  #findAndAuditKey(req: IncomingMessage, id: string): Promise<KnownKey | null> {
+  #findAndAuditKey(req: IncomingMessage, id: string): Promise<ResolvedAccessKey | null> {
     return this.#deps.isOpen() ? this.#deps.key(id) : findAndAuditKey(req, id, this.#deps.key);
   }
 
   #auditInvalidCookie(req: IncomingMessage): void {
-    if (getCookieValue(req.headers) !== '' && !this.#deps.isOpen()) auditOf(req)?.recordInvalidSession();
+    if (getCookieValue(req.headers) !== '' && !this.#deps.isOpen()) getAudit(req)?.recordInvalidSession();
   }
 
   /** A throttled attempt is audited as a denial. */
@@ -158,7 +158,7 @@ export class Sessions {
     try {
       await this.#deps.throttle?.check(req, attempt);
     } catch (error) {
-      auditOf(req)?.recordAuthenticationFailure();
+      getAudit(req)?.recordAuthenticationFailure();
       throw error;
     }
   }
@@ -166,7 +166,7 @@ export class Sessions {
   async #verifyCookie(
     req: IncomingMessage,
     findKey: SessionsDeps['key'],
-  ): Promise<{ key: KnownKey; session: Session } | null> {
+  ): Promise<{ key: ResolvedAccessKey; session: Session } | null> {
     const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(getCookieValue(req.headers)) ?? [];
     const session = { id, expiresMs: Number(expires) };
     const remainingMs = session.expiresMs - this.#deps.clock.wallNow();
@@ -207,7 +207,7 @@ function getCookieName({ host = '' }: IncomingHttpHeaders): string {
 }
 
 /** Covers the key's creation time, so that recreating a deleted key does not revive its sessions. */
-function sign(key: KnownKey, { id, expiresMs }: Session): string {
+function sign(key: ResolvedAccessKey, { id, expiresMs }: Session): string {
   const fields = ['console session', key.id, key.createdMs ?? '', id, expiresMs];
   return createHmac('sha256', key.secret).update(fields.join('\n')).digest('base64url');
 }

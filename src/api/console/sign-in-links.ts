@@ -26,7 +26,7 @@ export class SignInLinks {
   }
 
   /** Returns the path of a new link that signs in with the given access key. */
-  make(accessKey: string): string {
+  create(accessKey: string): string {
     const [oldest] = this.#links.keys();
     if (oldest !== undefined && this.#links.size >= MAX_LINKS) this.#links.delete(oldest);
     const token = this.#deps.random.hex(TOKEN_BYTES);
@@ -35,7 +35,7 @@ export class SignInLinks {
   }
 
   /** Consumes a token. Returns its access key ID, or null if the token is unknown, used or expired. */
-  take(token: string): string | null {
+  redeem(token: string): string | null {
     const id = hash('sha256', token);
     const link = this.#links.get(id);
     this.#links.delete(id);

@@ -5,22 +5,22 @@
  * Invariant: a request over the limit is rejected before its body is read.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
-import { canonicalIdOf } from '../../model/access/principal.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
+import { getCanonicalId } from '../../model/access/principal.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
-import type { Access, Identity, Refusal } from './access.ts';
-import { disconnected, type AuditFields } from './audit-log.ts';
-import { announcedLength, announcesBody } from './body-collector.ts';
+import type { Authenticator, RequestIdentity, AuthRejection } from './authenticator.ts';
+import { createDisconnectResult, type AuditFields } from './audit-log.ts';
+import { getContentLength, hasRequestBody } from './body-collector.ts';
 import { Exchange, type ExchangeDeps } from './exchange.ts';
 import { GatewayMetrics, type Route } from './gateway-metrics.ts';
 import type { RequestIds } from './request-ids.ts';
-import { RequestPlaces } from './request-places.ts';
+import { RequestSlots } from './request-slots.ts';
 import { ResponseMemory } from './response-memory.ts';
 import { withRechecks } from './revocation.ts';
-import { WorkTurns } from './work-turns.ts';
+import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 
 /** Total across the listings being built. An entry typically takes 2 KiB, and at most 25 KiB. */
 const MAX_LISTED_ENTRIES = 8000;
@@ -34,14 +34,14 @@ export interface AdmissionDeps {
   readonly log: Log;
   readonly meter: Meter;
   readonly requestIds: RequestIds;
-  readonly access: Access;
+  readonly access: Authenticator;
   /** Returns the client ID used for fair sharing. */
-  readonly clientOf: (req: IncomingMessage) => string;
+  readonly getClientId: (req: IncomingMessage) => string;
 }
 
 export interface AdmissionOptions {
   /**
-   * Maximum concurrent requests. Each buffers up to a few hundred KiB. See request-places.ts for the allocation policy.
+   * Maximum concurrent requests. Each buffers up to a few hundred KiB. See request-slots.ts for the allocation policy.
    */
   readonly requestsMax: number;
   /** Maximum concurrent requests whose body is large or of unknown length. */
@@ -49,29 +49,29 @@ export interface AdmissionOptions {
 }
 
 /** The API-specific handling of one request. `reject`, `serve` and `onError` must each complete the exchange. */
-export interface Admitted {
+export interface AdmissionHandler {
   readonly route: Route;
   /** For the audit log. Called before authentication, so that rejected requests are described too. */
   describe?(): AuditFields;
-  refuse(exchange: Exchange, rejection: Refusal | 'overload'): void;
-  serve(exchange: Exchange, identity: Identity): Promise<void>;
-  failed(exchange: Exchange, error: unknown): void;
+  reject(exchange: Exchange, rejection: AuthRejection | 'overload'): void;
+  serve(exchange: Exchange, identity: RequestIdentity): Promise<void>;
+  onError(exchange: Exchange, error: unknown): void;
 }
 
 export class Admission {
   readonly #deps: AdmissionDeps;
   readonly #exchangeDeps: ExchangeDeps;
-  readonly #requests: RequestPlaces;
-  readonly #uploads: RequestPlaces;
-  readonly #limiter: WorkTurns;
+  readonly #requests: RequestSlots;
+  readonly #uploads: RequestSlots;
+  readonly #limiter: ConcurrencyLimiter;
 
   constructor(deps: AdmissionDeps, options: AdmissionOptions) {
     this.#deps = deps;
     const { clock, log } = deps;
-    this.#requests = new RequestPlaces(clock, options.requestsMax);
-    this.#uploads = new RequestPlaces(clock, options.uploadsMax);
-    this.#limiter = new WorkTurns(clock);
-    const metrics = new GatewayMetrics(deps.meter, () => this.#requests.takenCount);
+    this.#requests = new RequestSlots(clock, options.requestsMax);
+    this.#uploads = new RequestSlots(clock, options.uploadsMax);
+    this.#limiter = new ConcurrencyLimiter(clock);
+    const metrics = new GatewayMetrics(deps.meter, () => this.#requests.usedCount);
     const createSemaphore = (capacity: number): FairSemaphore =>
       new FairSemaphore(clock, capacity, capacity * CLIENT_SHARE);
     const listedEntries = createSemaphore(MAX_LISTED_ENTRIES);
@@ -82,38 +82,38 @@ export class Admission {
     this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries, bulkWrites };
   }
 
-  get requestsInWork(): number {
-    return this.#requests.takenCount;
+  get requestsInFlight(): number {
+    return this.#requests.usedCount;
   }
 
-  begin(req: IncomingMessage, res: ServerResponse, handler: Admitted): void {
+  begin(req: IncomingMessage, res: ServerResponse, handler: AdmissionHandler): void {
     const requestId = this.#deps.requestIds.next();
     const audit = this.#deps.access.beginAudit(req);
     audit?.set(handler.describe?.() ?? {});
     const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: handler.route });
     const completion = withRechecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
-      handler.failed(exchange, error),
+      handler.onError(exchange, error),
     );
     // Has no effect if a response was sent, because that already finished the audit entry.
-    if (audit !== undefined) void completion.then(() => audit.finish(disconnected(requestId)));
+    if (audit !== undefined) void completion.then(() => audit.finish(createDisconnectResult(requestId)));
   }
 
-  async #admit(exchange: Exchange, handler: Admitted): Promise<void> {
-    const { access, clientOf } = this.#deps;
+  async #admit(exchange: Exchange, handler: AdmissionHandler): Promise<void> {
+    const { access, getClientId } = this.#deps;
     const { req, requestId } = exchange;
-    const identity = await access.identify(req, requestId);
+    const identity = await access.authenticate(req, requestId);
     if (identity.kind !== 'accepted') {
-      exchange.metrics.rejected(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
-      return handler.refuse(exchange, identity);
+      exchange.metrics.recordRejection(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
+      return handler.reject(exchange, identity);
     }
-    const client = clientOf(req);
+    const client = getClientId(req);
     exchange.client = client;
-    const user = canonicalIdOf(identity.principal);
+    const user = getCanonicalId(identity.principal);
     exchange.queueKey = user === null ? `client ${client}` : `user ${user}`;
     const release = this.#acquireSlots(exchange, client);
     if (release === null) {
-      exchange.metrics.rejected('overload');
-      return handler.refuse(exchange, 'overload');
+      exchange.metrics.recordRejection('overload');
+      return handler.reject(exchange, 'overload');
     }
     try {
       const ready = this.#limiter.begin(client);
@@ -127,9 +127,9 @@ export class Admission {
 
   /** Returns a function that releases the slots, or null if none is available to the client. */
   #acquireSlots(exchange: Exchange, client: string): (() => void) | null {
-    const release = this.#requests.take(exchange, client);
+    const release = this.#requests.acquire(exchange, client);
     if (release === null || !isLargeUpload(exchange.req)) return release;
-    const releaseUpload = this.#uploads.take(exchange, client);
+    const releaseUpload = this.#uploads.acquire(exchange, client);
     if (releaseUpload === null) release();
     return releaseUpload === null
       ? null
@@ -141,5 +141,5 @@ export class Admission {
 }
 
 function isLargeUpload(req: IncomingMessage): boolean {
-  return announcesBody(req) && (announcedLength(req) ?? Infinity) > INLINE_BODY_BYTES_MAX;
+  return hasRequestBody(req) && (getContentLength(req) ?? Infinity) > MAX_INLINE_BODY_BYTES;
 }

@@ -12,8 +12,8 @@ import type { WallMs } from '../../common/domain/instant.ts';
 import type { LifecycleAction } from '../../model/objects/lifecycle-worker.ts';
 import { describeApiRequest } from './api-operations.ts';
 import { isConsoleRequest } from './console-request.ts';
-import { remoteClient } from './remote-client.ts';
-import { requestTarget } from './request-target.ts';
+import { getRemoteClient } from './remote-client.ts';
+import { parseRequestTarget } from './request-target.ts';
 
 export interface AuditLogDeps {
   /** Takes a whole line, including its newline. Must not throw or block. */
@@ -74,7 +74,7 @@ const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.-]{1,128})/;
 const audits = new WeakMap<IncomingMessage, RequestAudit>();
 
 /** Returns undefined if auditing is off. */
-export function auditOf(req: IncomingMessage): RequestAudit | undefined {
+export function getAudit(req: IncomingMessage): RequestAudit | undefined {
   return audits.get(req);
 }
 
@@ -128,7 +128,7 @@ export class RequestAudit {
   constructor(log: AuditLog, req: IncomingMessage) {
     this.#log = log;
     this.#req = req;
-    this.#remote = remoteClient(req).address;
+    this.#remote = getRemoteClient(req).address;
   }
 
   set(fields: AuditFields): void {
@@ -180,7 +180,7 @@ export class RequestAudit {
 
   #write(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
     const { method = '', url = '', headers } = this.#req;
-    const { path, query } = requestTarget(url);
+    const { path, query } = parseRequestTarget(url);
     const { requestId, status } = result;
     const isRead = READ_METHODS.includes(method);
     const isSuccess = status !== null && status < 400 && !this.#hasInvalidSession;
@@ -243,12 +243,12 @@ export function redactKeyId(id: string): string {
 }
 
 function getClaimedKeyId({ headers: { authorization = '' }, url = '' }: IncomingMessage): string | null {
-  const text = authorization.startsWith('AWS') ? authorization : requestTarget(url).query;
+  const text = authorization.startsWith('AWS') ? authorization : parseRequestTarget(url).query;
   const id = SIGNATURE_KEY_ID.exec(text)?.[1];
   return id === undefined ? null : redactKeyId(id);
 }
 
 /** The result of a request whose client disconnected before its body had arrived, or while it was queued. */
-export function disconnected(requestId: string): AuditResult {
+export function createDisconnectResult(requestId: string): AuditResult {
   return { requestId, status: null, error: 'ClientDisconnected' };
 }

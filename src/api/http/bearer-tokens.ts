@@ -7,11 +7,11 @@
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import { RIGHTS } from '../../model/access/actions.ts';
-import { owner, type User } from '../../model/access/principal.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { USER_PERMISSIONS } from '../../model/access/actions.ts';
+import { adminUser, type User } from '../../model/access/principal.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isGuessable } from '../../common/domain/guessable-secret.ts';
-import type { KnownKey } from '../../model/identity/identities.ts';
+import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 
 /** 16 random alphanumeric characters have 95 bits of entropy. */
 const MIN_TOKEN_LENGTH = 16;
@@ -26,7 +26,7 @@ const BASIC = /^Basic +([\w+/]+=*) *$/i;
 /**
  * The token with this name has the admin role. Other tokens can access all buckets and objects, but not users or keys.
  */
-export const OWNER_TOKEN = 'first';
+export const ADMIN_TOKEN_NAME = 'first';
 
 export interface BearerToken {
   readonly name: string;
@@ -77,7 +77,7 @@ export function parseBearerTokens(text: string): readonly BearerToken[] {
   return [...tokens.values()];
 }
 
-export interface ShownToken {
+export interface PresentedToken {
   readonly token: string;
   /** The Basic user name, or null for a bearer token. */
   readonly name: string | null;
@@ -86,7 +86,7 @@ export interface ShownToken {
 }
 
 /** Extracts a bearer token or Basic password from the Authorization header. Returns null if there is neither. */
-export function shownToken({ headers: { authorization } }: IncomingMessage): ShownToken | null {
+export function parseAuthorizationToken({ headers: { authorization } }: IncomingMessage): PresentedToken | null {
   if (authorization === undefined) return null;
   const bearer = BEARER.exec(authorization)?.[1];
   if (bearer !== undefined) return { token: bearer, name: null, isSentByBrowsers: false };
@@ -96,19 +96,25 @@ export function shownToken({ headers: { authorization } }: IncomingMessage): Sho
 }
 
 /** Returns the user that a token name represents. */
-export function tokenUser(name: string): User {
-  if (name === OWNER_TOKEN) return owner(name);
-  return { kind: 'user', name, grants: [{ resource: '', rights: RIGHTS }], mayCreateBuckets: true, roles: ['see'] };
+export function createTokenUser(name: string): User {
+  if (name === ADMIN_TOKEN_NAME) return adminUser(name);
+  return {
+    kind: 'user',
+    name,
+    grants: [{ resource: '', rights: USER_PERMISSIONS }],
+    mayCreateBuckets: true,
+    roles: ['see'],
+  };
 }
 
 /** Looks up a token as an S3 access key: the name is the key ID and the token is the secret key. */
-export function tokenKey(id: string, tokens: readonly BearerToken[]): KnownKey | null {
+export function findTokenKey(id: string, tokens: readonly BearerToken[]): ResolvedAccessKey | null {
   const match = tokens.find(({ name }) => name === id);
-  return match === undefined ? null : { id, user: tokenUser(id), secret: match.reveal() };
+  return match === undefined ? null : { id, user: createTokenUser(id), secret: match.reveal() };
 }
 
 /** Returns the name associated with a token, or null if the token is unknown. */
-export function ownerOf(token: string, tokens: readonly BearerToken[]): string | null {
+export function findTokenName(token: string, tokens: readonly BearerToken[]): string | null {
   const digest = hashToken(token);
   let match: string | null = null;
   for (const candidate of tokens) if (timingSafeEqual(candidate.digest, digest)) match = candidate.name;

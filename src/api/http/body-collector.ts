@@ -27,26 +27,26 @@ export function expectsContinue({ headers, httpVersion }: IncomingMessage): bool
 }
 
 /** Sends "100 Continue" if the client expects it. */
-export function askForBody(req: IncomingMessage, res: ServerResponse): void {
+export function sendContinue(req: IncomingMessage, res: ServerResponse): void {
   if (expectsContinue(req) && !res.closed) res.writeContinue();
 }
 
-export function announcesBody(req: IncomingMessage): boolean {
+export function hasRequestBody(req: IncomingMessage): boolean {
   const length = req.headers['content-length'];
   return req.headers['transfer-encoding'] !== undefined || (length !== undefined && length !== '0');
 }
 
 /** Returns Content-Length, or null if the header is absent. */
-export function announcedLength(req: IncomingMessage): number | null {
+export function getContentLength(req: IncomingMessage): number | null {
   const text = req.headers['content-length'];
   return text === undefined ? null : Number(text);
 }
 
 /** Buffers a body of up to `bytesMax` bytes, first sending "100 Continue" if needed. Never rejects. */
 export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax: number): Promise<BodyOutcome> {
-  askForBody(req, res);
+  sendContinue(req, res);
   // The server emits no stream events for a request without a body.
-  if (!announcesBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
+  if (!hasRequestBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
   const hasArrived = req.complete && !req.destroyed && req.readableLength <= bytesMax;
   if (hasArrived)
     return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });

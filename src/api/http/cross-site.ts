@@ -25,7 +25,7 @@ const IP_ADDRESS = /^(?:\[[\da-f:.]+\]|\d+(?:\.\d+){3})$/;
 const LOCALHOST = /^(?:.+\.)?localhost$/;
 
 /** Returns why the request must be rejected, or null if it passes both checks. */
-export function crossSiteReason({ url = '', headers, socket }: IncomingMessage, hosts: HostNames): string | null {
+export function checkCrossSite({ url = '', headers, socket }: IncomingMessage, hosts: HostNames): string | null {
   // An absolute-form target takes precedence over the Host header.
   const target = parseHost(ABSOLUTE.test(url) ? url : (headers.host ?? ''));
   const isAllowedHost =

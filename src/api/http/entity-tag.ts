@@ -2,7 +2,7 @@
  * Entity tags. The ETags of /v1 are strong and identify a version, so a tag in any other format matches nothing. Weak
  * tags match only in If-None-Match. Source: [RFC 9110] "ETag", "If-Match", "If-None-Match".
  */
-import { ballotText, parseBallot, type Ballot } from '../../common/domain/ballot.ts';
+import { formatBallot, parseBallot, type Ballot } from '../../common/domain/ballot.ts';
 
 export type EntityTags =
   | { readonly kind: 'any' }
@@ -16,13 +16,13 @@ export type EntityTags =
 
 export const IF_MATCH_INVALID = 'If-Match must be "*" or a list of quoted entity tags, as returned in the ETag header.';
 
-export function entityTag(version: Ballot): string {
-  return `"${ballotText(version)}"`;
+export function formatEntityTag(version: Ballot): string {
+  return `"${formatBallot(version)}"`;
 }
 
 /** Returns the error detail for a failed ETag precondition, given the request's If-Match header. */
-export function mismatchDetail(current: Ballot, ifMatch: string | undefined): string {
-  const detail = `The current ETag is ${entityTag(current)}.`;
+export function describeEtagMismatch(current: Ballot, ifMatch: string | undefined): string {
+  const detail = `The current ETag is ${formatEntityTag(current)}.`;
   const tags = ifMatch === undefined ? null : parseEntityTags(ifMatch);
   if (tags?.kind !== 'versions' || !tags.hasWeak) return detail;
   return (

@@ -4,20 +4,20 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { assertNever } from '../../common/domain/assert.ts';
-import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalogue.ts';
+import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
 import type { WriteFailure } from '../../common/domain/object-operation.ts';
 import type { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { auditOf, type RequestAudit } from './audit-log.ts';
-import { announcesBody, discardBody } from './body-collector.ts';
+import { getAudit, type RequestAudit } from './audit-log.ts';
+import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
-import { entityTag, mismatchDetail } from './entity-tag.ts';
+import { formatEntityTag, describeEtagMismatch } from './entity-tag.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
-import { endsConnection, problemBody, problemHeaders, type Problem } from './problem.ts';
-import type { PlacedRequest } from './request-places.ts';
+import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
+import type { EvictableRequest } from './request-slots.ts';
 import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
 import { RECHECK_INTERVAL_MS, recheckNow } from './revocation.ts';
 
@@ -42,7 +42,7 @@ export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
   readonly headers?: readonly (readonly [string, string])[];
 };
 
-export class Exchange implements PlacedRequest {
+export class Exchange implements EvictableRequest {
   readonly #deps: ExchangeDeps;
   readonly #startedAt: MonotonicMs;
   readonly #route: Route;
@@ -67,7 +67,7 @@ export class Exchange implements PlacedRequest {
   /** Security headers for the response, as alternating names and values. */
   browserHeaders: readonly string[] = BROWSER_HEADER_LIST;
   /** When processing started. Null while the request is queued, during which its body is not read. */
-  begunAt: MonotonicMs | null;
+  startedAt: MonotonicMs | null;
 
   constructor(
     deps: ExchangeDeps,
@@ -82,10 +82,10 @@ export class Exchange implements PlacedRequest {
     this.req = request.req;
     this.res = request.res;
     this.requestId = request.requestId;
-    this.audit = auditOf(request.req);
+    this.audit = getAudit(request.req);
     this.#route = request.route;
     this.#startedAt = deps.clock.monotonicNow();
-    this.begunAt = this.#startedAt;
+    this.startedAt = this.#startedAt;
     this.#accessCheckedAt = this.#startedAt;
   }
 
@@ -106,7 +106,7 @@ export class Exchange implements PlacedRequest {
   }
 
   /** Writes the response headers, given as alternating names and values. */
-  begin(status: number, headers: string[]): void {
+  writeHead(status: number, headers: string[]): void {
     this.audit?.recordResponseHeaders(headers);
     this.audit?.finish({ requestId: this.requestId, status });
     headers.push(...this.browserHeaders);
@@ -166,7 +166,7 @@ export class Exchange implements PlacedRequest {
 
   #runQueued<T>(semaphore: FairSemaphore, weight: number, work: () => Promise<T>): Promise<T> {
     return semaphore.run(this.queueKey, weight, async () => {
-      if (!this.isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+      if (!this.isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
       await this.recheckAccess();
       return await work();
     });
@@ -188,21 +188,21 @@ export class Exchange implements PlacedRequest {
    * @param headers - Null if they are already set on the response.
    * @throws DhtError DHT_ERR_OVERLOADED for a GET if the client has too many unread responses. Nothing is sent then.
    */
-  answer(status: number, headers: string[] | null, body: Buffer | null): void {
+  respond(status: number, headers: string[] | null, body: Buffer | null): void {
     // A write has taken effect by now, so its response must not be rejected.
     if (this.req.method === 'GET' && status < 400 && !this.res.closed) this.reserveMemory(body?.length ?? 0);
     if (headers === null) {
       this.audit?.finish({ requestId: this.requestId, status });
       this.res.writeHead(status);
-    } else this.begin(status, headers);
+    } else this.writeHead(status, headers);
     if (body === null) this.res.end();
     else this.res.end(compactBuffer(body));
-    this.ended(status);
+    this.recordCompletion(status);
   }
 
-  answerJson(value: unknown, status = 200): void {
+  respondJson(value: unknown, status = 200): void {
     const body = Buffer.from(`${JSON.stringify(value)}\n`);
-    this.answer(
+    this.respond(
       status,
       [
         'content-type',
@@ -222,7 +222,7 @@ export class Exchange implements PlacedRequest {
    * Whether the client is still waiting for the response. A half-closed connection (`nc -N`) is indistinguishable from
    * a closed one until data is sent, so it counts as waiting for HALF_CLOSED_MS.
    */
-  readonly isAwaited = (): boolean => {
+  readonly isClientWaiting = (): boolean => {
     const { socket } = this.req;
     if (this.res.closed || socket.destroyed) return false;
     if (!socket.readableEnded) return true;
@@ -233,48 +233,48 @@ export class Exchange implements PlacedRequest {
 
   /** Waits until the request is dequeued. Resolves to false if the client disconnected meanwhile. */
   async waitFor(ready: Promise<void>): Promise<boolean> {
-    this.begunAt = null;
+    this.startedAt = null;
     await ready;
-    this.begunAt = this.#deps.clock.monotonicNow();
-    return this.isAwaited();
+    this.startedAt = this.#deps.clock.monotonicNow();
+    return this.isClientWaiting();
   }
 
   /** Returns the bytes transferred on this connection in both directions. */
-  movedBytes(): number {
+  transferredBytes(): number {
     const { bytesRead, bytesWritten, writableLength } = this.req.socket;
     return bytesRead + bytesWritten - writableLength;
   }
 
   /** Whether progress depends on the client sending more of the body or reading more of the response. */
-  isClientAwaited(): boolean {
+  isBlockedOnClient(): boolean {
     const { req, res } = this;
     if (res.closed) return false;
     return (
       res.writableEnded ||
       res.writableNeedDrain ||
-      (!req.complete && req.readableFlowing !== false && announcesBody(req))
+      (!req.complete && req.readableFlowing !== false && hasRequestBody(req))
     );
   }
 
   /** Closes the connection of a slow client. An incomplete upload is not stored. */
-  cut(): void {
-    this.metrics.rejected('too_slow');
+  evict(): void {
+    this.metrics.recordRejection('too_slow');
     this.req.socket.destroy();
   }
 
-  received(byteCount: number): void {
+  recordReceived(byteCount: number): void {
     this.#bytes.received += byteCount;
-    this.metrics.received(byteCount);
+    this.metrics.recordReceived(byteCount);
   }
 
-  sent(byteCount: number): void {
+  recordSent(byteCount: number): void {
     this.#bytes.sent += byteCount;
-    this.metrics.sent(byteCount);
+    this.metrics.recordSent(byteCount);
   }
 
   /** Records the metrics of a completed response. */
-  ended(status: number): void {
-    this.#deps.metrics.answered(
+  recordCompletion(status: number): void {
+    this.#deps.metrics.recordResponse(
       this.#route,
       this.req.method ?? '',
       status,
@@ -283,39 +283,39 @@ export class Exchange implements PlacedRequest {
     );
   }
 
-  problem(code: ErrorCode, detail: string, extras: ProblemExtras = {}): void {
+  sendProblem(code: ErrorCode, detail: string, extras: ProblemExtras = {}): void {
     const { req, res, requestId } = this;
     const { headers = [], ...fields } = extras;
     const problem = { code, detail, requestId, ...fields };
     if (code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OUTCOME_UNKNOWN')
-      this.metrics.quorumFailed(this.#route, req.method ?? '');
+      this.metrics.recordQuorumFailure(this.#route, req.method ?? '');
     this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome });
-    const body = problemBody(problem);
-    const isUnread = !req.complete && announcesBody(req);
-    if (endsConnection(req, code)) res.setHeader('connection', 'close');
+    const body = encodeProblem(problem);
+    const isUnread = !req.complete && hasRequestBody(req);
+    if (shouldCloseConnection(req, code)) res.setHeader('connection', 'close');
     for (const [name, value] of headers) res.setHeader(name, value);
-    for (const [name, value] of Object.entries(problemHeaders(problem, body.length)))
+    for (const [name, value] of Object.entries(buildProblemHeaders(problem, body.length)))
       if (value !== undefined) res.setHeader(name, value);
-    this.answer(ERRORS[code].status, null, body);
+    this.respond(ERRORS[code].status, null, body);
     if (isUnread) discardBody(req);
   }
 
   /** Rejects the request before the operation starts. Writes report the outcome "not-applied". */
-  refuse(code: ErrorCode, detail: string, headers: readonly (readonly [string, string])[] = []): void {
+  reject(code: ErrorCode, detail: string, headers: readonly (readonly [string, string])[] = []): void {
     const { method } = this.req;
-    this.problem(code, detail, {
+    this.sendProblem(code, detail, {
       headers,
       ...((method === 'PUT' || method === 'DELETE') && { outcome: 'not-applied' as const }),
     });
   }
 
-  writeFailed(failure: WriteFailure): void {
-    const { code, detail, ...fields } = writeProblem(failure, this.req.headers['if-match']);
-    this.problem(code, detail, fields);
+  sendWriteFailure(failure: WriteFailure): void {
+    const { code, detail, ...fields } = toWriteProblem(failure, this.req.headers['if-match']);
+    this.sendProblem(code, detail, fields);
   }
 
   /** Handles an unexpected error, caused by a bug or by shutdown. Writes report the outcome "unknown". */
-  failed(error: unknown): void {
+  sendInternalError(error: unknown): void {
     const { method } = this.req;
     this.log.error('Object request failed', {
       requestId: this.requestId,
@@ -324,7 +324,7 @@ export class Exchange implements PlacedRequest {
     });
     if (this.res.headersSent) this.res.destroy();
     else
-      this.problem(
+      this.sendProblem(
         'DHT_ERR_INTERNAL',
         'See the node log for details.',
         method === 'PUT' || method === 'DELETE' ? { outcome: 'unknown' } : {},
@@ -333,19 +333,19 @@ export class Exchange implements PlacedRequest {
 }
 
 /** Converts a failed write to problem fields, given the request's If-Match header. */
-export function writeProblem(
+export function toWriteProblem(
   failure: WriteFailure,
   ifMatch?: string,
 ): Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'> {
   switch (failure.kind) {
     case 'precondition-failed': {
       const { current } = failure;
-      const detail = current === null ? 'The object does not exist.' : mismatchDetail(current, ifMatch);
+      const detail = current === null ? 'The object does not exist.' : describeEtagMismatch(current, ifMatch);
       return {
         code: 'DHT_ERR_PRECONDITION_FAILED',
         detail,
         outcome: 'not-applied',
-        currentEtag: current === null ? null : entityTag(current),
+        currentEtag: current === null ? null : formatEntityTag(current),
       };
     }
     case 'not-applied':

@@ -123,7 +123,7 @@ export class GatewayMetrics {
   }
 
   /** Records a completed request. `bytes` counts the request body and the object data sent. */
-  answered(
+  recordResponse(
     route: Route,
     method: string,
     status: number,
@@ -137,11 +137,11 @@ export class GatewayMetrics {
       this.#recordTransferSize(route, methodLabel, bytes);
   }
 
-  rejected(reason: RejectReason): void {
+  recordRejection(reason: RejectReason): void {
     this.#rejected.add(1, { reason });
   }
 
-  quorumFailed(route: Route, method: string): void {
+  recordQuorumFailure(route: Route, method: string): void {
     const op =
       method === 'PUT' || method === 'POST'
         ? 'put'
@@ -153,15 +153,15 @@ export class GatewayMetrics {
     this.#quorumFailures.add(1, { op });
   }
 
-  received(byteCount: number): void {
+  recordReceived(byteCount: number): void {
     this.#received.add(byteCount);
   }
 
-  sent(byteCount: number): void {
+  recordSent(byteCount: number): void {
     this.#sent.add(byteCount);
   }
 
-  aborted(transfer: Transfer): void {
+  recordAbort(transfer: Transfer): void {
     this.#aborted.add(1, { transfer });
   }
 

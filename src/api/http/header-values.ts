@@ -20,7 +20,7 @@ export function trimHeaderValue(value: string): string {
  *
  * @throws S3Error InvalidArgument if one could not be sent as a header, since stored metadata is returned that way.
  */
-export function asHeaders(entries: readonly (readonly [name: string, value: string])[]): IncomingHttpHeaders {
+export function toHeaders(entries: readonly (readonly [name: string, value: string])[]): IncomingHttpHeaders {
   return Object.fromEntries(
     entries.map(([name, text]) => {
       const value = Buffer.from(text).toString('latin1');

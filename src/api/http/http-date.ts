@@ -19,7 +19,7 @@ const TWO_DIGITS = Array.from({ length: 60 }, (_, number) => String(number).padS
 let lastDay = { number: NaN, text: '' };
 
 /** Formats Unix milliseconds as an IMF-fixdate. */
-export function httpDate(ms: number): string {
+export function formatHttpDate(ms: number): string {
   const number = Math.floor(ms / DAY_MS);
   if (number !== lastDay.number)
     lastDay = { number, text: new Date(ms).toUTCString().slice(0, -'00:00:00 GMT'.length) };

@@ -2,12 +2,12 @@
 import type { IncomingMessage } from 'node:http';
 import type { Request, Response } from 'express';
 import type { z } from 'zod';
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalogue.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { auditOf, disconnected } from './audit-log.ts';
-import { answerJson } from './plain-app.ts';
+import { getAudit, createDisconnectResult } from './audit-log.ts';
+import { sendJson } from './express-app.ts';
 import type { RequestIds } from './request-ids.ts';
-import { rawQueryValue, requestTarget } from './request-target.ts';
+import { getRawQueryValue, parseRequestTarget } from './request-target.ts';
 import { collectSignedBody } from './signed-body.ts';
 
 export const MAX_JSON_BYTES = 64 * 1024;
@@ -48,18 +48,18 @@ export function jsonMiddleware<Service>(requestIds: RequestIds, getService: () =
       let body = undefined as T;
       if (schema !== undefined) {
         const outcome = await collectSignedBody(req, res, maxBytes);
-        if (outcome.kind === 'aborted') return auditOf(req)?.finish(disconnected(requestId));
+        if (outcome.kind === 'aborted') return getAudit(req)?.finish(createDisconnectResult(requestId));
         if (outcome.kind === 'too-large')
           throw new DhtError(tooLargeCode, `Request body too large (limit ${maxBytes} bytes).`);
         body = validate(schema, parseJsonBody(outcome.bytes));
       }
       try {
         const result = await handler(service, { req, res, requestId, name: String(req.params['name'] ?? ''), body });
-        if (result !== undefined) return answerJson(res, status, result, requestId);
+        if (result !== undefined) return sendJson(res, status, result, requestId);
       } catch (error) {
         throw error instanceof S3Error ? invalidRequest(error.message) : error;
       }
-      auditOf(req)?.finish({ requestId, status: 204 });
+      getAudit(req)?.finish({ requestId, status: 204 });
       res.writeHead(204, { 'x-request-id': requestId }).end();
     };
 }
@@ -93,8 +93,8 @@ export function validate<T>(schema: z.ZodType<T>, value: unknown): T {
 
 /** Like `validate`, for query parameters. The schema receives their values still percent-encoded. */
 export function validateQuery<T>(schema: z.ZodType<T> & { readonly shape: object }, req: IncomingMessage): T {
-  const { query } = requestTarget(req.url ?? '');
-  const entries = Object.keys(schema.shape).map((name) => [name, rawQueryValue(query, name) ?? undefined]);
+  const { query } = parseRequestTarget(req.url ?? '');
+  const entries = Object.keys(schema.shape).map((name) => [name, getRawQueryValue(query, name) ?? undefined]);
   return validate(schema, Object.fromEntries(entries));
 }
 

@@ -3,8 +3,8 @@
  * "not-applied" or "unknown". Source: [RFC 9457] "Problem Details for HTTP APIs".
  */
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
-import { ERRORS, type ErrorCode } from '../../common/domain/error-catalogue.ts';
-import { announcesBody, expectsContinue } from './body-collector.ts';
+import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { hasRequestBody, expectsContinue } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
 
 export const PROBLEM_TYPE = 'application/problem+json';
@@ -12,14 +12,14 @@ export const PROBLEM_TYPE = 'application/problem+json';
 /** Long enough to detect a failed peer, and shorter than typical client timeouts. */
 const RETRY_AFTER_SECONDS = 1;
 
-export type WriteFate = 'not-applied' | 'unknown';
+export type FailedWriteOutcome = 'not-applied' | 'unknown';
 
 export interface Problem {
   readonly code: ErrorCode;
   readonly detail: string;
   readonly requestId: string;
   /** Present for writes. */
-  readonly outcome?: WriteFate;
+  readonly outcome?: FailedWriteOutcome;
   /** Present after a failed precondition. Null if the object does not exist. */
   readonly currentEtag?: string | null;
   /** The result of each part of a form upload that failed. */
@@ -28,7 +28,7 @@ export interface Problem {
   readonly status?: number;
 }
 
-export function problemMembers(problem: Problem): Pick<Problem, 'code' | 'detail'> & Record<string, unknown> {
+export function toProblemJson(problem: Problem): Pick<Problem, 'code' | 'detail'> & Record<string, unknown> {
   const { title, retryable } = ERRORS[problem.code];
   const { code, detail, requestId, outcome, currentEtag, parts, status = ERRORS[code].status } = problem;
   return {
@@ -45,11 +45,11 @@ export function problemMembers(problem: Problem): Pick<Problem, 'code' | 'detail
   };
 }
 
-export function problemBody(problem: Problem): Buffer {
-  return Buffer.from(`${JSON.stringify(problemMembers(problem))}\n`);
+export function encodeProblem(problem: Problem): Buffer {
+  return Buffer.from(`${JSON.stringify(toProblemJson(problem))}\n`);
 }
 
-export function problemHeaders(problem: Problem, bodyBytes: number): OutgoingHttpHeaders {
+export function buildProblemHeaders(problem: Problem, bodyBytes: number): OutgoingHttpHeaders {
   const headers: OutgoingHttpHeaders = {
     'content-type': PROBLEM_TYPE,
     'content-length': bodyBytes,
@@ -63,9 +63,9 @@ export function problemHeaders(problem: Problem, bodyBytes: number): OutgoingHtt
 }
 
 /** Whether the connection must be closed after sending the problem. */
-export function endsConnection(req: IncomingMessage, code: ErrorCode): boolean {
+export function shouldCloseConnection(req: IncomingMessage, code: ErrorCode): boolean {
   // A client rejected while waiting for "100 Continue" may or may not send its body, so the framing is ambiguous.
-  if (!req.complete && announcesBody(req)) return expectsContinue(req);
+  if (!req.complete && hasRequestBody(req)) return expectsContinue(req);
   return code === 'DHT_ERR_UNAUTHORIZED';
 }
 
@@ -107,7 +107,7 @@ const RAW_RESPONSES: ReadonlyMap<string, RawResponse> = new Map([
 ]);
 
 /** Builds a complete HTTP response for a socket that has no ServerResponse, such as after a parse error. */
-export function rawProblem(cause: string, requestId: string): Buffer {
+export function encodeRawProblem(cause: string, requestId: string): Buffer {
   const { status, reason, code, detail } = RAW_RESPONSES.get(cause) ?? {
     status: 400,
     reason: 'Bad Request',
@@ -115,8 +115,8 @@ export function rawProblem(cause: string, requestId: string): Buffer {
     detail: `Malformed HTTP/1.1 request (${cause}).`,
   };
   const problem = { code, detail, requestId, status } as const;
-  const body = problemBody(problem);
-  const headers = Object.entries({ ...problemHeaders(problem, body.length), connection: 'close' });
+  const body = encodeProblem(problem);
+  const headers = Object.entries({ ...buildProblemHeaders(problem, body.length), connection: 'close' });
   const lines = [`HTTP/1.1 ${status} ${reason}`, ...headers.map(([name, value]) => `${name}: ${String(value)}`)];
   return Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), body]);
 }

@@ -19,12 +19,12 @@ const ADDRESS_WITH_PORT = /^(?:\[([\da-f:.]+)\](?::\d+)?|([\d.]+):\d+)$/i;
 const forwardedClients = new WeakMap<IncomingMessage, RemoteClient>();
 
 /** Returns the address and scheme to use for policy conditions, throttling, URLs, cookies and logs. */
-export function remoteClient(req: IncomingMessage): RemoteClient {
+export function getRemoteClient(req: IncomingMessage): RemoteClient {
   return forwardedClients.get(req) ?? getDirectClient(req);
 }
 
 /**
- * Makes `remoteClient` honor X-Forwarded-For and X-Forwarded-Proto if the request's peer is a trusted proxy. Call it
+ * Makes `getRemoteClient` honor X-Forwarded-For and X-Forwarded-Proto if the request's peer is a trusted proxy. Call it
  * once, before the request is routed.
  *
  * @param trustedProxies - IP addresses and CIDR ranges.

@@ -14,14 +14,14 @@ export interface RequestTarget {
 /**
  * Parses the target of a request line. An absolute-form target, as sent by proxies, is reduced to its path and query.
  */
-export function requestTarget(url: string): RequestTarget {
+export function parseRequestTarget(url: string): RequestTarget {
   const originForm = url.startsWith('/') ? url : url.replace(ABSOLUTE_FORM, '');
   const at = originForm.indexOf('?');
   return at < 0 ? { path: originForm, query: '' } : { path: originForm.slice(0, at), query: originForm.slice(at + 1) };
 }
 
 /** Returns the host and port of a request. An absolute-form target overrides Host ([RFC 9112] "Request Target"). */
-export function requestHost({ url = '', headers }: Pick<IncomingMessage, 'url' | 'headers'>): string {
+export function getRequestHost({ url = '', headers }: Pick<IncomingMessage, 'url' | 'headers'>): string {
   return ABSOLUTE_FORM.exec(url)?.[1] ?? headers.host ?? '';
 }
 
@@ -37,7 +37,7 @@ export function isApiPath(path: string): boolean {
  * Returns an error message if the query has an unknown parameter, or null. The usual cause is a typo or an unescaped
  * "&". The cache-busting parameter "_" is allowed.
  */
-export function strangeParameter(query: string, validNames: readonly string[]): string | null {
+export function checkUnknownParameters(query: string, validNames: readonly string[]): string | null {
   const names = query.split('&').map((part) => part.split('=', 1)[0] ?? '');
   const unknownName = names.find((name) => name !== '' && name !== '_' && !validNames.includes(name));
   if (unknownName === undefined) return null;
@@ -46,7 +46,7 @@ export function strangeParameter(query: string, validNames: readonly string[]): 
 }
 
 /** Returns the percent-encoded value of a query parameter with "+" replaced by %20, or null if it is absent. */
-export function rawQueryValue(query: string, name: string): string | null {
+export function getRawQueryValue(query: string, name: string): string | null {
   if (query === '') return null;
   for (const part of query.split('&')) {
     const at = part.indexOf('=');

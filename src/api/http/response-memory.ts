@@ -2,7 +2,7 @@
  * Bounds the memory of responses that are being built or have not been read yet. A client can hold one on each of its
  * connections, and a listing has up to 6 MB.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 
 /** Three quarters of this hold one inline object for each request that a client may have in flight by default. */
 const MAX_TOTAL_BYTES = 128 * 2 ** 20;

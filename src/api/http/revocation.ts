@@ -6,7 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../common/ports/clock.ts';
-import { auditOf } from './audit-log.ts';
+import { getAudit } from './audit-log.ts';
 
 /** Resolves to false if the access has been revoked. */
 type Check = () => Promise<boolean>;
@@ -33,7 +33,7 @@ export function closeOnRevocation(
     const results = await Promise.all([...checks.values()].map((check) => check().catch(() => null)));
     if (res.closed || !isInFlight()) return;
     failures = results.includes(null) ? failures + 1 : 0;
-    if (results.includes(false)) auditOf(req)?.recordRevocation();
+    if (results.includes(false)) getAudit(req)?.recordRevocation();
     if (results.includes(false) || failures >= MAX_FAILED_RECHECKS) req.socket.destroy();
     else timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
   };
@@ -64,7 +64,7 @@ export async function withRechecks(req: IncomingMessage, handle: () => Promise<v
 export async function recheckNow(req: IncomingMessage): Promise<boolean> {
   const results = await Promise.all([...(checksByRequest.get(req)?.values() ?? [])].map((check) => check()));
   if (!results.includes(false)) return true;
-  auditOf(req)?.recordRevocation();
+  getAudit(req)?.recordRevocation();
   req.socket.destroy();
   return false;
 }

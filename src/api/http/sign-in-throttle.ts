@@ -9,11 +9,11 @@
  * @see docs/reference/s3.md#failed-sign-ins
  */
 import type { IncomingMessage } from 'node:http';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { clientAt } from '../../common/pacing/fair-shares.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getClientKey } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Counter, Meter } from '../../common/ports/meter.ts';
-import { remoteClient } from './remote-client.ts';
+import { getRemoteClient } from './remote-client.ts';
 
 const LIMITS = {
   console: { burst: 10, intervalMs: 5_000, delayMsMax: 0 },
@@ -70,7 +70,7 @@ export class SignInThrottle {
     req: IncomingMessage,
     { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
   ): Promise<void> {
-    const bucket = `${clientAt(remoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
+    const bucket = `${getClientKey(getRemoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
     // Includes the user. Otherwise signing in as one user would allow an unthrottled guess at another on each
     // connection.
     const exemption = `${bucket} ${user}`;

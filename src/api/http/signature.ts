@@ -10,7 +10,7 @@ import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { CHECKSUM_ALGORITHMS, startChecksum } from '../../model/objects/checksums.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { asHeaders } from './header-values.ts';
+import { toHeaders } from './header-values.ts';
 import { parseHttpDate } from './http-date.ts';
 import { isApiPath } from './request-target.ts';
 
@@ -45,7 +45,7 @@ export interface Signature {
   readonly keyId: string;
   readonly isPresigned: boolean;
   /** The payload to assume when authentication is disabled. */
-  readonly unchecked: Payload;
+  readonly unverifiedPayload: Payload;
   /** The headers to act on once the signature is verified, including those sent as signed query parameters. */
   readonly headers: IncomingHttpHeaders;
   /** Returns null if the signature does not match. */
@@ -86,7 +86,7 @@ export function maybeSigned({ headers, url = '' }: Pick<IncomingMessage, 'header
  * @returns Null if the request is unsigned.
  * @throws S3Error if the request is invalid whatever the secret is: malformed, expired, or with unsigned inputs.
  */
-export function signatureOf(request: SignedRequest, nowMs: number): Signature | null {
+export function parseSignature(request: SignedRequest, nowMs: number): Signature | null {
   const { authorization = '' } = request.headers;
   const parameters = parseParameters(request.query);
   const has = (parameterName: string): boolean => parameters.some(({ name }) => name === parameterName);
@@ -193,14 +193,14 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   // These two headers may be unsigned, so policy conditions must see the signed values instead.
   const signedValues = { 'x-amz-content-sha256': payloadHash, 'x-amz-date': timestamp };
   // The SDK for JavaScript v2 moves these into the query. As on MinIO, a real header overrides all but the digest.
-  const defaults = asHeaders([...selectParameters(parameters, (name) => OBJECT_HEADERS.test(name))]);
-  const digest = asHeaders([...selectParameters(parameters, (name) => name === 'content-md5')]);
+  const defaults = toHeaders([...selectParameters(parameters, (name) => OBJECT_HEADERS.test(name))]);
+  const digest = toHeaders([...selectParameters(parameters, (name) => name === 'content-md5')]);
   return { ...signature, headers: { ...defaults, ...signature.headers, ...digest, ...signedValues } };
 }
 
 function createV4Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V4Fields): Signature {
   const { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned } = fields;
-  const queryHeaders = asHeaders([
+  const queryHeaders = toHeaders([
     ...selectParameters(parameters, (name) => name.startsWith('x-amz-') && !V4_QUERY_FIELDS.test(name)),
   ]);
   rejectUnsignedHeaders(request, new Set(signedHeaders), queryHeaders);
@@ -214,12 +214,12 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
   return {
     keyId: scope.keyId,
     isPresigned,
-    unchecked: createPayload(null),
+    unverifiedPayload: createPayload(null),
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => {
       const key = deriveSigningKey(secret, scope);
       for (const canonical of canonicalRequests(request, parameters, fields))
-        if (isSame(signV4(key, canonical, timestamp, scopeText), signature))
+        if (constantTimeEqual(signV4(key, canonical, timestamp, scopeText), signature))
           return createPayload(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
       return null;
     },
@@ -336,7 +336,7 @@ function signV4(key: Buffer, canonical: Buffer, timestamp: string, scopeText: st
   return createHmac('sha256', key).update(text).digest('hex');
 }
 
-export interface LinkRequest {
+export interface PresignRequest {
   /** Percent-encoded. */
   readonly path: string;
   /** With its port, as browsers send it. */
@@ -347,9 +347,9 @@ export interface LinkRequest {
 }
 
 /** Returns the query string of a presigned GET URL. */
-export function presignedQuery(
+export function buildPresignedQuery(
   { id, secret }: { readonly id: string; readonly secret: string },
-  { path, host, region, seconds, nowMs }: LinkRequest,
+  { path, host, region, seconds, nowMs }: PresignRequest,
 ): string {
   const timestamp = formatTimestamp(nowMs);
   const scope: Scope = { keyId: id, date: timestamp.slice(0, 8), region };
@@ -431,7 +431,7 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
     throw new S3Error('AccessDenied', 'Signature Version 2 does not cover the inputs of /v1. Use Version 4.');
   // boto3 copies the headers that it signs into the query of a presigned URL. They are verified like real headers.
   const isHeader = (name: string): boolean => /^(?:x-amz-|content-(?:type|md5)$)/.test(name);
-  const queryHeaders = asHeaders([...selectParameters(parameters, isHeader)]);
+  const queryHeaders = toHeaders([...selectParameters(parameters, isHeader)]);
   const headers = { ...queryHeaders, ...request.headers };
   const amzHeaders = Object.keys(headers)
     .filter((name) => name.startsWith('x-amz-'))
@@ -446,12 +446,15 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
   const payload: Payload = SHA256.test(sha256) ? { kind: 'hashed', sha256 } : { kind: 'unsigned' };
   const matches = (secret: string, resource: string): boolean =>
     HEADER_ENCODINGS.some((encoding) =>
-      isSame(createHmac('sha1', secret).update(head, encoding).update(resource).digest('base64'), fields.signature),
+      constantTimeEqual(
+        createHmac('sha1', secret).update(head, encoding).update(resource).digest('base64'),
+        fields.signature,
+      ),
     );
   return {
     keyId: fields.keyId,
     isPresigned: fields.isPresigned,
-    unchecked: payload,
+    unverifiedPayload: payload,
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => (paths.some((signedPath) => matches(secret, signedPath + subresources)) ? payload : null),
   };
@@ -481,7 +484,7 @@ function canonicalSubresources(parameters: readonly Parameter[]): string {
  * @returns Null if the form is unsigned.
  * @throws S3Error InvalidArgument if the signature fields are incomplete or mix both versions.
  */
-export function formSignature(field: (name: string) => string | null): Pick<Signature, 'keyId' | 'verify'> | null {
+export function parseFormSignature(field: (name: string) => string | null): Pick<Signature, 'keyId' | 'verify'> | null {
   const policy = field('policy') ?? '';
   const payloadIf = (isValid: boolean): Payload | null => (isValid ? { kind: 'unsigned' } : null);
   const isV2 = field('awsaccesskeyid') !== null || field('signature') !== null;
@@ -494,20 +497,20 @@ export function formSignature(field: (name: string) => string | null): Pick<Sign
     const keyId = field('awsaccesskeyid');
     if (keyId === null) throw new S3Error('InvalidArgument', 'The form has a signature but no AWSAccessKeyId.');
     const sign = (secret: string): string => createHmac('sha1', secret).update(policy).digest('base64');
-    return { keyId, verify: (secret) => payloadIf(isSame(sign(secret), signature)) };
+    return { keyId, verify: (secret) => payloadIf(constantTimeEqual(sign(secret), signature)) };
   }
   const scope = parseScope(field('x-amz-credential') ?? '');
   if (scope === null || field('x-amz-algorithm') !== ALGORITHM)
     throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
   const sign = (secret: string): string =>
     createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');
-  return { keyId: scope.keyId, verify: (secret) => payloadIf(isSame(sign(secret), signature)) };
+  return { keyId: scope.keyId, verify: (secret) => payloadIf(constantTimeEqual(sign(secret), signature)) };
 }
 
 // ------------------------------------------------------------------------------------------------------------- shared
 
 /** Compares in constant time. */
-export function isSame(actual: string, expected: string): boolean {
+export function constantTimeEqual(actual: string, expected: string): boolean {
   const a = Buffer.from(actual);
   const b = Buffer.from(expected);
   return a.length === b.length && timingSafeEqual(a, b);

@@ -1,7 +1,7 @@
 /** Verifies the payload hash of signed requests to the JSON routes of /v1 and the admin port. */
 import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { collectBody, type BodyOutcome } from './body-collector.ts';
 import type { Payload } from './signature.ts';
 

@@ -13,10 +13,10 @@ import {
   type Grantee,
   type Permission,
 } from '../../model/access/acl.ts';
-import { userNameOf } from '../../model/access/principal.ts';
+import { toUserName } from '../../model/access/principal.ts';
 import type { Bucket, ObjectOwnership } from '../../model/objects/bucket.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { findUser } from './known-users.ts';
+import { findUser } from './user-lookup.ts';
 import { accessDenied, type S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';
 import type { XmlContent, XmlElement, XmlNode } from './xml.ts';
@@ -86,9 +86,9 @@ export async function parseAclRequest(
     return await parseAclHeaders(request, owner, bucketOwner);
   }
   const root = await parseXmlBody(request, body, 'AccessControlPolicy');
-  if ((root.need('Owner').textOf('ID') ?? owner) !== owner) throw accessDenied();
+  if ((root.requireChild('Owner').childText('ID') ?? owner) !== owner) throw accessDenied();
   const grantees = (acl ?? []).flatMap(({ grantee }) => ('user' in grantee ? [grantee.user] : []));
-  const grants = root.need('AccessControlList').all('Grant').map(parseGrantElement);
+  const grants = root.requireChild('AccessControlList').childrenNamed('Grant').map(parseGrantElement);
   return await resolveGrants(request, grants, [request.user, owner, ...grantees]);
 }
 
@@ -113,9 +113,9 @@ function parseGrantHeaders(request: S3Request): readonly RequestedGrant[] {
 }
 
 function parseGrantElement(grant: XmlElement): RequestedGrant {
-  const permission = PERMISSIONS.find((candidate) => candidate === grant.textOf('Permission'));
-  const grantee = grant.need('Grantee');
-  const [granteeType, other] = GRANTEE_TYPES.filter(({ element }) => (grantee.textOf(element) ?? '') !== '');
+  const permission = PERMISSIONS.find((candidate) => candidate === grant.childText('Permission'));
+  const grantee = grant.requireChild('Grantee');
+  const [granteeType, other] = GRANTEE_TYPES.filter(({ element }) => (grantee.childText(element) ?? '') !== '');
   const declaredType = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1];
   if (
     permission === undefined ||
@@ -124,7 +124,7 @@ function parseGrantElement(grant: XmlElement): RequestedGrant {
     (declaredType ?? granteeType.type) !== granteeType.type
   )
     throw new S3Error('MalformedACLError', 'A Grant needs a valid Permission and one Grantee that matches its type.');
-  return { kind: granteeType.kind, value: grantee.textOf(granteeType.element) ?? '', permission };
+  return { kind: granteeType.kind, value: grantee.childText(granteeType.element) ?? '', permission };
 }
 
 /** @param knownIds - Accepted without a lookup. */
@@ -193,7 +193,7 @@ export function ownerNode(owner: string, name = 'Owner'): XmlNode {
     name,
     [
       ['ID', owner],
-      ['DisplayName', userNameOf(owner)],
+      ['DisplayName', toUserName(owner)],
     ],
   ];
 }
@@ -204,7 +204,7 @@ function granteeNode(grantee: Grantee): XmlNode {
     'user' in grantee
       ? [
           ['ID', grantee.user],
-          ['DisplayName', userNameOf(grantee.user)],
+          ['DisplayName', toUserName(grantee.user)],
         ]
       : [['URI', grantee.group === 'all' ? ALL_USERS : AUTHENTICATED_USERS]];
   return [`Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="${type}"`, content];

@@ -4,13 +4,13 @@
  */
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
-import { ofVersion, type Action } from '../../model/access/actions.ts';
+import { toVersionedAction, type Action } from '../../model/access/actions.ts';
 import type { ConditionValues } from '../../model/access/condition-keys.ts';
-import type { Permit } from '../../model/access/decision.ts';
-import { attributeOf, type Attributes, type Tags } from '../../model/objects/attributes.ts';
+import type { Authorization } from '../../model/access/decision.ts';
+import { getAttribute, type Attributes, type Tags } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
-import { aclOf, type Asked } from '../../model/objects/gatekeeper.ts';
-import type { Upload } from '../../model/objects/uploads.ts';
+import { getAcl, type AccessQuery } from '../../model/objects/authorizer.ts';
+import type { Upload } from '../../model/objects/multipart-uploads.ts';
 import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
 import { s3ConditionValues, type S3Request } from './s3-request.ts';
 import { encodeTagQuery, TAGS_HEADER } from './tag-document.ts';
@@ -41,19 +41,25 @@ export async function authorizeOperation(
   operation: string,
   action: Action,
   bucket: Bucket,
-): Promise<Permit> {
+): Promise<Authorization> {
   const key = request.key === '' ? null : request.key;
   const versionId = request.query.get('versionId') ?? null;
   const options = bucket.access.policy === null ? {} : await conditionOptions(request, operation);
-  const authorize = (requiredAction: Action): Promise<Permit> =>
-    request.need(versionId === null ? requiredAction : ofVersion(requiredAction), bucket, key, versionId, options);
+  const authorize = (requiredAction: Action): Promise<Authorization> =>
+    request.authorize(
+      versionId === null ? requiredAction : toVersionedAction(requiredAction),
+      bucket,
+      key,
+      versionId,
+      options,
+    );
   const authz = await authorize(action);
   if (action !== 's3:GetObjectAttributes') return authz;
   const readAuthz = await authorize('s3:GetObject');
-  return authz.seen === undefined ? readAuthz : authz;
+  return authz.objectSnapshot === undefined ? readAuthz : authz;
 }
 
-async function conditionOptions(request: S3Request, operation: string): Promise<Partial<Asked>> {
+async function conditionOptions(request: S3Request, operation: string): Promise<Partial<AccessQuery>> {
   if (!UPLOAD_OPERATIONS.includes(operation)) return deferKeys(request, DEFERRED_KEYS.get(operation));
   const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
   // Nothing can be written without an upload: the handler reports NoSuchUpload or repeats an earlier result.
@@ -61,17 +67,17 @@ async function conditionOptions(request: S3Request, operation: string): Promise<
   return uploadConditions(request, upload);
 }
 
-function uploadConditions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<Asked> {
+function uploadConditions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<AccessQuery> {
   if (conditionHeaders === undefined) return {};
   const createRequest = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
   const createdValues = s3ConditionValues(createRequest, () => begunMs);
-  return { valuesOf: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.valuesOf(key)) };
+  return { conditionValues: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.conditionValues(key)) };
 }
 
-function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<Asked> {
+function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<AccessQuery> {
   if (keys === undefined) return {};
-  const conditionValues: ConditionValues = (key) => (keys.test(key) ? undefined : request.valuesOf(key));
-  return { valuesOf: conditionValues, isProvisional: true };
+  const conditionValues: ConditionValues = (key) => (keys.test(key) ? undefined : request.conditionValues(key));
+  return { conditionValues, isProvisional: true };
 }
 
 /** Returns the headers of CreateMultipartUpload against which the rest of the upload is authorized. */
@@ -90,15 +96,17 @@ export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<st
  */
 export async function authorizeNewObject(
   original: S3Request,
-  putAuthz: Permit,
+  putAuthz: Authorization,
   bucket: Bucket,
   copiedTags: Tags | null,
 ): Promise<Attributes> {
   const request = copiedTags === null ? original : original.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
   const { key } = putAuthz;
-  const authz = copiedTags === null ? putAuthz : await request.need('s3:PutObject', bucket, key);
-  const authorize = (action: Action, mode: NonNullable<Asked['mode']> = 'upload-option'): Promise<Permit> =>
-    request.need(action, bucket, key, null, { mode });
+  const authz = copiedTags === null ? putAuthz : await request.authorize('s3:PutObject', bucket, key);
+  const authorize = (
+    action: Action,
+    mode: NonNullable<AccessQuery['mode']> = 'upload-option',
+  ): Promise<Authorization> => request.authorize(action, bucket, key, null, { mode });
   const owner = newObjectOwner(request, authz, bucket);
   const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
   // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
@@ -123,21 +131,22 @@ export async function authorizeNewObject(
  */
 export async function authorizeCompletion(request: S3Request, bucket: Bucket, upload: Upload): Promise<void> {
   const options = { ...uploadConditions(request, upload), mode: 'upload-option' } as const;
-  const authorize = (action: Action): Promise<Permit> => request.need(action, bucket, request.key, null, options);
-  const acl = bucket.access.hasAcls ? aclOf(upload) : null;
+  const authorize = (action: Action): Promise<Authorization> =>
+    request.authorize(action, bucket, request.key, null, options);
+  const acl = bucket.access.hasAcls ? getAcl(upload) : null;
   if (acl !== null && !isPrivateAcl(acl, upload.owner ?? '', bucket.owner)) {
     await authorize('s3:PutObjectAcl');
     checkBucketAcl(request, bucket, acl);
   }
-  if (attributeOf(upload, 'retention-mode') !== null) await authorize('s3:PutObjectRetention');
-  if (attributeOf(upload, 'legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
+  if (getAttribute(upload, 'retention-mode') !== null) await authorize('s3:PutObjectRetention');
+  if (getAttribute(upload, 'legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
 }
 
 /**
  * A user who writes under a grant acts for the bucket owner, like an IAM user for its account, and keeps nothing when
  * the grant is revoked. A writer admitted by the bucket's ACL or policy is like another account and owns its objects.
  */
-function newObjectOwner(request: S3Request, { source }: Permit, { owner, ownership }: Bucket): string {
+function newObjectOwner(request: S3Request, { source }: Authorization, { owner, ownership }: Bucket): string {
   if (ownership === 'BucketOwnerEnforced') return owner;
   if (ownership === 'BucketOwnerPreferred' && request.header('x-amz-acl') === 'bucket-owner-full-control') return owner;
   return source === 'acl' || source === 'policy' ? request.user : owner;
@@ -145,13 +154,13 @@ function newObjectOwner(request: S3Request, { source }: Permit, { owner, ownersh
 
 /** Whether the client may also perform `action` on the object version that it has just read. */
 export function isAllowedOnRecord(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
-  const { principal, valuesOf: conditionValues, store, key } = request;
+  const { principal, conditionValues, store, key } = request;
   const versionId = request.query.get('versionId') ?? null;
   const accessRequest = {
     principal,
-    valuesOf: conditionValues,
+    conditionValues,
     versionId,
-    action: versionId === null ? action : ofVersion(action),
+    action: versionId === null ? action : toVersionedAction(action),
   };
-  return store.gatekeeper.permitOn(accessRequest, bucket, key, record) !== null;
+  return store.authorizer.authorizeRecord(accessRequest, bucket, key, record) !== null;
 }

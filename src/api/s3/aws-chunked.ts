@@ -9,7 +9,7 @@ import { createHash, createHmac, hash, type Hash } from 'node:crypto';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { ChunkQueue } from '../http/chunk-queue.ts';
 import { trimHeaderValue } from '../http/header-values.ts';
-import { isSame, type ChunkChain } from '../http/signature.ts';
+import { constantTimeEqual, type ChunkChain } from '../http/signature.ts';
 
 const MAX_LINE_BYTES = 8 * 1024;
 /** Lines after the final chunk, including blank ones. */
@@ -38,7 +38,7 @@ export class AwsChunkedDecoder {
     this.#previousSignature = chain?.signature ?? '';
   }
 
-  get isOver(): boolean {
+  get isComplete(): boolean {
     return this.#state === 'complete';
   }
 
@@ -130,7 +130,7 @@ export class AwsChunkedDecoder {
     const { key, timestamp, scope } = this.#chain;
     const text = [algorithm, timestamp, scope, this.#previousSignature, ...digests].join('\n');
     this.#previousSignature = createHmac('sha256', key).update(text).digest('hex');
-    if (!isSame(this.#previousSignature, signature))
+    if (!constantTimeEqual(this.#previousSignature, signature))
       throw new S3Error('SignatureDoesNotMatch', 'A chunk or trailer signature does not match.');
   }
 }

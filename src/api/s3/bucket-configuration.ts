@@ -14,7 +14,7 @@ const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
 
 /** Reads, verifies and parses the XML body of a bucket configuration request. */
 export async function readConfiguration(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
-  const bytes = await request.body(MAX_CONFIGURATION_BODY_BYTES);
+  const bytes = await request.readBody(MAX_CONFIGURATION_BODY_BYTES);
   if (bytes.length === 0) throw new S3Error('MissingRequestBodyError', 'Request Body is empty');
   return await parseXmlBody(request, bytes, name);
 }
@@ -26,7 +26,7 @@ export async function updateConfiguration(
   status = 200,
 ): Promise<void> {
   await request.store.buckets.update(bucket, change);
-  request.answer(status);
+  request.respond(status);
 }
 
 /** Like `updateConfiguration`, but responds only once the change applies to new writes on every node. */
@@ -35,8 +35,8 @@ export async function updateConfigurationOnAllNodes(
   bucket: Bucket,
   change: (bucket: Bucket) => Partial<BucketSettings>,
 ): Promise<void> {
-  await request.store.buckets.updateEverywhere(bucket, change);
-  request.answer(200);
+  await request.store.buckets.updateOnAllNodes(bucket, change);
+  request.respond(200);
 }
 
 /** Responds with the document, or throws the `notFound` error if it is null. */
@@ -46,7 +46,7 @@ function sendConfiguration(
   notFound: readonly [S3Code, string] | null,
 ): Promise<void> {
   if (root === null && notFound !== null) throw new S3Error(notFound[0], notFound[1]);
-  request.answerXml(root);
+  request.respondXml(root);
   return Promise.resolve();
 }
 

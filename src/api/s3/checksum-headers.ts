@@ -67,7 +67,7 @@ export function parseChecksumType(request: HeaderSource): ChecksumType | null {
 }
 
 /** Returns the single x-amz-checksum-ALGORITHM header with its value unvalidated, or null if there is none. */
-export function headerChecksum(request: HeaderSource): ChecksumValue | null {
+export function parseChecksumHeader(request: HeaderSource): ChecksumValue | null {
   const checksums = ALL_ALGORITHMS.flatMap((name) => {
     const value = request.header(checksumHeaderName(name));
     return value === null ? [] : [{ algorithm: requireAlgorithm(name), value }];
@@ -77,7 +77,7 @@ export function headerChecksum(request: HeaderSource): ChecksumValue | null {
 }
 
 /** Returns the checksum that x-amz-trailer declares, or null if there is none. */
-export function trailingChecksum(request: HeaderSource): ExpectedChecksum | null {
+export function parseChecksumTrailer(request: HeaderSource): ExpectedChecksum | null {
   const name = request.header('x-amz-trailer')?.toLowerCase() ?? '';
   if (name === '') return null;
   if (name.includes(',')) throw multipleChecksums();
@@ -91,12 +91,12 @@ export function trailingChecksum(request: HeaderSource): ExpectedChecksum | null
  * @param uploadAlgorithm - For a part, the algorithm of its multipart upload.
  * @throws S3Error BadDigest, InvalidArgument, InvalidRequest
  */
-export function expectedChecksum(
+export function parseExpectedChecksum(
   request: HeaderSource,
   uploadAlgorithm: ChecksumAlgorithm | null,
 ): ExpectedChecksum | null {
-  const header = headerChecksum(request);
-  const trailer = trailingChecksum(request);
+  const header = parseChecksumHeader(request);
+  const trailer = parseChecksumTrailer(request);
   if (header !== null && trailer !== null && header.algorithm !== trailer.algorithm) throw multipleChecksums();
   const declaredAlgorithms = ALGORITHM_HEADERS.flatMap((name) => parseAlgorithm(request.header(name)) ?? []);
   const algorithm = header?.algorithm ?? trailer?.algorithm ?? declaredAlgorithms[0] ?? uploadAlgorithm;

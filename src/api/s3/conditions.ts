@@ -5,10 +5,10 @@
  */
 import type { WriteCondition } from '../../common/domain/object-operation.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
-import { etagOf, modifiedMs, sizeOf } from '../../model/objects/attributes.ts';
+import { getEtag, modifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import type { Precondition } from '../../model/objects/uploads.ts';
-import { isMarker } from '../../model/objects/versions.ts';
+import type { Precondition } from '../../model/objects/multipart-uploads.ts';
+import { isDeleteMarker } from '../../model/objects/versions.ts';
 import { parseHttpDate } from '../http/http-date.ts';
 import { parseIsoDate } from './dates.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
@@ -26,7 +26,7 @@ function parseEtags(header: string): readonly string[] {
 }
 
 function matches(tags: readonly string[], record: LiveRecord): boolean {
-  return tags.includes('*') || tags.includes(etagOf(record));
+  return tags.includes('*') || tags.includes(getEtag(record));
 }
 
 /**
@@ -68,7 +68,7 @@ export function etagCondition(header: string, mustMatch: boolean): WriteConditio
     kind: 'judged',
     id: `${mustMatch ? 'if-match' : 'if-none-match'} ${tags.join()}`,
     holds: (current: ObjectRecord | null) =>
-      current?.kind === 'object' && !isMarker(current) ? matches(tags, current) === mustMatch : !mustMatch,
+      current?.kind === 'object' && !isDeleteMarker(current) ? matches(tags, current) === mustMatch : !mustMatch,
   };
 }
 
@@ -92,10 +92,10 @@ export function parseDeleteCondition(header: (name: string) => string | null): W
     holds: (current) =>
       current?.kind === 'object' &&
       // A delete marker has no ETag, so it matches only "*".
-      (!isMarker(current) || etag === '*') &&
+      (!isDeleteMarker(current) || etag === '*') &&
       (tags === null || matches(tags, current)) &&
       (seconds === null || Math.floor(modifiedMs(current) / 1000) === seconds) &&
-      (size === null || sizeOf(current) === Number(size)),
+      (size === null || getObjectSize(current) === Number(size)),
   };
 }
 
@@ -111,7 +111,7 @@ function parseConditionDate(name: string, text: string): number {
  */
 export function isRangeApplicable(request: S3Request, record: LiveRecord): boolean {
   const validator = request.header('if-range');
-  return validator === null || validator === `"${etagOf(record)}"` || validator === etagOf(record);
+  return validator === null || validator === `"${getEtag(record)}"` || validator === getEtag(record);
 }
 
 export type ReadConditionResult = 'proceed' | 'not-modified' | 'failed';

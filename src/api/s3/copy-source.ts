@@ -1,18 +1,18 @@
 import { createHash } from 'node:crypto';
-import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { ByteRange, Meta } from '../../common/domain/object-operation.ts';
-import { attributesMeta } from '../../model/objects/attributes.ts';
+import { encodeAttributes } from '../../model/objects/attributes.ts';
 import { isBucketName, type Bucket } from '../../model/objects/bucket.ts';
 import { noSuchBucket } from '../../model/objects/buckets.ts';
-import { checksumText, startChecksum, type ChecksumAlgorithm } from '../../model/objects/checksums.ts';
-import { s3ErrorOf } from '../../model/objects/failures.ts';
+import { encodeChecksum, startChecksum, type ChecksumAlgorithm } from '../../model/objects/checksums.ts';
+import { toS3Error } from '../../model/objects/failures.ts';
 import type { FoundObject, ObjectPutOutcome } from '../../model/objects/objects.ts';
-import { collect } from '../../model/objects/parts.ts';
+import { readAllBytes } from '../../model/objects/manifests.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { isVersionId, versionIdOf } from '../../model/objects/versions.ts';
-import { headerChecksum } from './checksum-headers.ts';
+import { isVersionId, getVersionId } from '../../model/objects/versions.ts';
+import { parseChecksumHeader } from './checksum-headers.ts';
 import { evaluateReadConditions } from './conditions.ts';
-import { customerKey } from './encryption-headers.ts';
+import { parseCustomerKey } from './encryption-headers.ts';
 import type { ObjectHeaders } from './object-headers.ts';
 import { parseKey, splitCopySource, type S3Request } from './s3-request.ts';
 
@@ -50,12 +50,14 @@ export function parseCopySource(header: string): { name: string; key: string; ve
 export async function rejectCopyPayload(request: S3Request): Promise<void> {
   // The copy operations do not declare these headers, so `request.header` lacks them.
   const { headers } = request.req;
-  if (headerChecksum({ header: (name) => headers[name]?.toString() ?? null }) !== null)
+  if (parseChecksumHeader({ header: (name) => headers[name]?.toString() ?? null }) !== null)
     throw new S3Error('InvalidRequest', 'A copy request cannot have a checksum value. Use x-amz-checksum-algorithm.');
   // An aws-chunked body has framing even when it is empty.
   const declaredLength = headers['x-amz-decoded-content-length'] ?? headers['content-length'];
   const isChunked = declaredLength === undefined && headers['transfer-encoding'] !== undefined;
-  const length = isChunked ? (await request.body(MAX_CHUNKED_BODY_BYTES, null)).length : Number(declaredLength ?? 0);
+  const length = isChunked
+    ? (await request.readBody(MAX_CHUNKED_BODY_BYTES, null)).length
+    : Number(declaredLength ?? 0);
   if (length > 0) throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
 }
 
@@ -70,14 +72,14 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   if (bucket === null) throw noSuchBucket(name);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
-  const authz = await request.need(action, bucket, key, versionId);
+  const authz = await request.authorize(action, bucket, key, versionId);
   const readOptions = {
     consistency: 'linearizable',
     wantBody: true,
-    customerKey: customerKey(request, 'copy source'),
+    customerKey: parseCustomerKey(request, 'copy source'),
   } as const;
   const found = await request.store.objects.get(authz, readOptions, versionId);
-  if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
+  if (found.kind === 'unavailable') throw toS3Error(found.code, found.detail);
   if (found.kind === 'absent') {
     if (versionId === null)
       throw new S3Error('NoSuchKey', 'The specified key does not exist.', { details: { Key: key } });
@@ -92,7 +94,7 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
 }
 
 export function sourceVersionHeader({ bucket, found }: CopySource): string[] {
-  return bucket.versioning === 'off' ? [] : ['x-amz-copy-source-version-id', versionIdOf(found.record)];
+  return bucket.versioning === 'off' ? [] : ['x-amz-copy-source-version-id', getVersionId(found.record)];
 }
 
 type CopiedBody =
@@ -126,12 +128,12 @@ export async function storeCopy(
   const metaOfBody = (): Meta => {
     etag = md5.digest('hex');
     if (algorithm !== null && hasher !== null)
-      checksum = checksumText({ algorithm, type: 'FULL_OBJECT', value: hasher.digest().toString('base64') });
-    return attributesMeta({ etag, checksum });
+      checksum = encodeChecksum({ algorithm, type: 'FULL_OBJECT', value: hasher.digest().toString('base64') });
+    return encodeAttributes({ etag, checksum });
   };
   const reader = found.open(range);
-  if (range.length <= INLINE_BODY_BYTES_MAX) {
-    const bytes = await collect(reader);
+  if (range.length <= MAX_INLINE_BODY_BYTES) {
+    const bytes = await readAllBytes(reader);
     update(bytes);
     const write = { ...headers, meta: [...headers.meta, ...metaOfBody()] };
     return { outcome: await store({ kind: 'bytes', bytes, write }), etag, checksum };

@@ -17,27 +17,29 @@ const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
 /** @throws S3Error InvalidRequest. */
 export function parseCors(root: XmlElement): readonly CorsRule[] {
-  return root.all('CORSRule').map((rule): CorsRule => {
+  return root.childrenNamed('CORSRule').map((rule): CorsRule => {
     const parseAll = (name: string, isValid: (text: string) => boolean, requirement: string): readonly string[] =>
-      rule.all(name).map(({ text }) => {
+      rule.childrenNamed(name).map(({ text }) => {
         if (isValid(text)) return text;
         throw new S3Error('InvalidRequest', `${name} "${text.slice(0, 100)}" ${requirement}.`);
       });
     const isPattern = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
-    const headerValues = [...rule.all('AllowedMethod'), ...rule.all('ExposeHeader')].map(({ text }) => text).join(', ');
+    const headerValues = [...rule.childrenNamed('AllowedMethod'), ...rule.childrenNamed('ExposeHeader')]
+      .map(({ text }) => text)
+      .join(', ');
     if (headerValues.length > MAX_RESPONSE_LIST_BYTES)
       throw new S3Error(
         'InvalidRequest',
         `The AllowedMethod and ExposeHeader values of a rule exceed ${MAX_RESPONSE_LIST_BYTES} bytes.`,
       );
     return {
-      id: rule.textOf('ID'),
+      id: rule.childText('ID'),
       origins: parseAll('AllowedOrigin', isPattern, 'can not have more than one wildcard'),
       methods: parseAll('AllowedMethod', (text) => METHODS.includes(text), 'is an unsupported HTTP method'),
       headers: parseAll('AllowedHeader', isPattern, 'can not have more than one wildcard'),
       // These are sent in a response header, where another character would fail every matching request.
       exposedHeaders: parseAll('ExposeHeader', (text) => /^[\x20-\x7e]*$/.test(text), 'is not a header name'),
-      maxAgeSeconds: rule.integerOf('MaxAgeSeconds', 0),
+      maxAgeSeconds: rule.childInteger('MaxAgeSeconds', 0),
     };
   });
 }
@@ -108,7 +110,7 @@ export function handlePreflight(request: S3Request, bucket: Bucket): void {
     });
   const headers = corsHeaders(rule, origin).flat();
   if (requestedHeaders.length > 0) headers.push('access-control-allow-headers', requestedHeaders.join(', '));
-  request.answer(200, headers);
+  request.respond(200, headers);
 }
 
 function corsHeaders(rule: CorsRule, origin: string): [string, string][] {

@@ -1,10 +1,10 @@
 /** Request and response headers for server-side encryption: SSE-S3, SSE-KMS and SSE-C. */
 import { createHash } from 'node:crypto';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import type { Permit } from '../../model/access/decision.ts';
+import type { Authorization } from '../../model/access/decision.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import {
-  encryptionOf,
+  getEncryption,
   KEY_BYTES,
   type BodyCipher,
   type CustomerKey,
@@ -37,7 +37,7 @@ export function parseKmsKeyId(text: string): string {
  *
  * @throws S3Error InvalidArgument or InvalidEncryptionAlgorithmError.
  */
-export function customerKey(request: S3Request, target: 'object' | 'copy source' = 'object'): CustomerKey | null {
+export function parseCustomerKey(request: S3Request, target: 'object' | 'copy source' = 'object'): CustomerKey | null {
   const prefix = target === 'object' ? SSE_C_PREFIX : COPY_SOURCE_SSE_C_PREFIX;
   const algorithm = request.header(`${prefix}-algorithm`);
   const encodedKey = request.header(`${prefix}-key`);
@@ -69,8 +69,12 @@ export function customerKey(request: S3Request, target: 'object' | 'copy source'
  *
  * @throws S3Error InvalidArgument or NotImplemented.
  */
-export async function newObjectCipher(request: S3Request, authz: Permit, bucket: Bucket): Promise<BodyCipher | null> {
-  const customer = customerKey(request);
+export async function newObjectCipher(
+  request: S3Request,
+  authz: Authorization,
+  bucket: Bucket,
+): Promise<BodyCipher | null> {
+  const customer = parseCustomerKey(request);
   const sseAlgorithm = request.header(SSE_HEADER);
   if (customer !== null && sseAlgorithm !== null)
     throw new S3Error(
@@ -95,9 +99,9 @@ export async function newObjectCipher(request: S3Request, authz: Permit, bucket:
  *
  * @throws S3Error InvalidRequest.
  */
-export async function checkCustomerKey(request: S3Request, authz: Permit, record: LiveRecord): Promise<void> {
-  if (encryptionOf(record)?.customerMd5 === null) return;
-  await request.store.objects.cipherOf(authz, record, customerKey(request));
+export async function checkCustomerKey(request: S3Request, authz: Authorization, record: LiveRecord): Promise<void> {
+  if (getEncryption(record)?.customerMd5 === null) return;
+  await request.store.objects.resolveCipher(authz, record, parseCustomerKey(request));
 }
 
 /**
@@ -111,7 +115,7 @@ export function rejectSseOnRead(request: S3Request): void {
 }
 
 export function encryptionHeaders(record: Pick<LiveRecord, 'meta'>): string[] {
-  return toHeaders(encryptionOf(record));
+  return toHeaders(getEncryption(record));
 }
 
 export function cipherHeaders(cipher: BodyCipher | null): string[] {

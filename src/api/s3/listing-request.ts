@@ -1,8 +1,8 @@
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { attributeOf, etagOf, modifiedMs, sizeOf } from '../../model/objects/attributes.ts';
+import { getAttribute, getEtag, modifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import { parseChecksum } from '../../model/objects/checksums.ts';
-import { objectOwnerOf } from '../../model/objects/gatekeeper.ts';
+import { getObjectOwner } from '../../model/objects/authorizer.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { ownerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
@@ -25,7 +25,7 @@ export function parseListing(request: S3Request): ListingRequest {
   return {
     prefix: query.get('prefix') ?? '',
     delimiter: delimiter === '' ? null : delimiter,
-    limit: Math.min(request.number('max-keys', MAX_KEYS, 0, 2 ** 31 - 1), MAX_KEYS),
+    limit: Math.min(request.parseIntegerParameter('max-keys', MAX_KEYS, 0, 2 ** 31 - 1), MAX_KEYS),
     encode: createKeyEncoder(request),
     isEncoded: query.get('encoding-type') === 'url',
   };
@@ -71,17 +71,17 @@ export function pageNodes(
 }
 
 export function objectNodes(record: LiveRecord): readonly XmlNode[] {
-  const checksum = parseChecksum(attributeOf(record, 'checksum'));
+  const checksum = parseChecksum(getAttribute(record, 'checksum'));
   return [
     ['LastModified', formatIsoDate(modifiedMs(record))],
-    ['ETag', `"${etagOf(record)}"`],
+    ['ETag', `"${getEtag(record)}"`],
     checksum === null ? null : ['ChecksumAlgorithm', checksum.algorithm],
     checksum === null ? null : ['ChecksumType', checksum.type],
-    ['Size', sizeOf(record)],
-    ['StorageClass', attributeOf(record, 'storage-class') ?? 'STANDARD'],
+    ['Size', getObjectSize(record)],
+    ['StorageClass', getAttribute(record, 'storage-class') ?? 'STANDARD'],
   ];
 }
 
 export function objectOwnerNode(record: LiveRecord, bucket: Bucket): XmlNode {
-  return ownerNode(objectOwnerOf(record, bucket));
+  return ownerNode(getObjectOwner(record, bucket));
 }

@@ -1,18 +1,18 @@
 /** Converts request headers to stored object metadata, and stored metadata to response headers. */
-import { META_BYTES_MAX, META_ENTRIES_MAX } from '../../common/domain/limits.ts';
+import { MAX_META_BYTES, MAX_META_ENTRIES } from '../../common/domain/limits.ts';
 import type { Meta } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Action } from '../../model/access/actions.ts';
-import type { Permit } from '../../model/access/decision.ts';
+import type { Authorization } from '../../model/access/decision.ts';
 import {
-  attributeOf,
-  attributesMeta,
-  etagOf,
+  getAttribute,
+  encodeAttributes,
+  getEtag,
   isAttributeName,
   modifiedMs,
-  sizeOf,
-  tagsOf,
-  tagsText,
+  getObjectSize,
+  getTags,
+  encodeTags,
   userMeta,
   type AttributeName,
   type Attributes,
@@ -20,12 +20,12 @@ import {
 } from '../../model/objects/attributes.ts';
 import type { Bucket, RetentionMode } from '../../model/objects/bucket.ts';
 import { parseChecksum } from '../../model/objects/checksums.ts';
-import { expiryOf, findUploadAbort, type LifecycleUpload } from '../../model/objects/lifecycle-rules.ts';
-import { retentionOf } from '../../model/objects/object-lock.ts';
+import { findExpiration, findUploadAbort, type LifecycleUpload } from '../../model/objects/lifecycle-rules.ts';
+import { getRetention } from '../../model/objects/object-lock.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { versionIdOf } from '../../model/objects/versions.ts';
+import { getVersionId } from '../../model/objects/versions.ts';
 import { HEADER_VALUE } from '../http/header-values.ts';
-import { httpDate } from '../http/http-date.ts';
+import { formatHttpDate } from '../http/http-date.ts';
 import { authorizeNewObject, isAllowedOnRecord } from './authorization.ts';
 import { checksumHeaderName } from './checksum-headers.ts';
 import { parseIsoDate } from './dates.ts';
@@ -64,7 +64,7 @@ export interface ObjectHeaders {
  */
 export async function parseObjectHeaders(
   request: S3Request,
-  authz: Permit,
+  authz: Authorization,
   bucket: Bucket,
   tags: Tags | null = null,
 ): Promise<ObjectHeaders> {
@@ -74,14 +74,14 @@ export async function parseObjectHeaders(
     ...Object.fromEntries(STORED_HEADERS.map((name) => [name, request.header(name)])),
     'content-encoding': parseContentEncoding(request),
     'website-redirect-location': request.header('x-amz-website-redirect-location'),
-    'storage-class': storageClass(request),
-    tags: tagsText(objectTags),
+    'storage-class': parseStorageClass(request),
+    tags: encodeTags(objectTags),
     ...(await authorizeNewObject(request, authz, bucket, tags)),
     ...parseLockHeaders(request, bucket),
   };
   return {
     contentType: request.header('content-type') ?? DEFAULT_TYPE,
-    meta: [...parseUserMetadata(request), ...attributesMeta(attributes)],
+    meta: [...parseUserMetadata(request), ...encodeAttributes(attributes)],
   };
 }
 
@@ -101,11 +101,11 @@ function parseUserMetadata({ headers }: S3Request): Meta {
     if (isAttributeName(field)) throw invalidArgument(name, value, 'A metadata name cannot start with "!".');
     meta.push([field, value]);
   }
-  if (meta.length > META_ENTRIES_MAX)
-    throw new S3Error('MetadataTooLarge', `An object can have at most ${META_ENTRIES_MAX} metadata entries.`);
-  if (byteCount > META_BYTES_MAX)
+  if (meta.length > MAX_META_ENTRIES)
+    throw new S3Error('MetadataTooLarge', `An object can have at most ${MAX_META_ENTRIES} metadata entries.`);
+  if (byteCount > MAX_META_BYTES)
     throw new S3Error('MetadataTooLarge', 'Your metadata headers exceed the maximum allowed metadata size.', {
-      details: { Size: String(byteCount), MaxSizeAllowed: String(META_BYTES_MAX) },
+      details: { Size: String(byteCount), MaxSizeAllowed: String(MAX_META_BYTES) },
     });
   return meta;
 }
@@ -119,7 +119,7 @@ function parseContentEncoding(request: S3Request): string | null {
   return codings.length === 0 ? null : codings.join(', ');
 }
 
-export function storageClass(request: S3Request): string | null {
+export function parseStorageClass(request: S3Request): string | null {
   const requested = request.header('x-amz-storage-class');
   if (requested === null || requested === 'STANDARD') return null;
   if (!STORAGE_CLASSES.includes(requested))
@@ -179,7 +179,7 @@ const OVERRIDES: readonly (readonly [parameter: string, header: string, attribut
 export function objectResponseHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
   const headers = validatorHeaders(record);
   for (const [parameter, header, attribute] of OVERRIDES) {
-    const stored = attribute === null ? record.contentType : attributeOf(record, attribute);
+    const stored = attribute === null ? record.contentType : getAttribute(record, attribute);
     const requested = request.query.get(parameter);
     if (requested !== undefined && !HEADER_VALUE.test(requested))
       throw new S3Error('InvalidArgument', 'Header value cannot be represented using ISO-8859-1.', {
@@ -193,22 +193,22 @@ export function objectResponseHeaders(request: S3Request, bucket: Bucket, record
   const add = (name: string, value: string | null): void => {
     if (value !== null) headers.push(name, value);
   };
-  add('x-amz-website-redirect-location', attributeOf(record, 'website-redirect-location'));
-  add('x-amz-storage-class', attributeOf(record, 'storage-class'));
-  const tagCount = tagsOf(record).length;
+  add('x-amz-website-redirect-location', getAttribute(record, 'website-redirect-location'));
+  add('x-amz-storage-class', getAttribute(record, 'storage-class'));
+  const tagCount = getTags(record).length;
   const isAllowed = (action: Action): boolean => isAllowedOnRecord(request, bucket, record, action);
   if (tagCount > 0 && isAllowed('s3:GetObjectTagging')) add('x-amz-tagging-count', String(tagCount));
-  add('x-amz-version-id', bucket.versioning === 'off' ? null : versionIdOf(record));
-  const retention = retentionOf(record);
+  add('x-amz-version-id', bucket.versioning === 'off' ? null : getVersionId(record));
+  const retention = getRetention(record);
   if (retention !== null && isAllowed('s3:GetObjectRetention')) {
     add('x-amz-object-lock-mode', retention.mode);
     add('x-amz-object-lock-retain-until-date', new Date(retention.untilMs).toISOString());
   }
-  const legalHold = attributeOf(record, 'legal-hold');
+  const legalHold = getAttribute(record, 'legal-hold');
   if (legalHold !== null && isAllowed('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', legalHold);
   // Expiration rules apply to the current version only.
   if (!request.query.has('versionId'))
-    headers.push(...expirationHeader(request, bucket, record, sizeOf(record), modifiedMs(record)));
+    headers.push(...expirationHeader(request, bucket, record, getObjectSize(record), modifiedMs(record)));
   return [...headers, ...encryptionHeaders(record)];
 }
 
@@ -221,7 +221,7 @@ export function notModifiedHeaders(request: S3Request, bucket: Bucket, record: L
 }
 
 function validatorHeaders(record: LiveRecord): string[] {
-  return ['etag', `"${etagOf(record)}"`, 'last-modified', httpDate(modifiedMs(record))];
+  return ['etag', `"${getEtag(record)}"`, 'last-modified', formatHttpDate(modifiedMs(record))];
 }
 
 /** Returns the checksum headers if the request has x-amz-checksum-mode: ENABLED. */
@@ -245,10 +245,14 @@ export function expirationHeader(
   writtenMs: number = exchange.wallNow(),
 ): string[] {
   if (lifecycle.length === 0) return [];
-  const expiry = expiryOf(lifecycle, { key, size, tags: tagsOf(object), modifiedMs: writtenMs }, store.lifecycle.dayMs);
+  const expiry = findExpiration(
+    lifecycle,
+    { key, size, tags: getTags(object), modifiedMs: writtenMs },
+    store.lifecycle.dayMs,
+  );
   if (expiry === null || expiry.atMs >= HTTP_DATE_END_MS) return [];
   const rule = encodeURIComponent(expiry.rule.toWellFormed());
-  return ['x-amz-expiration', `expiry-date="${httpDate(expiry.atMs)}", rule-id="${rule}"`];
+  return ['x-amz-expiration', `expiry-date="${formatHttpDate(expiry.atMs)}", rule-id="${rule}"`];
 }
 
 /** Returns the x-amz-abort-* headers if a lifecycle rule will abort the multipart upload. */
@@ -257,7 +261,7 @@ export function abortHeaders({ store }: S3Request, { lifecycle }: Bucket, upload
   if (abort === null || abort.atMs >= HTTP_DATE_END_MS) return [];
   return [
     'x-amz-abort-date',
-    httpDate(abort.atMs),
+    formatHttpDate(abort.atMs),
     'x-amz-abort-rule-id',
     encodeURIComponent(abort.rule.toWellFormed()),
   ];

@@ -1,6 +1,6 @@
 import { encodeKeyPath } from '../../common/domain/url-path.ts';
-import { remoteClient } from '../http/remote-client.ts';
-import { requestHost, requestTarget } from '../http/request-target.ts';
+import { getRemoteClient } from '../http/remote-client.ts';
+import { getRequestHost, parseRequestTarget } from '../http/request-target.ts';
 import { decodeText, type S3Request } from './s3-request.ts';
 
 /**
@@ -10,7 +10,7 @@ import { decodeText, type S3Request } from './s3-request.ts';
  */
 export function objectUrl(request: S3Request, key: string): string {
   const { req, bucket } = request;
-  const isVirtualHosted = decodeText(requestTarget(req.url ?? '').path) === `/${request.key}`;
-  const origin = `${remoteClient(req).scheme}://${requestHost(req)}`;
+  const isVirtualHosted = decodeText(parseRequestTarget(req.url ?? '').path) === `/${request.key}`;
+  const origin = `${getRemoteClient(req).scheme}://${getRequestHost(req)}`;
   return `${origin}${isVirtualHosted ? '' : `/${bucket}`}/${encodeKeyPath(key)}`;
 }

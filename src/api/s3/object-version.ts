@@ -1,10 +1,10 @@
-import type { Permit } from '../../model/access/decision.ts';
+import type { Authorization } from '../../model/access/decision.ts';
 import type { Attributes } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
-import { s3ErrorOf } from '../../model/objects/failures.ts';
+import { toS3Error } from '../../model/objects/failures.ts';
 import type { FoundObject } from '../../model/objects/objects.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { isVersionId, versionIdOf } from '../../model/objects/versions.ts';
+import { isVersionId, getVersionId } from '../../model/objects/versions.ts';
 import { versionHeader } from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
@@ -36,7 +36,7 @@ export function notFoundError(
   const headers =
     marker === null
       ? ['x-amz-delete-marker', 'false']
-      : ['x-amz-delete-marker', 'true', 'x-amz-version-id', versionIdOf(marker)];
+      : ['x-amz-delete-marker', 'true', 'x-amz-version-id', getVersionId(marker)];
   if (marker !== null && versionId !== null)
     return new S3Error('MethodNotAllowed', 'The specified version is a delete marker.', { headers });
   return versionId === null
@@ -46,11 +46,11 @@ export function notFoundError(
       });
 }
 
-export async function findVersion(request: S3Request, authz: Permit): Promise<FoundObject> {
+export async function findVersion(request: S3Request, authz: Authorization): Promise<FoundObject> {
   const versionId = parseVersionId(request);
   // Reading metadata does not require the SSE-C key.
   const found = await request.store.objects.find(authz, versionId);
-  if (found.kind === 'unavailable') throw s3ErrorOf(found.code, found.detail);
+  if (found.kind === 'unavailable') throw toS3Error(found.code, found.detail);
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   return found;
 }
@@ -58,28 +58,32 @@ export async function findVersion(request: S3Request, authz: Permit): Promise<Fo
 /** Updates the attributes of the requested version and sends the response. */
 export async function updateAttributes(
   request: S3Request,
-  authz: Permit,
+  authz: Authorization,
   bucket: Bucket,
   change: (record: FoundObject['record']) => Attributes,
   status = 200,
 ): Promise<void> {
   const versionId = parseVersionId(request);
-  const record = await request.store.objects.amend(authz, versionId, change);
+  const record = await request.store.objects.updateAttributes(authz, versionId, change);
   if (record === null) {
     // Throws the specific error for a delete marker or a missing version.
     await findVersion(request, authz);
     throw notFoundError(request, null, versionId);
   }
-  request.answer(status, versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)));
+  request.respond(status, versionHeader(bucket.versioning === 'off' ? null : getVersionId(record)));
 }
 
 export async function readSubresource(request: S3Request, root: XmlDocumentName): Promise<XmlElement> {
-  return parseXml(await request.body(MAX_SUBRESOURCE_BODY_BYTES), root);
+  return parseXml(await request.readBody(MAX_SUBRESOURCE_BODY_BYTES), root);
 }
 
 /** Replaces a provisional authorization, now that the body's condition values are in the headers of `request`. */
-export function reauthorize(request: S3Request, { action, key }: Permit, bucket: Bucket): Promise<Permit> {
-  return request.need(action, bucket, key, parseVersionId(request));
+export function reauthorize(
+  request: S3Request,
+  { action, key }: Authorization,
+  bucket: Bucket,
+): Promise<Authorization> {
+  return request.authorize(action, bucket, key, parseVersionId(request));
 }
 
 export function requireObjectLock({ objectLock }: Bucket): void {

@@ -45,10 +45,10 @@ export async function readPostForm(
   const fields = new Map<string, string>();
   let byteCount = 0;
   for (let count = 0, part = await form.next(); part !== null; count++, part = await form.next()) {
-    const name = part.head.field.toLowerCase();
+    const name = part.headers.field.toLowerCase();
     if (name === 'file') {
       unreadAllowance = Infinity;
-      return { fields: expandFilename(fields, part.head.fileName ?? ''), file: part };
+      return { fields: expandFilename(fields, part.headers.fileName ?? ''), file: part };
     }
     byteCount += name.length;
     if (count >= MAX_FIELDS || byteCount > MAX_FIELD_BYTES) throw tooLarge();
@@ -68,7 +68,7 @@ async function readText(part: FormPart, bytesMax: number): Promise<string> {
   }
   const bytes = Buffer.concat(chunks);
   // Lenient decoding would map different keys to the same object.
-  if (part.head.field.toLowerCase() === 'key' && !isUtf8(bytes))
+  if (part.headers.field.toLowerCase() === 'key' && !isUtf8(bytes))
     throw new S3Error('InvalidArgument', 'The key must be UTF-8.', { details: { ArgumentName: 'key' } });
   return bytes.toString('utf8');
 }

@@ -1,29 +1,29 @@
 /** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { OBJECT_KEY_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import type { Action } from '../../model/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../model/access/condition-keys.ts';
-import type { Permit } from '../../model/access/decision.ts';
+import type { Authorization } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/policy.ts';
-import { canonicalIdOf, type Principal, type User } from '../../model/access/principal.ts';
-import type { KnownKey } from '../../model/identity/identities.ts';
+import { getCanonicalId, type Principal, type User } from '../../model/access/principal.ts';
+import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
-import type { Asked } from '../../model/objects/gatekeeper.ts';
+import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/objects/lifecycle-rules.ts';
-import type { ObjectStore } from '../../model/objects/object-store.ts';
+import type { ObjectModel } from '../../model/objects/object-model.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import type { Identity } from '../http/access.ts';
-import { announcesBody, discardBody } from '../http/body-collector.ts';
+import type { RequestIdentity } from '../http/authenticator.ts';
+import { hasRequestBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
-import { present, requestValues } from '../http/request-values.ts';
+import { toValueList, createConditionValues } from '../http/condition-values.ts';
 import { recheckInFlight } from '../http/revocation.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
-import { expectedChecksum } from './checksum-headers.ts';
+import { parseExpectedChecksum } from './checksum-headers.ts';
 import { formatIsoDate, parseIsoDate } from './dates.ts';
 import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';
 import { readDocument } from './upload-body.ts';
-import { XML_TYPE, xmlText, type XmlNode } from './xml.ts';
+import { XML_TYPE, serializeXml, type XmlNode } from './xml.ts';
 
 export interface Address {
   readonly bucket: string | null;
@@ -34,12 +34,12 @@ export type Query = ReadonlyMap<string, string>;
 
 /** Dependencies shared by all S3 requests. */
 export interface S3Service {
-  readonly store: ObjectStore;
+  readonly store: ObjectModel;
   readonly region: string;
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
   /** Returns the access key with this ID, or null. */
-  readonly accessKey: (id: string) => Promise<KnownKey | null>;
+  readonly accessKey: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Limits failed POST Object signatures. Omitted: no limit. */
   readonly throttle?: SignInThrottle;
 }
@@ -48,8 +48,8 @@ const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export class S3Request {
   readonly exchange: Exchange;
-  readonly store: ObjectStore;
-  readonly identity: Identity;
+  readonly store: ObjectModel;
+  readonly identity: RequestIdentity;
   readonly bucket: string;
   readonly key: string;
   readonly query: Query;
@@ -62,7 +62,7 @@ export class S3Request {
 
   constructor(
     exchange: Exchange,
-    identity: Identity,
+    identity: RequestIdentity,
     { bucket, key }: Address,
     query: Query,
     service: S3Service,
@@ -89,7 +89,7 @@ export class S3Request {
 
   /** The client's canonical user ID. */
   get user(): string {
-    return canonicalIdOf(this.principal) ?? 'anonymous';
+    return getCanonicalId(this.principal) ?? 'anonymous';
   }
 
   /** Returns a header value, or null if it is absent. */
@@ -124,7 +124,7 @@ export class S3Request {
    *
    * @throws S3Error InvalidArgument for any value other than true or false.
    */
-  flag(input: string): boolean {
+  parseFlag(input: string): boolean {
     const text = this.#input(input);
     if (!/^(?:true|false|)$/i.test(text)) throw invalidArgument(input, text, 'The value must be true or false.');
     return text.toLowerCase() === 'true';
@@ -141,20 +141,20 @@ export class S3Request {
   }
 
   /** @throws S3Error AccessDenied unless the client may perform the action. */
-  async need(
+  async authorize(
     action: Action,
     bucket: Bucket,
     key: string | null,
     versionId: string | null = null,
-    options: Partial<Asked> = {},
-  ): Promise<Permit> {
-    const { principal, store, valuesOf: conditionValues } = this;
-    const accessRequest = { principal, action, valuesOf: conditionValues, versionId, ...options };
-    const authz = await store.gatekeeper.permit(accessRequest, bucket, key);
+    options: Partial<AccessQuery> = {},
+  ): Promise<Authorization> {
+    const { principal, store, conditionValues } = this;
+    const accessRequest = { principal, action, conditionValues, versionId, ...options };
+    const authz = await store.authorizer.authorize(accessRequest, bucket, key);
     this.exchange.audit?.recordDecision(authz !== null, action);
     if (authz === null) throw accessDenied();
     const isAllowed = async (): Promise<boolean> =>
-      (await store.gatekeeper.permit(accessRequest, await this.reload(bucket), key)) !== null;
+      (await store.authorizer.authorize(accessRequest, await this.reloadBucket(bucket), key)) !== null;
     recheckInFlight(this.req, action, isAllowed);
     return authz;
   }
@@ -162,15 +162,15 @@ export class S3Request {
   /**
    * Returns the bucket's current settings. If it was deleted, returns `bucket`, for which authorizations are then void.
    */
-  async reload(bucket: Bucket): Promise<Bucket> {
+  async reloadBucket(bucket: Bucket): Promise<Bucket> {
     const current = await this.store.buckets.find(bucket.name);
     return current?.createdMs === bucket.createdMs ? current : bucket;
   }
 
   /** The request's values for policy condition keys. */
-  readonly valuesOf: ConditionValues = (name) => {
+  readonly conditionValues: ConditionValues = (name) => {
     this.#s3Values ??= s3ConditionValues(this, () => this.exchange.wallNow());
-    return requestValues(this.exchange, this.#s3Values)(name);
+    return createConditionValues(this.exchange, this.#s3Values)(name);
   };
 
   /**
@@ -178,7 +178,7 @@ export class S3Request {
    *
    * @throws S3Error InvalidArgument unless it is within [min, max].
    */
-  number(name: string, fallback: number, min: number, max: number): number {
+  parseIntegerParameter(name: string, fallback: number, min: number, max: number): number {
     return parseInteger(name, this.query.get(name) ?? '', min, max) ?? fallback;
   }
 
@@ -187,7 +187,7 @@ export class S3Request {
    *
    * @param checksum - Overridden by CompleteMultipartUpload, whose checksum header describes the object.
    */
-  body(bytesMax: number, checksum = expectedChecksum(this, null)): Promise<Buffer> {
+  readBody(bytesMax: number, checksum = parseExpectedChecksum(this, null)): Promise<Buffer> {
     return readDocument(this, bytesMax, checksum);
   }
 
@@ -196,19 +196,19 @@ export class S3Request {
    *
    * @param headers - A flat list of alternating names and values.
    */
-  answer(status: number, headers: readonly string[] = [], body: Buffer | null = null): void {
+  respond(status: number, headers: readonly string[] = [], body: Buffer | null = null): void {
     const length =
       body === null ? (status === 204 || status === 304 ? [] : ['content-length', '0']) : contentLengthHeader(body);
-    this.exchange.answer(status, [...this.common(), ...length, ...headers], body);
-    if (!this.req.complete && announcesBody(this.req)) discardBody(this.req);
+    this.exchange.respond(status, [...this.commonHeaders(), ...length, ...headers], body);
+    if (!this.req.complete && hasRequestBody(this.req)) discardBody(this.req);
   }
 
-  answerXml(root: XmlNode, headers: readonly string[] = [], status = 200): void {
-    this.answer(status, ['content-type', XML_TYPE, ...headers], xmlText(root));
+  respondXml(root: XmlNode, headers: readonly string[] = [], status = 200): void {
+    this.respond(status, ['content-type', XML_TYPE, ...headers], serializeXml(root));
   }
 
   /** Returns the headers that every response carries. */
-  common(): string[] {
+  commonHeaders(): string[] {
     return ['x-amz-request-id', this.exchange.requestId];
   }
 }
@@ -241,7 +241,7 @@ export function s3ConditionValues(request: Pick<S3Request, 'header' | 'query'>, 
   return (key) => {
     if (key !== REQUEST_TAG_KEYS && !key.startsWith(REQUEST_TAG)) return inputValues(request, key, nowMs());
     tags ??= parseQuery(request.header('x-amz-tagging') ?? '');
-    return key === REQUEST_TAG_KEYS ? [...tags.keys()] : present(tags.get(key.slice(REQUEST_TAG.length)));
+    return key === REQUEST_TAG_KEYS ? [...tags.keys()] : toValueList(tags.get(key.slice(REQUEST_TAG.length)));
   };
 }
 
@@ -251,7 +251,7 @@ function inputValues(
   nowMs: number,
 ): readonly string[] {
   const name = key.slice('s3:'.length);
-  if (['prefix', 'delimiter', 'max-keys'].includes(name)) return present(query.get(name));
+  if (['prefix', 'delimiter', 'max-keys'].includes(name)) return toValueList(query.get(name));
   if (name.startsWith('object-lock-ret') || name === 'object-lock-remaining-retention-days') {
     const untilMs = parseIsoDate(header('x-amz-object-lock-retain-until-date') ?? '');
     if (untilMs === null) return [];
@@ -295,7 +295,7 @@ export function parseAddress(path: string, hostBucket: string): Address {
   return { bucket: bucket === '' ? null : bucket, key: key === '' ? null : parseKey(decodeText(key)) };
 }
 
-export function parseKey(key: string, bytesMax = OBJECT_KEY_BYTES_MAX): string {
+export function parseKey(key: string, bytesMax = MAX_OBJECT_KEY_BYTES): string {
   // NUL separates the key from the version in stored names, so it could alias another object's versions.
   if (key.includes('\0')) throw new S3Error('InvalidArgument', 'An object key must not contain NUL.');
   const byteCount = Buffer.byteLength(key);
@@ -339,4 +339,4 @@ export function decodeText(encoded: string): string {
 }
 
 /** Handles an operation that has been authorized on a bucket or object. */
-export type ResourceHandler = (request: S3Request, authz: Permit, bucket: Bucket) => Promise<void>;
+export type ResourceHandler = (request: S3Request, authz: Authorization, bucket: Bucket) => Promise<void>;

@@ -3,23 +3,23 @@
  * it and calls its handler.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Action } from '../../model/access/actions.ts';
 import { noSuchBucket } from '../../model/objects/buckets.ts';
-import { s3ErrorOf } from '../../model/objects/failures.ts';
+import { toS3Error } from '../../model/objects/failures.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import type { Identity, Refusal } from '../http/access.ts';
+import type { RequestIdentity, AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';
-import { announcesBody, discardBody } from '../http/body-collector.ts';
+import { hasRequestBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
-import { isApiPath, requestTarget } from '../http/request-target.ts';
+import { isApiPath, parseRequestTarget } from '../http/request-target.ts';
 import { describeS3Request } from './audit-fields.ts';
 import { authorizeOperation } from './authorization.ts';
 import { applyCorsHeaders } from './cors.ts';
 import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
-import { XML_TYPE, xmlText } from './xml.ts';
+import { XML_TYPE, serializeXml } from './xml.ts';
 
 /** Errors quote client input, and escaping makes it up to six times as long. Longer than any valid key. */
 const MAX_ERROR_TEXT_LENGTH = 1100;
@@ -41,7 +41,7 @@ export class S3Routes {
 
   /** Handles every request whose path is outside /v1. Returns false for the others. */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
-    const { path, query } = requestTarget(req.url ?? '');
+    const { path, query } = parseRequestTarget(req.url ?? '');
     const hostBucket = this.#deps.hostBucket(req);
     if (!path.startsWith('/') || (hostBucket === '' && isApiPath(path))) return false;
     const isObjectRequest = hostBucket === '' ? path.indexOf('/', 1) > 0 && !/^\/[^/]*\/$/.test(path) : path !== '/';
@@ -53,13 +53,14 @@ export class S3Routes {
           () => parseAddress(path, hostBucket),
           () => ({ headers: req.headers, query: parseQuery(query) }),
         ),
-      refuse: sendRejection,
-      failed: sendError,
+      reject: sendRejection,
+      onError: sendError,
       serve: async (exchange, identity) => {
         try {
           await this.#serve(exchange, identity, path, query, hostBucket);
         } catch (error) {
-          if (error instanceof S3Error && error.code === 'AccessDenied') exchange.metrics.rejected('unauthorized');
+          if (error instanceof S3Error && error.code === 'AccessDenied')
+            exchange.metrics.recordRejection('unauthorized');
           sendError(exchange, error);
         }
       },
@@ -69,7 +70,7 @@ export class S3Routes {
 
   async #serve(
     exchange: Exchange,
-    identity: Identity,
+    identity: RequestIdentity,
     path: string,
     encodedQuery: string,
     hostBucket: string,
@@ -95,7 +96,9 @@ export class S3Routes {
     }
     const { buckets } = service.store;
     // Bucket-level operations bypass the cache, so that they observe a change made through any node.
-    const bucket = await (address.key === null ? buckets.findNow(rawRequest.bucket) : buckets.find(rawRequest.bucket));
+    const bucket = await (address.key === null
+      ? buckets.findUncached(rawRequest.bucket)
+      : buckets.find(rawRequest.bucket));
     if (bucket === null) throw noSuchBucket(rawRequest.bucket);
     if (exchange.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
@@ -107,15 +110,15 @@ export class S3Routes {
 }
 
 async function authorizeServiceAction(
-  { exchange, store, principal, valuesOf: conditionValues }: S3Request,
+  { exchange, store, principal, conditionValues }: S3Request,
   action: Action,
 ): Promise<void> {
-  const authz = await store.gatekeeper.permit({ principal, action, valuesOf: conditionValues }, null, null);
+  const authz = await store.authorizer.authorize({ principal, action, conditionValues }, null, null);
   exchange.audit?.recordDecision(authz !== null, action);
   if (authz === null) throw accessDenied();
 }
 
-function sendRejection(exchange: Exchange, rejection: Refusal | 'overload'): void {
+function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'): void {
   sendError(
     exchange,
     rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3,
@@ -124,7 +127,7 @@ function sendRejection(exchange: Exchange, rejection: Refusal | 'overload'): voi
 
 function sendError(exchange: Exchange, error: unknown): void {
   const { req, res, requestId, log } = exchange;
-  const mappedError = error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+  const mappedError = error instanceof DhtError ? toS3Error(error.code, error.message) : error;
   if (res.headersSent) {
     log.warn('S3 response aborted after the headers were sent', { requestId, error: String(error) });
     res.destroy();
@@ -142,15 +145,15 @@ function sendError(exchange: Exchange, error: unknown): void {
       : new S3Error('InternalError', "Internal error. See the node's log for details.");
   const { code, message, details, status } = failure;
   exchange.audit?.finish({ requestId, status, error: code });
-  const { path } = requestTarget(req.url ?? '');
+  const { path } = parseRequestTarget(req.url ?? '');
   const elements = Object.entries({ Code: code, Message: message, ...details, Resource: path, RequestId: requestId });
-  const body = xmlText(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);
+  const body = serializeXml(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);
   const headers = ['x-amz-request-id', requestId, ...failure.headers];
   if (status === 503) headers.push('retry-after', '1');
-  const isUnread = !req.complete && announcesBody(req);
+  const isUnread = !req.complete && hasRequestBody(req);
   const isHead = req.method === 'HEAD';
   if (!isHead) headers.push('content-type', XML_TYPE, 'content-length', String(body.length));
-  exchange.answer(status, headers, isHead ? null : body);
+  exchange.respond(status, headers, isHead ? null : body);
   if (isUnread) discardBody(req);
 }
 

@@ -22,12 +22,14 @@ export function parseTagQuery(text: string): Tags {
 }
 
 export function parseTagging(root: XmlElement): Tags {
-  return parseTags(root.need('TagSet'));
+  return parseTags(root.requireChild('TagSet'));
 }
 
 /** Returns the Tag children of an element. */
 export function parseTags(parent: XmlElement): Tags {
-  return parent.all('Tag').map((tag) => [tag.need('Key').text, tag.need('Value').text] as const);
+  return parent
+    .childrenNamed('Tag')
+    .map((tag) => [tag.requireChild('Key').text, tag.requireChild('Value').text] as const);
 }
 
 /** @throws S3Error InvalidTag. */

@@ -3,20 +3,25 @@
  * verifies the length, payload hash, Content-MD5 and checksum. A body that fails verification has no effect.
  */
 import { createHash, hash, type Hash } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { INLINE_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
-import { canonicalIdOf } from '../../model/access/principal.ts';
+import { getCanonicalId } from '../../model/access/principal.ts';
 import type { Attributes } from '../../model/objects/attributes.ts';
-import { checksumText, startChecksum, type RunningChecksum } from '../../model/objects/checksums.ts';
+import { encodeChecksum, startChecksum, type RunningChecksum } from '../../model/objects/checksums.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import type { Identity } from '../http/access.ts';
-import { announcedLength, collectBody } from '../http/body-collector.ts';
+import type { RequestIdentity } from '../http/authenticator.ts';
+import { getContentLength, collectBody } from '../http/body-collector.ts';
 import { compactBuffer } from '../http/chunk-queue.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { RequestBody } from '../v1/objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
-import { checksumHeaderName, expectedChecksum, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
+import {
+  checksumHeaderName,
+  parseExpectedChecksum,
+  type ExpectedChecksum,
+  type HeaderSource,
+} from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 import { parseXmlInSlices, type XmlElement } from './xml.ts';
 
@@ -24,7 +29,7 @@ import { parseXmlInSlices, type XmlElement } from './xml.ts';
 interface BodyRequest extends HeaderSource {
   readonly exchange: Exchange;
   readonly req: Exchange['req'];
-  readonly identity: Identity;
+  readonly identity: RequestIdentity;
 }
 
 type Rejection = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
@@ -59,7 +64,7 @@ export class UploadBody implements BodySource {
    * @param expected - The checksum to compute and verify.
    * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
    */
-  constructor(request: BodyRequest, bytesMax: number, expected = expectedChecksum(request, null)) {
+  constructor(request: BodyRequest, bytesMax: number, expected = parseExpectedChecksum(request, null)) {
     this.#request = request;
     const { exchange, identity, req } = request;
     const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
@@ -77,12 +82,16 @@ export class UploadBody implements BodySource {
     this.#raw = new RequestBody(req, exchange.res, {
       // Allows for aws-chunked framing.
       bytesMax: 2 * bytesMax,
-      onBytes: (bytes) => exchange.received(bytes.length),
+      onBytes: (bytes) => exchange.recordReceived(bytes.length),
     });
   }
 
   /** Like the constructor, for object data. @throws S3Error MissingContentLength */
-  static forObject(request: BodyRequest, bytesMax: number, expected = expectedChecksum(request, null)): UploadBody {
+  static forObject(
+    request: BodyRequest,
+    bytesMax: number,
+    expected = parseExpectedChecksum(request, null),
+  ): UploadBody {
     const body = new UploadBody(request, bytesMax, expected);
     if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
       throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
@@ -96,7 +105,7 @@ export class UploadBody implements BodySource {
   }
 
   get isSmall(): boolean {
-    return this.size !== null && this.size <= INLINE_BODY_BYTES_MAX;
+    return this.size !== null && this.size <= MAX_INLINE_BODY_BYTES;
   }
 
   /**
@@ -106,10 +115,10 @@ export class UploadBody implements BodySource {
    */
   async collect(): Promise<Buffer | null> {
     const { req, exchange } = this.#request;
-    const body = await collectBody(req, exchange.res, 2 * INLINE_BODY_BYTES_MAX);
+    const body = await collectBody(req, exchange.res, 2 * MAX_INLINE_BODY_BYTES);
     if (body.kind === 'aborted') return null;
     if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
-    exchange.received(body.bytes.length);
+    exchange.recordReceived(body.bytes.length);
     const chunks = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);
     const bytes = chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks);
     this.#updateDigests(bytes);
@@ -158,7 +167,7 @@ export class UploadBody implements BodySource {
   attributes(): Attributes {
     const { algorithm } = this.#expected ?? { algorithm: null };
     const checksum =
-      algorithm === null ? null : checksumText({ algorithm, type: 'FULL_OBJECT', value: this.#checksumValue });
+      algorithm === null ? null : encodeChecksum({ algorithm, type: 'FULL_OBJECT', value: this.#checksumValue });
     return { etag: this.#etag, checksum };
   }
 
@@ -184,7 +193,8 @@ export class UploadBody implements BodySource {
 
   #findError(sha256: () => string): S3Error | null {
     const { payload } = this.#request.identity;
-    if (this.#decoder?.isOver === false) return new S3Error('IncompleteBody', 'The body ended before the final chunk.');
+    if (this.#decoder?.isComplete === false)
+      return new S3Error('IncompleteBody', 'The body ended before the final chunk.');
     if (this.size !== null && this.#byteCount !== this.size)
       return new S3Error(
         'IncompleteBody',
@@ -231,7 +241,7 @@ export async function readDocument(
   if ((decodedLength(request) ?? 0) > bytesMax) throw tooLong();
   const body = new UploadBody(request, bytesMax, expected);
   const chunks: Buffer[] = [];
-  const user = canonicalIdOf(request.identity.principal);
+  const user = getCanonicalId(request.identity.principal);
   let length = 0;
   request.exchange.holdUntilHandled(() => addBufferedBytes(user, -length));
   try {
@@ -265,7 +275,7 @@ export async function withDocumentMemory<T>(
   countedBytes: number,
   work: () => Promise<T>,
 ): Promise<T> {
-  const user = canonicalIdOf(identity.principal);
+  const user = getCanonicalId(identity.principal);
   try {
     checkBufferedBytes(addBufferedBytes(user, byteCount - countedBytes), byteCount);
     return await work();
@@ -309,7 +319,7 @@ function isAwsChunked({ identity: { payload }, header }: BodyRequest): boolean {
 
 /** Returns the length of the decoded body in bytes, or null if the request does not declare it. */
 function decodedLength(request: BodyRequest): number | null {
-  const plainLength = isAwsChunked(request) ? null : announcedLength(request.req);
+  const plainLength = isAwsChunked(request) ? null : getContentLength(request.req);
   const text = request.header('x-amz-decoded-content-length');
   if (text === null) return plainLength;
   if (!/^\d{1,15}$/.test(text))

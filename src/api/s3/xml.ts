@@ -47,24 +47,24 @@ export class XmlElement {
     return this.children.find((child) => child.name === name) ?? null;
   }
 
-  all(name: string): readonly XmlElement[] {
+  childrenNamed(name: string): readonly XmlElement[] {
     return this.children.filter((child) => child.name === name);
   }
 
-  textOf(name: string): string | null {
+  childText(name: string): string | null {
     return this.child(name)?.text ?? null;
   }
 
   /** @throws S3Error MalformedXML if the child is missing. */
-  need(name: string): XmlElement {
+  requireChild(name: string): XmlElement {
     const found = this.child(name);
     if (found === null) throw malformedXml(`${this.name} requires ${name}`);
     return found;
   }
 
   /** @throws S3Error MalformedXML if the child is missing or has another value. */
-  oneOf<T extends string>(name: string, values: readonly T[]): T {
-    const { text } = this.need(name);
+  childEnum<T extends string>(name: string, values: readonly T[]): T {
+    const { text } = this.requireChild(name);
     const found = values.find((value) => value === text);
     if (found === undefined) throw malformedXml(`${name} must be one of ${values.join(', ')}`);
     return found;
@@ -75,8 +75,8 @@ export class XmlElement {
    *
    * @throws S3Error InvalidArgument unless it is within [min, max].
    */
-  integerOf(name: string, min: number, max = 2 ** 31 - 1): number | null {
-    const text = this.textOf(name);
+  childInteger(name: string, min: number, max = 2 ** 31 - 1): number | null {
+    const text = this.childText(name);
     if (text === null) return null;
     if (Number(text) >= min && Number(text) <= max) return Number(text);
     throw new S3Error('InvalidArgument', `${name} must be an integer from ${min} to ${max}.`);
@@ -245,7 +245,7 @@ export type XmlContent = string | number | boolean | readonly XmlNode[];
 const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
 
-export function xmlText(root: XmlNode): Buffer {
+export function serializeXml(root: XmlNode): Buffer {
   const parts = ['<?xml version="1.0" encoding="UTF-8"?>\n'];
   write(
     parts,

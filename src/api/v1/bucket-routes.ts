@@ -1,36 +1,36 @@
 /** Bucket routes that have no S3 equivalent: the caller's effective permissions, and quotas. */
 import type { Request, RequestHandler, Response, Router } from 'express';
 import type { BucketListJson, BucketSummaryJson, PermissionsJson, QuotaJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { rightFor, type Action } from '../../model/access/actions.ts';
-import { ANONYMOUS, nameOf } from '../../model/access/principal.ts';
+import { requiredPermission, type Action } from '../../model/access/actions.ts';
+import { ANONYMOUS, getPrincipalName } from '../../model/access/principal.ts';
 import type { Bucket, Quota } from '../../model/objects/bucket.ts';
-import type { Asked } from '../../model/objects/gatekeeper.ts';
-import type { ObjectStore } from '../../model/objects/object-store.ts';
-import { needsCredentials, type Access } from '../http/access.ts';
-import { auditOf } from '../http/audit-log.ts';
-import { announcesBody } from '../http/body-collector.ts';
+import type { AccessQuery } from '../../model/objects/authorizer.ts';
+import type { ObjectModel } from '../../model/objects/object-model.ts';
+import { rejectMissingCredentials, type Authenticator } from '../http/authenticator.ts';
+import { getAudit } from '../http/audit-log.ts';
+import { hasRequestBody } from '../http/body-collector.ts';
 import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
-import { requestValues } from '../http/request-values.ts';
+import { createConditionValues } from '../http/condition-values.ts';
 import { ResponseMemory } from '../http/response-memory.ts';
 import { recheckNow, withRechecks } from '../http/revocation.ts';
 import { anyObject, permissionsQuery, putQuotaBody } from '../request-schemas.ts';
 
 export interface BucketRoutesDeps {
   /** Returns null while the node is starting. */
-  readonly store: () => ObjectStore | null;
-  readonly access: Access;
+  readonly store: () => ObjectModel | null;
+  readonly access: Authenticator;
   readonly requestIds: RequestIds;
   readonly clock: Clock;
 }
 
-type Caller = Omit<Asked, 'action'>;
+type Caller = Omit<AccessQuery, 'action'>;
 
 interface BucketRequest extends JsonRequest<unknown> {
-  readonly store: ObjectStore;
+  readonly store: ObjectModel;
   readonly caller: Caller;
 }
 
@@ -60,7 +60,7 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
       withRechecks(req, async () => {
         const caller = await authenticate(deps, req);
         const serve = json({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
-        if (!announcesBody(req)) return await serve(req, res);
+        if (!hasRequestBody(req)) return await serve(req, res);
         await withSlot(bodies, caller, 'request bodies', () => serve(req, res));
       });
   router.get(
@@ -78,31 +78,34 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
 /** @throws DhtError if the credentials are missing or invalid. */
 async function authenticate({ access, requestIds, clock }: BucketRoutesDeps, req: Request): Promise<Caller> {
   access.beginAudit(req);
-  const identity = await access.identify(req, requestIds.next());
+  const identity = await access.authenticate(req, requestIds.next());
   if (identity.kind === 'accepted' && identity.principal !== ANONYMOUS) {
-    const valuesOf = requestValues({ req, wallNow: () => clock.wallNow() }, () => undefined);
-    return { principal: identity.principal, valuesOf };
+    const conditionValues = createConditionValues({ req, wallNow: () => clock.wallNow() }, () => undefined);
+    return { principal: identity.principal, conditionValues };
   }
-  const { code, detail } = identity.kind === 'rejected' ? identity : needsCredentials();
+  const { code, detail } = identity.kind === 'rejected' ? identity : rejectMissingCredentials();
   throw new DhtError(code, detail);
 }
 
 /** @throws DhtError DHT_ERR_FORBIDDEN, or DHT_ERR_NOT_FOUND if the action is allowed but the bucket does not exist. */
 async function authorize({ store, caller, name, req }: BucketRequest, action: Action): Promise<Bucket> {
-  const bucket = await store.buckets.findNow(name);
-  const permit = await store.gatekeeper.permit({ ...caller, action }, bucket, null);
-  auditOf(req)?.recordDecision(permit !== null, action);
+  const bucket = await store.buckets.findUncached(name);
+  const permit = await store.authorizer.authorize({ ...caller, action }, bucket, null);
+  getAudit(req)?.recordDecision(permit !== null, action);
   if (permit === null)
-    throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: requires ${rightFor(action)} permission on the bucket.`);
+    throw new DhtError(
+      'DHT_ERR_FORBIDDEN',
+      `Access denied: requires ${requiredPermission(action)} permission on the bucket.`,
+    );
   if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
   return bucket;
 }
 
 async function withSlot<T>(slots: FairShares, caller: Caller, resource: string, work: () => Promise<T>): Promise<T> {
-  const user = nameOf(caller.principal) ?? '';
-  if (!slots.hasRoomFor(user)) throw new DhtError('DHT_ERR_OVERLOADED', `Too many ${resource} are in flight.`);
-  slots.take(user);
-  return await work().finally(() => slots.give(user));
+  const user = getPrincipalName(caller.principal) ?? '';
+  if (!slots.canAcquire(user)) throw new DhtError('DHT_ERR_OVERLOADED', `Too many ${resource} are in flight.`);
+  slots.acquire(user);
+  return await work().finally(() => slots.release(user));
 }
 
 async function listBuckets(
@@ -113,16 +116,16 @@ async function listBuckets(
   const summarize = (bucket: Bucket): BucketSummaryJson => ({
     name: bucket.name,
     created: new Date(bucket.createdMs).toISOString(),
-    may: store.gatekeeper.allowed(caller, bucket, null, BUCKET_ACTIONS),
+    may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
     folders: findListablePrefixes(store, caller, bucket),
   });
   const buckets = await withSlot(listings, caller, 'bucket listings', () =>
-    store.buckets.allOf(caller.principal, summarize, () => !res.closed),
+    store.buckets.listFor(caller.principal, summarize, () => !res.closed),
   );
   // The listing may have been queued for minutes.
   if (!(await recheckNow(req))) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   if (res.closed) return undefined;
-  const user = nameOf(caller.principal) ?? '';
+  const user = getPrincipalName(caller.principal) ?? '';
   const byteCount = JSON.stringify({ buckets }, null, 2).length;
   responseMemory.reserve(user, byteCount);
   res.once('close', () => responseMemory.release(user, byteCount));
@@ -130,10 +133,10 @@ async function listBuckets(
 }
 
 /** Returns `['']` if the caller is not restricted to particular prefixes. */
-function findListablePrefixes(store: ObjectStore, caller: Caller, bucket: Bucket): readonly string[] {
+function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket): readonly string[] {
   const { principal } = caller;
   const root = `${bucket.name}/`;
-  const mayListAll = store.gatekeeper.allowed(caller, bucket, null, ['s3:ListBucket']).length > 0;
+  const mayListAll = store.authorizer.filterAllowed(caller, bucket, null, ['s3:ListBucket']).length > 0;
   const grants = principal.kind === 'user' && !mayListAll ? principal.grants : [];
   const prefixes = grants
     .filter(({ rights }) => rights.includes('list') || rights.includes('backup'))
@@ -146,7 +149,7 @@ async function getPermissions({ store, caller, name, req }: BucketRequest): Prom
   const { prefix } = validateQuery(permissionsQuery, req);
   const bucket = await store.buckets.find(name);
   // No 404, which would reveal which buckets exist.
-  return { may: bucket === null ? [] : store.gatekeeper.allowed(caller, bucket, prefix, OBJECT_ACTIONS) };
+  return { may: bucket === null ? [] : store.authorizer.filterAllowed(caller, bucket, prefix, OBJECT_ACTIONS) };
 }
 
 async function getQuota(request: BucketRequest): Promise<QuotaJson> {

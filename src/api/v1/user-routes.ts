@@ -4,22 +4,22 @@ import type { z } from 'zod';
 import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';
 import type { User } from '../../model/access/principal.ts';
 import type { Identities, KeyView } from '../../model/identity/identities.ts';
-import type { Access } from '../http/access.ts';
-import { auditOf } from '../http/audit-log.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { getAudit } from '../http/audit-log.ts';
 import { jsonMiddleware, validate, type JsonRequest } from '../http/json-requests.ts';
-import { requireRight } from '../http/plain-app.ts';
+import { requireRole } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { anyObject, createKeyBody, putUserBody } from '../request-schemas.ts';
 
 export interface UserRoutesDeps {
   /** Returns null while the node is starting. */
   readonly identities: () => Identities | null;
-  readonly access: Access;
+  readonly access: Authenticator;
   readonly requestIds: RequestIds;
 }
 
 export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
-  const adminOnly = requireRight('own', deps);
+  const adminOnly = requireRole('own', deps);
   const json = jsonMiddleware(deps.requestIds, deps.identities);
   const deleteUser = json({ schema: anyObject }, (identities, { name }) => identities.deleteUser(name));
   const deleteKey = json({ schema: anyObject }, (identities, { name }) => identities.deleteKey(name));
@@ -42,7 +42,7 @@ export function parseUser(name: string, definition: unknown): User {
 }
 
 async function listUsers(identities: Identities): Promise<UserListJson> {
-  return { users: (await identities.users()).map(toUserJson) };
+  return { users: (await identities.listUsers()).map(toUserJson) };
 }
 
 async function putUser(
@@ -55,7 +55,7 @@ async function putUser(
 }
 
 async function listKeys(identities: Identities): Promise<KeyListJson> {
-  return { keys: (await identities.keysOf(null)).map(toKeyJson) };
+  return { keys: (await identities.listKeys(null)).map(toKeyJson) };
 }
 
 async function createKey(
@@ -64,7 +64,7 @@ async function createKey(
 ): Promise<NewKeyJson> {
   const credential = accessKey === undefined ? null : { id: accessKey, secret: secretKey };
   const { id, secret } = await identities.createKey(name, { credential, expiresMs: expires ?? null });
-  auditOf(req)?.set({ targetAccessKeyId: id });
+  getAudit(req)?.set({ targetAccessKeyId: id });
   return { user: name, accessKey: id, secretKey: secret };
 }
 

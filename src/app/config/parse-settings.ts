@@ -4,14 +4,8 @@
  */
 import { parseArgs } from 'node:util';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
-import { portConflict } from './port-conflict.ts';
-import {
-  COMMAND_LINE_ENVIRONMENT,
-  SETTINGS,
-  settingsSchema,
-  type NodeSettings,
-  type Setting,
-} from './settings-catalogue.ts';
+import { findPortConflict } from './port-conflict.ts';
+import { COMMAND_LINE_ENVIRONMENT, SETTINGS, settingsSchema, type NodeSettings, type Setting } from './settings.ts';
 
 export type SettingsOutcome =
   | { readonly kind: 'settings'; readonly settings: NodeSettings }
@@ -140,8 +134,8 @@ function checkCombinations(settings: NodeSettings): void {
 
 /** Rejects port conflicts, and non-loopback listeners that have no cluster secret. */
 function checkListeners(settings: NodeSettings): void {
-  const { listen, httpListen, adminListen } = interfaces(settings);
-  const conflict = portConflict([
+  const { listen, httpListen, adminListen } = getBindInterfaces(settings);
+  const conflict = findPortConflict([
     { flag: '--port', host: listen, port: settings.port },
     { flag: '--http-port', host: httpListen, port: settings.httpPort },
     { flag: '--admin-port', host: adminListen, port: settings.adminPort },
@@ -173,7 +167,7 @@ export function isLoopback(host: string): boolean {
 }
 
 /** Returns the interface to bind for each port, applying the defaults. */
-export function interfaces(settings: NodeSettings): {
+export function getBindInterfaces(settings: NodeSettings): {
   readonly listen: string;
   readonly httpListen: string;
   readonly adminListen: string;
@@ -188,6 +182,6 @@ export function interfaces(settings: NodeSettings): {
 }
 
 /** Returns the address that peers connect to. The node replaces port 0 with the port that it binds. */
-export function advertised(settings: NodeSettings): NodeAddress {
+export function getAdvertisedAddress(settings: NodeSettings): NodeAddress {
   return settings.advertise ?? { host: settings.host, port: settings.port };
 }

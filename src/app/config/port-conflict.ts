@@ -7,7 +7,7 @@ interface PortSetting {
 }
 
 /** Returns an error message if two listeners would bind the same port on the same interface, otherwise null. */
-export function portConflict(settings: readonly PortSetting[]): string | null {
+export function findPortConflict(settings: readonly PortSetting[]): string | null {
   const isWildcard = (host: string): boolean => host === '::' || host === '0.0.0.0';
   for (const [index, listener] of settings.entries()) {
     const other = settings

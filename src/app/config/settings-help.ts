@@ -1,11 +1,11 @@
 /** Generates `dht node --help` and docs/reference/settings.md from the settings schema. */
-import { COMMAND_LINE_ENVIRONMENT, SETTINGS, type Setting } from './settings-catalogue.ts';
+import { COMMAND_LINE_ENVIRONMENT, SETTINGS, type Setting } from './settings.ts';
 
 function formatFlag({ flag, placeholder }: Setting): string {
   return flag === null ? '' : `--${flag} ${placeholder}`.trimEnd();
 }
 
-export function settingsHelp(): string {
+export function formatSettingsHelp(): string {
   const entries = SETTINGS.map((setting) => {
     const { flag, environment, help, allowed, defaultText } = setting;
     const heading = flag === null ? environment : `${formatFlag(setting)}  (${environment})`;
@@ -18,7 +18,7 @@ Starts a node. Settings are read from flags and environment variables; flags tak
 ${entries.join('')}`;
 }
 
-export function settingsDocument(): string {
+export function formatSettingsDocument(): string {
   const rows = SETTINGS.map((setting) => {
     const { flag, environment, defaultText, allowed, help } = setting;
     const cells = [flag === null ? '' : `\`${formatFlag(setting)}\``, `\`${environment}\``, defaultText, allowed, help];

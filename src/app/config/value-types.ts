@@ -1,7 +1,7 @@
 /** The types of setting values. Each is a zod schema that parses the text of a flag or environment variable. */
 import { z } from 'zod';
-import { CLUSTER_SECRET_BYTES_MIN } from '../../common/domain/limits.ts';
-import { addressText, isSameAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { MIN_CLUSTER_SECRET_BYTES } from '../../common/domain/limits.ts';
+import { formatAddress, isSameAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import { isInRange } from '../../model/access/ip-range.ts';
 import { isHost } from './host-name.ts';
 
@@ -83,7 +83,7 @@ export const SEED_ADDRESSES: ValueType<readonly NodeAddress[]> = {
     .transform((text) => text.split(',').flatMap((item) => item.trim() || []))
     .pipe(z.array(ADDRESS.schema.refine(({ port }) => port !== 0)).min(1))
     .transform((addresses) =>
-      addresses.filter((a, i) => addresses.findIndex((b) => isSameAddress(addressText(a), addressText(b))) === i),
+      addresses.filter((a, i) => addresses.findIndex((b) => isSameAddress(formatAddress(a), formatAddress(b))) === i),
     ),
 };
 
@@ -100,10 +100,10 @@ export const SECRET: ValueType<string> = {
   schema: z
     .string()
     .refine(
-      (text) => Buffer.byteLength(text) >= CLUSTER_SECRET_BYTES_MIN && Buffer.byteLength(text) <= MAX_SECRET_BYTES,
+      (text) => Buffer.byteLength(text) >= MIN_CLUSTER_SECRET_BYTES && Buffer.byteLength(text) <= MAX_SECRET_BYTES,
     ),
   placeholder: 'TEXT',
-  allowed: `${CLUSTER_SECRET_BYTES_MIN} to ${MAX_SECRET_BYTES} bytes of text`,
+  allowed: `${MIN_CLUSTER_SECRET_BYTES} to ${MAX_SECRET_BYTES} bytes of text`,
 };
 
 export const ACCESS_KEY = matching('TEXT', /^[\w.-]{3,128}$/, '3 to 128 letters, digits, underscores, dots or hyphens');

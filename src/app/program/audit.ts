@@ -1,9 +1,9 @@
 /** Connects the audit log to its output. */
-import type { NodeSettings } from '../config/settings-catalogue.ts';
+import type { NodeSettings } from '../config/settings.ts';
 import { AuditLog } from '../../api/http/audit-log.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { auditOutput } from '../../platform/runtime/audit-output.ts';
+import { openAuditOutput } from '../../platform/runtime/audit-output.ts';
 
 export interface Audit {
   readonly log: AuditLog;
@@ -18,7 +18,7 @@ export interface Audit {
  */
 export function openAudit({ auditLog: file, auditReads }: NodeSettings, clock: Clock, log: Log): Audit | null {
   if (file === null) return null;
-  const { write, flush } = auditOutput(file, {
+  const { write, flush } = openAuditOutput(file, {
     onFailure: (detail) =>
       log.error('Cannot write the audit log; entries will be lost if this continues', { file, detail }),
     onLost: (count) => log.error('Audit log entries were lost', { file, count }),

@@ -1,16 +1,16 @@
 /** Runs the CLI commands (all except `dht node`) with the Node.js adapters. */
 import { relative } from 'node:path';
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import { SETTINGS } from '../config/settings-catalogue.ts';
+import { SETTINGS } from '../config/settings.ts';
 import { createMetricsApp } from '../../api/admin/metrics-app.ts';
-import { rawProblem } from '../../api/http/problem.ts';
+import { encodeRawProblem } from '../../api/http/problem.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { MetricsServer } from '../../common/ports/metrics-server.ts';
-import { adminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { hideArgument } from '../../platform/runtime/hidden-argument.ts';
 import { HttpServer } from '../../platform/runtime/http-server.ts';
-import { createLogger } from '../../platform/runtime/json-log.ts';
+import { createLogger } from '../../platform/runtime/logger.ts';
 import { NodeChildProcesses } from '../../platform/runtime/node-child-processes.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
@@ -18,8 +18,8 @@ import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
-import { programBuild, programVersion } from '../../platform/runtime/program-version.ts';
-import { ADMIN_CONNECTIONS_MAX, ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
+import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
+import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
 
 /** Large enough for a listing page in which every key has the maximum length. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
@@ -47,19 +47,19 @@ export async function runCommand(): Promise<void> {
       clock,
       random,
       metricsServer: () => createMetricsServer(clock, random),
-      adminToken: (text) => adminToken(parseClusterSecret(text)),
+      adminToken: (text) => deriveAdminToken(parseClusterSecret(text)),
     },
     {
       environment: process.env,
-      program: program(),
-      version: programVersion(),
+      program: getProgramCommand(),
+      version: readProgramVersion(),
       nodeFlags: SETTINGS.flatMap(({ flag }) => (flag === null ? [] : [flag])),
     },
   );
 }
 
 function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {
-  const meter = new PromMeter(programBuild());
+  const meter = new PromMeter(getBuildInfo());
   const requestIds = new RequestIds(random);
   const log = createLogger((line) => process.stderr.write(line), { level: 'warn', format: 'json', fields: {} });
   return {
@@ -69,10 +69,10 @@ function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServe
       const server = await HttpServer.start(app, {
         host,
         port,
-        connectionsMax: ADMIN_CONNECTIONS_MAX,
+        connectionsMax: MAX_ADMIN_CONNECTIONS,
         progress: HTTP_PROGRESS,
         tls: null,
-        errorAnswer: (parserCode) => rawProblem(parserCode, requestIds.next()),
+        formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
       });
       return { port: server.port, close: () => server.close(ADMIN_DRAIN_MS) };
     },
@@ -80,7 +80,7 @@ function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServe
 }
 
 /** Returns the Node binary and script path of this process, relative to the working directory where possible. */
-export function program(): readonly string[] {
+export function getProgramCommand(): readonly string[] {
   const script = process.argv[1] ?? '';
   const shorten = (path: string): string => {
     const relativePath = relative(process.cwd(), path);

@@ -1,20 +1,20 @@
 /** Loads a node's cluster secret, root key, gateway tokens and TLS certificate, and reloads the last two on change. */
-import type { NodeSettings } from '../config/settings-catalogue.ts';
+import type { NodeSettings } from '../config/settings.ts';
 import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { type BearerToken, parseBearerTokens } from '../../api/http/bearer-tokens.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
-import { EVERYBODY } from '../../common/ports/cluster-info.ts';
+import { ANONYMOUS_ACCESS } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { type ClusterSecret, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
-import { codeOf } from '../../platform/runtime/error-code.ts';
+import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
-import { ownSecret } from '../../platform/runtime/own-secret.ts';
-import { type RenewedFilesDeps, useRenewed } from '../../platform/runtime/renewed-files.ts';
+import { loadLocalSecret } from '../../platform/runtime/local-secret.ts';
+import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';
 import { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import { inTime, timelyFiles } from '../../platform/runtime/timely-files.ts';
+import { withFileTimeout, withReadTimeout } from '../../platform/runtime/read-timeout.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 
 const MAX_SECRET_FILE_BYTES = 4096;
@@ -27,14 +27,14 @@ const FILE_TIMEOUT_MS = 10_000;
 
 /** Current gateway tokens. Null if no token is required; empty until the tokens have been loaded. */
 export interface GatewayTokens {
-  now: readonly BearerToken[] | null;
+  current: readonly BearerToken[] | null;
 }
 
-export function settingFiles(
+export function createSettingFiles(
   { clusterSecretFile, gatewayTokensFile, rootKeyFile, usersFile, tlsCertFile, tlsKeyFile }: NodeSettings,
   clock: NodeClock,
 ): SettingFiles {
-  return new SettingFiles(timelyFiles(new NodeLocalFiles(), clock, FILE_TIMEOUT_MS), [
+  return new SettingFiles(withReadTimeout(new NodeLocalFiles(), clock, FILE_TIMEOUT_MS), [
     { flag: '--cluster-secret-file', file: clusterSecretFile, isSecret: true },
     { flag: '--gateway-tokens-file', file: gatewayTokensFile, isSecret: true },
     { flag: '--root-key-file', file: rootKeyFile, isSecret: true },
@@ -50,7 +50,7 @@ export function settingFiles(
  *
  * @returns Null if the node runs without a secret.
  */
-export async function clusterSecret(
+export async function loadClusterSecret(
   settings: NodeSettings,
   {
     files,
@@ -70,13 +70,13 @@ export async function clusterSecret(
     const bytes = await read;
     if (bytes !== null) return parseClusterSecret(bytes.toString('utf8'));
   }
-  if (installation !== null) return parseClusterSecret(await installation.secret());
+  if (installation !== null) return parseClusterSecret(await installation.ensureSecret());
   if (settings.insecureTransport) return null;
-  const localSecret = ownSecret(
+  const localSecret = loadLocalSecret(
     { files: new NodeLocalFiles(), random, log },
     { dataDir, isJoining: noJoin || join.length > 0 },
   );
-  const text = await inTime(localSecret, clock, FILE_TIMEOUT_MS, `Cannot access ${dataDir}`);
+  const text = await withFileTimeout(localSecret, clock, FILE_TIMEOUT_MS, `Cannot access ${dataDir}`);
   return text === null ? null : parseClusterSecret(text);
 }
 
@@ -90,7 +90,7 @@ async function readIfPresent(
     const bytes = await files.read(path, bytesMax);
     return bytes.length === 0 ? null : bytes;
   } catch (error) {
-    if (error instanceof DhtError && codeOf(error.cause) === 'ENOENT') return null;
+    if (error instanceof DhtError && getErrnoCode(error.cause) === 'ENOENT') return null;
     throw error;
   }
 }
@@ -100,52 +100,52 @@ async function readIfPresent(
  *
  * @returns False if the tokens come from the Kubernetes Secret and are not mounted yet.
  */
-export async function useTokensFile(
+export async function watchTokensFile(
   { gatewayTokensFile, kubernetesTokens }: NodeSettings,
-  deps: RenewedFilesDeps,
+  deps: FileReloaderDeps,
   tokens: GatewayTokens,
 ): Promise<boolean> {
   if (gatewayTokensFile === null) return true;
   if (kubernetesTokens && (await readIfPresent(deps.files, gatewayTokensFile, MAX_TOKENS_FILE_BYTES)) === null)
     return false;
-  await useRenewed(deps, {
+  await watchFiles(deps, {
     description: 'gateway tokens',
     paths: [gatewayTokensFile],
     bytesMax: MAX_TOKENS_FILE_BYTES,
-    use: ([bytes]) => {
+    apply: ([bytes]) => {
       const text = bytes?.toString('utf8') ?? '';
-      tokens.now = kubernetesTokens && text.trim() === EVERYBODY ? null : parseBearerTokens(text);
+      tokens.current = kubernetesTokens && text.trim() === ANONYMOUS_ACCESS ? null : parseBearerTokens(text);
     },
   });
   return true;
 }
 
 /** Uses the tokens from the Kubernetes API until they appear in the mounted file, which lags by about a minute. */
-export async function useTokensOf(
+export async function watchInstallationTokens(
   installation: Installation,
   settings: NodeSettings,
-  deps: RenewedFilesDeps,
+  deps: FileReloaderDeps,
   tokens: GatewayTokens,
 ): Promise<void> {
-  let last: Buffer = Buffer.from(await installation.tokens(true));
+  let last: Buffer = Buffer.from(await installation.ensureTokens(true));
   const read = async (path: string, bytesMax: number): Promise<Buffer> =>
     (last = (await readIfPresent(deps.files, path, bytesMax)) ?? last);
-  await useTokensFile(settings, { ...deps, files: { read } }, tokens);
+  await watchTokensFile(settings, { ...deps, files: { read } }, tokens);
 }
 
 /** Returns the initial TLS certificate, or null for plain HTTP. Renewed certificates are passed to `renew`. */
-export async function gatewayTls(
+export async function watchGatewayTls(
   { tlsCertFile, tlsKeyFile }: NodeSettings,
-  deps: RenewedFilesDeps,
+  deps: FileReloaderDeps,
   renew: (identity: TlsIdentity) => void,
 ): Promise<TlsIdentity | null> {
   if (tlsCertFile === null || tlsKeyFile === null) return null;
   let initial: TlsIdentity | null = null;
-  await useRenewed(deps, {
+  await watchFiles(deps, {
     description: 'gateway certificate',
     paths: [tlsCertFile, tlsKeyFile],
     bytesMax: MAX_PEM_FILE_BYTES,
-    use: ([cert, key]) => {
+    apply: ([cert, key]) => {
       const identity = { cert: cert ?? Buffer.alloc(0), key: key ?? Buffer.alloc(0) };
       if (initial === null) initial = identity;
       else renew(identity);
@@ -159,7 +159,7 @@ export async function gatewayTls(
  *
  * @throws DhtError DHT_ERR_SETTING_INVALID if the file is unreadable or malformed.
  */
-export async function withRootKey(settings: NodeSettings, files: SettingFiles): Promise<NodeSettings> {
+export async function loadRootKey(settings: NodeSettings, files: SettingFiles): Promise<NodeSettings> {
   if (settings.rootKeyFile === null) return settings;
   const text = (await files.read(settings.rootKeyFile, MAX_SECRET_FILE_BYTES)).toString('utf8').trim();
   const separator = text.indexOf(':');

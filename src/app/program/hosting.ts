@@ -3,12 +3,12 @@
  * StatefulSet (which recreates pods unless it is scaled down).
  */
 import { resolve } from 'node:path';
-import { shellText } from '../../cli/commands/dev-processes.ts';
+import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
 import { isLoopback } from '../config/parse-settings.ts';
-import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings-catalogue.ts';
-import { addressText, parseAddress } from '../../common/domain/node-address.ts';
-import type { Hosting, NextNode } from '../../api/admin/ring-changes.ts';
-import { ordinalOf } from '../../platform/kubernetes/ordinal.ts';
+import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
+import { formatAddress, parseAddress } from '../../common/domain/node-address.ts';
+import type { Hosting, NextNode } from '../../api/admin/membership-changes.ts';
+import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
 
 /** Placeholder used when the caller has not specified a host. */
 const PLACEHOLDER_HOST = 'new-node';
@@ -17,13 +17,13 @@ const PLACEHOLDER_HOST = 'new-node';
  * @param program - The command line that invokes this program.
  * @param port - Returns this node's bound peer port.
  */
-export function hostingOf(settings: NodeSettings, program: readonly string[], port: () => number): Hosting {
+export function createHosting(settings: NodeSettings, program: readonly string[], port: () => number): Hosting {
   const { kubernetesStatefulSet, kubernetesNamespace } = settings;
   if (kubernetesStatefulSet !== null)
     return createKubernetesHosting(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
   return {
-    next: (host, members) => planNextProcess(settings, { program, port: port(), host, members }),
-    removal: () => null,
+    describeNextNode: (host, members) => planNextProcess(settings, { program, port: port(), host, members }),
+    describeRemoval: () => null,
   };
 }
 
@@ -63,23 +63,23 @@ function planNextProcess(
         ]),
     ...(insecureTransport ? [['--insecure-transport']] : secret === null ? [] : [['--cluster-secret-file', secret]]),
     ...(keyBits === DEFAULT_SETTINGS.keyBits ? [] : [['--key-bits', String(keyBits)]]),
-    ['--join', addressText({ host: settings.host, port })],
+    ['--join', formatAddress({ host: settings.host, port })],
   ];
   return {
-    name: addressText(address),
-    command: shellText([...(isElsewhere ? ['npx', 'dht'] : program), 'node', ...flags.flat()]),
+    name: formatAddress(address),
+    command: formatShellCommand([...(isElsewhere ? ['npx', 'dht'] : program), 'node', ...flags.flat()]),
     isElsewhere,
   };
 }
 
 function createKubernetesHosting(statefulSet: string, namespace: string, port: number): Hosting {
   const findHighestOrdinal = (members: readonly string[]): number =>
-    Math.max(-1, ...members.map((name) => ordinalOf(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
+    Math.max(-1, ...members.map((name) => parseOrdinal(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
   const formatScaleCommand = (count: number): string =>
     `helm upgrade ${statefulSet} ./charts/dht --namespace ${namespace} --reset-then-reuse-values ` +
     `--set replicaCount=${count}`;
   return {
-    next: (_, members) => {
+    describeNextNode: (_, members) => {
       const ordinal = findHighestOrdinal(members) + 1;
       return {
         name: `${statefulSet}-${ordinal}:${port}`,
@@ -87,9 +87,9 @@ function createKubernetesHosting(statefulSet: string, namespace: string, port: n
         isElsewhere: false,
       };
     },
-    removal: (member, members) => {
+    describeRemoval: (member, members) => {
       const last = findHighestOrdinal(members);
-      if (ordinalOf(parseAddress(member)?.host ?? '', statefulSet) === last)
+      if (parseOrdinal(parseAddress(member)?.host ?? '', statefulSet) === last)
         return { command: formatScaleCommand(last) };
       return {
         refusal:

@@ -1,12 +1,12 @@
 /** Connects a node to its Kubernetes installation (its StatefulSet and shared Secret). */
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import type { NodeSettings } from '../config/settings-catalogue.ts';
+import type { NodeSettings } from '../config/settings.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import { KubernetesClusterInfo } from '../../platform/kubernetes/kubernetes-cluster-info.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { endProcess } from '../../platform/runtime/end-process.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 
@@ -17,7 +17,7 @@ const KUBERNETES_CALL_TIMEOUT_MS = 3_000;
 const CLUSTER_ID_POLL_MS = 1_000;
 
 /** Returns null unless the Kubernetes settings are set. */
-export async function installationOf(
+export async function loadInstallation(
   settings: NodeSettings,
   deps: { readonly clock: NodeClock; readonly random: NodeRandom; readonly log: Log; readonly meter: PromMeter },
 ): Promise<Installation | null> {
@@ -41,25 +41,25 @@ export async function installationOf(
 }
 
 /** Exits if the node's cluster ID differs from the one in the Secret, and reports members orphaned by a scale-down. */
-export function keepToInstallation(installation: Installation, node: DhtNode, clock: NodeClock, log: Log): void {
+export function monitorInstallation(installation: Installation, node: DhtNode, clock: NodeClock, log: Log): void {
   const check = (): void => {
     const { clusterId } = node.view();
     if (clusterId === null) {
       clock.after(CLUSTER_ID_POLL_MS, check);
       return;
     }
-    void installation.foreignRing(clusterId).then((mismatch) => {
+    void installation.checkClusterId(clusterId).then((mismatch) => {
       if (mismatch === null) return;
       log.error('Cluster ID does not match the Kubernetes installation', { detail: mismatch });
-      endProcess(EXIT.ERROR);
+      exitProcess(EXIT.ERROR);
     });
   };
   check();
-  node.expectMembers(() => installation.wantedMembers);
+  node.setExpectedMembers(() => installation.desiredMembers);
   installation.watchOrphans(
-    () => node.membersDown(),
+    () => node.listMemberDowntimes(),
     (names) => {
-      node.orphaned(names);
+      node.reportOrphans(names);
     },
   );
 }

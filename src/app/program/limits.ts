@@ -1,19 +1,19 @@
 /** Connection limits and inactivity timeouts for each listening port. */
-import {
-  HTTP_CONNECTIONS_DEFAULT,
-  HTTPS_CONNECTIONS_DEFAULT,
-  type NodeSettings,
-} from '../config/settings-catalogue.ts';
+import { DEFAULT_HTTP_CONNECTIONS, DEFAULT_HTTPS_CONNECTIONS, type NodeSettings } from '../config/settings.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { type ConnectionLimits, connectionLimits, openFilesMax } from '../../platform/runtime/connection-limits.ts';
+import {
+  type ConnectionLimits,
+  fitConnectionLimits,
+  getOpenFileLimit,
+} from '../../platform/runtime/connection-limits.ts';
 import type { ProgressOptions } from '../../platform/runtime/progress-watchdog.ts';
 
 /** Grace period for in-flight admin, console and probe requests at shutdown. */
 export const ADMIN_DRAIN_MS = 0;
 
 /** Enough for probes, a metrics scraper and a few operators. */
-export const ADMIN_CONNECTIONS_MAX = 256;
+export const MAX_ADMIN_CONNECTIONS = 256;
 
 /** A browser opens up to six connections per host. */
 const MAX_CONSOLE_CONNECTIONS = 256;
@@ -27,13 +27,13 @@ const MAX_HANDSHAKES = 256;
 /**
  * Thresholds for disconnecting stalled clients. The 30 s download limit matches the one for transfers between peers.
  */
-export const HTTP_PROGRESS: ProgressOptions = { intervalMs: 10_000, sentBytesMin: 10 * 1024, takingLooksMax: 3 };
+export const HTTP_PROGRESS: ProgressOptions = { intervalMs: 10_000, sentBytesMin: 10 * 1024, stalledChecksMax: 3 };
 
 /** Returns the connection limit of each port, before the open file limit is applied. */
-export function wantedConnections({ httpConnectionsMax, tlsCertFile }: NodeSettings): ConnectionLimits {
+export function getConfiguredConnectionLimits({ httpConnectionsMax, tlsCertFile }: NodeSettings): ConnectionLimits {
   return {
-    gateway: httpConnectionsMax ?? (tlsCertFile === null ? HTTP_CONNECTIONS_DEFAULT : HTTPS_CONNECTIONS_DEFAULT),
-    admin: ADMIN_CONNECTIONS_MAX,
+    gateway: httpConnectionsMax ?? (tlsCertFile === null ? DEFAULT_HTTP_CONNECTIONS : DEFAULT_HTTPS_CONNECTIONS),
+    admin: MAX_ADMIN_CONNECTIONS,
     console: MAX_CONSOLE_CONNECTIONS,
     probes: MAX_PROBE_CONNECTIONS,
     peers: NODE_TUNING.peer.acceptedConnectionsMax,
@@ -42,10 +42,10 @@ export function wantedConnections({ httpConnectionsMax, tlsCertFile }: NodeSetti
 }
 
 /** Returns the connection limit of each port, lowered to fit the open file limit. */
-export function allowedConnections(settings: NodeSettings, log: Log): ConnectionLimits {
-  const filesMax = openFilesMax();
-  const configured = wantedConnections(settings);
-  const allowed = connectionLimits(filesMax, configured);
+export function getEffectiveConnectionLimits(settings: NodeSettings, log: Log): ConnectionLimits {
+  const filesMax = getOpenFileLimit();
+  const configured = getConfiguredConnectionLimits(settings);
+  const allowed = fitConnectionLimits(filesMax, configured);
   if (allowed.gateway < configured.gateway)
     log.warn('The open file limit allows fewer client connections than --http-connections-max', {
       openFilesMax: filesMax,

@@ -16,7 +16,7 @@ interface RingNode {
  * Warns once if the node cannot reach a majority of its cluster shortly after startup. The usual cause is starting a
  * single node on the data directory of a multi-node cluster.
  */
-export function warnWhenAlone(
+export function warnIfMembersMissing(
   node: RingNode,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
   dataDirectory: string,

@@ -1,14 +1,14 @@
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import { resolve } from 'node:path';
-import type { NodeSettings } from '../config/settings-catalogue.ts';
-import { advertised } from '../config/parse-settings.ts';
-import { addressText } from '../../common/domain/node-address.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { getAdvertisedAddress } from '../config/parse-settings.ts';
+import { formatAddress } from '../../common/domain/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
-import { indexBytesMax } from '../../platform/runtime/memory-limit.ts';
+import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
 
 /** Converts user-facing settings to the options of a DhtNode. */
-export function nodeOptions(
+export function toNodeOptions(
   settings: NodeSettings,
   listenHost: string,
   transport: 'tls-psk' | 'plaintext',
@@ -17,12 +17,12 @@ export function nodeOptions(
   const { host, port, replicas, keyBits, tokens, candidates } = settings;
   return {
     address: { host, port },
-    advertise: settings.advertise === null ? null : addressText(advertised(settings)),
+    advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),
     listenHost,
     dataDirectory: resolve(settings.dataDir),
-    join: settings.join.map(addressText),
+    join: settings.join.map(formatAddress),
     bootstrapExpect: settings.bootstrapExpect,
-    isJoinOff: settings.noJoin,
+    isAutoJoinDisabled: settings.noJoin,
     ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
     zone: settings.zone,
     weight: 1,
@@ -32,7 +32,7 @@ export function nodeOptions(
     versions: { min: PROTOCOL_VERSIONS.min, max: settings.protocolMax },
     tuning: {
       ...NODE_TUNING,
-      store: { ...NODE_TUNING.store, indexBytesMax: indexBytesMax(settings.indexMemory) },
+      store: { ...NODE_TUNING.store, indexBytesMax: getIndexMemoryBudget(settings.indexMemory) },
       peer: { ...NODE_TUNING.peer, acceptedConnectionsMax },
     },
   };

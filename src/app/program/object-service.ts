@@ -1,24 +1,24 @@
 /** Builds the object, bucket and identity services that the gateway uses, on top of the node's registers. */
-import type { NodeSettings } from '../config/settings-catalogue.ts';
+import type { NodeSettings } from '../config/settings.ts';
 import { Documents } from '../../model/documents/documents.ts';
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
-import { tokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
+import { findTokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
 import type { S3Service } from '../../api/s3/s3-request.ts';
-import { ClosedRing } from '../../model/identity/closed-ring.ts';
+import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
-import { Vault } from '../../model/identity/vault.ts';
+import { Keyring } from '../../model/identity/keyring.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { DAY_MS } from '../../model/objects/lifecycle-rules.ts';
-import { ObjectStore } from '../../model/objects/object-store.ts';
+import { ObjectModel } from '../../model/objects/object-model.ts';
 import { type ClusterSecret, deriveSecret } from '../../platform/runtime/cluster-secret.ts';
-import { SWEEPER_OPTIONS } from '../../model/objects/sweeper.ts';
+import { PART_GC_OPTIONS } from '../../model/objects/garbage-collector.ts';
 
-export interface ObjectServiceDeps {
+export interface GatewayServicesDeps {
   /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
   /** Returns null if there is no secret or it has not been loaded yet. */
@@ -34,30 +34,30 @@ export interface ObjectServiceDeps {
 
 const HOUR_MS = 3600_000;
 
-export interface StoredObjects extends S3Service {
+export interface GatewayServices extends S3Service {
   readonly identities: Identities;
-  readonly closedRing: ClosedRing;
-  readonly vault: Vault;
+  readonly closedRing: AuthRequirement;
+  readonly vault: Keyring;
 }
 
-export function objectService(
+export function createGatewayServices(
   settings: NodeSettings,
-  { node, clusterSecret, tokens, clock, random, log, audit }: ObjectServiceDeps,
-): StoredObjects {
+  { node, clusterSecret, tokens, clock, random, log, audit }: GatewayServicesDeps,
+): GatewayServices {
   const registers = createLazyRegisters(node);
   const lifecycleDayMs = settings.lifecycleDay * 1000;
   const { rootAccessKey, rootSecretKey } = settings;
   const rootKey =
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
-  const sealingKeys = (): readonly Buffer[] => {
+  const wrappingKeys = (): readonly Buffer[] => {
     const secrets = clusterSecret()?.accepted ?? (rootKey === null ? [] : [Buffer.from(rootKey.secret)]);
     return secrets.map((secret) => deriveSecret(secret, 'vault'));
   };
   const documents = new Documents(registers);
-  const vault = new Vault({ documents, random: random.fork('vault'), sealingKeys });
+  const keyring = new Keyring({ documents, random: random.fork('vault'), wrappingKeys });
   const owns = (name: string): boolean => node()?.owns(name) ?? false;
   const isAlone = (): boolean => node()?.isAlone ?? false;
-  const store = new ObjectStore(
+  const store = new ObjectModel(
     {
       registers,
       clock,
@@ -65,31 +65,31 @@ export function objectService(
       log,
       owns,
       isAlone,
-      sealer: vault,
+      keyWrapper: keyring,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     {
-      sweeper: SWEEPER_OPTIONS,
-      lifecycle: { dayMs: lifecycleDayMs, walkMs: Math.min(HOUR_MS, lifecycleDayMs * (HOUR_MS / DAY_MS) * 6) },
+      garbageCollector: PART_GC_OPTIONS,
+      lifecycle: { dayMs: lifecycleDayMs, scanIntervalMs: Math.min(HOUR_MS, lifecycleDayMs * (HOUR_MS / DAY_MS) * 6) },
     },
   );
   const identities = new Identities({
     documents,
-    vault,
+    keyring,
     clock,
     random: random.fork('access keys'),
     log,
     rootKey: () => rootKey,
-    isTokenName: (name) => tokenKey(name, tokens()) !== null,
+    isTokenName: (name) => findTokenKey(name, tokens()) !== null,
   });
   return {
     store,
     identities,
-    closedRing: new ClosedRing(documents),
-    vault,
+    closedRing: new AuthRequirement(documents),
+    vault: keyring,
     region: settings.s3Region,
-    findUser: async (name) => (await identities.user(name)) ?? tokenKey(name, tokens())?.user ?? null,
-    accessKey: async (id) => tokenKey(id, tokens()) ?? (await identities.key(id)),
+    findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
+    accessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
   };
 }
 
@@ -103,7 +103,7 @@ function createLazyRegisters(node: () => DhtNode | null): ObjectService {
   return {
     put: (request) => node()?.objects.put(request) ?? notApplied,
     putStream: (request) => node()?.objects.putStream(request) ?? notApplied,
-    amend: (request) => node()?.objects.amend(request) ?? notApplied,
+    updateMetadata: (request) => node()?.objects.updateMetadata(request) ?? notApplied,
     delete: (request) => node()?.objects.delete(request) ?? notApplied,
     get: (request) => node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...notReady }),
     list: (request) => node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...notReady }),

@@ -1,28 +1,28 @@
 /** Sets up logging and process-level error handling, then runs the node. */
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import type { NodeSettings } from '../config/settings-catalogue.ts';
-import { DhtError, ERRORS } from '../../common/domain/error-catalogue.ts';
-import { addressText } from '../../common/domain/node-address.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
+import { formatAddress } from '../../common/domain/node-address.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { endProcess } from '../../platform/runtime/end-process.ts';
-import { createLogger } from '../../platform/runtime/json-log.ts';
-import { logOutput } from '../../platform/runtime/log-output.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { createLogger } from '../../platform/runtime/logger.ts';
+import { createLogSink } from '../../platform/runtime/log-output.ts';
 import { onHangUp } from '../../platform/runtime/process-signals.ts';
 import { serve } from './serve.ts';
 
 export async function runNode(settings: NodeSettings): Promise<void> {
   const isText = settings.logFormat === 'text' || (settings.logFormat === 'auto' && process.stderr.isTTY);
-  const write = logOutput((count) => {
+  const write = createLogSink((count) => {
     log.warn('Log lines were dropped because the output was full or too slow', { count });
   });
   const log: Log = createLogger(write, {
     level: settings.logLevel,
     format: isText ? 'text' : 'json',
-    fields: { node: addressText(settings) },
+    fields: { node: formatAddress(settings) },
   });
   const exitOnError = (error: unknown): void => {
     log.error('Internal error', { error: error instanceof Error ? error.stack : String(error) });
-    endProcess(EXIT.INTERNAL);
+    exitProcess(EXIT.INTERNAL);
   };
   // A full volume or a closed log reader must not terminate the node.
   process.stderr.on('error', () => undefined);
@@ -45,6 +45,6 @@ export async function runNode(settings: NodeSettings): Promise<void> {
       ...(error instanceof DhtError &&
         error.code !== 'DHT_ERR_SETTING_INVALID' && { advice: ERRORS[error.code].remedy }),
     });
-    endProcess(error.code === 'DHT_ERR_SETTING_INVALID' ? EXIT.USAGE : EXIT.ERROR);
+    exitProcess(error.code === 'DHT_ERR_SETTING_INVALID' ? EXIT.USAGE : EXIT.ERROR);
   }
 }

@@ -1,18 +1,18 @@
 /** Runs a node from startup to exit: loads credentials, opens the ports, starts the node and shuts it down. */
 import { EXIT } from '../../cli/commands/exit-code.ts';
-import type { NodeSettings } from '../config/settings-catalogue.ts';
-import { interfaces, isLoopback } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
-import type { NodeEnd } from '../../node/lifecycle/node-options.ts';
+import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { adminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
-import { endProcess } from '../../platform/runtime/end-process.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
 import { countLookups, NameResolver } from '../../platform/runtime/name-resolver.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
@@ -20,29 +20,29 @@ import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { NodeNetwork } from '../../platform/runtime/node-network.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../platform/runtime/process-signals.ts';
-import { programBuild, programVersion } from '../../platform/runtime/program-version.ts';
+import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import {
   type GatewayTokens,
-  clusterSecret,
-  gatewayTls,
-  settingFiles,
-  useTokensFile,
-  useTokensOf,
-  withRootKey,
+  loadClusterSecret,
+  watchGatewayTls,
+  createSettingFiles,
+  watchTokensFile,
+  watchInstallationTokens,
+  loadRootKey,
 } from './credentials.ts';
-import { installationOf, keepToInstallation } from './installation.ts';
-import { allowedConnections } from './limits.ts';
+import { loadInstallation, monitorInstallation } from './installation.ts';
+import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
-import { warnWhenAlone } from './missing-members.ts';
-import { nodeOptions } from './node-options.ts';
-import { objectService, type StoredObjects } from './object-service.ts';
+import { warnIfMembersMissing } from './missing-members.ts';
+import { toNodeOptions } from './node-options.ts';
+import { createGatewayServices, type GatewayServices } from './object-service.ts';
 import { openAudit, type Audit } from './audit.ts';
-import { isOpen, listening, openServers, type ServedState, type Servers } from './servers.ts';
+import { isAuthDisabled, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import { makeFirstUsers, parseFirstUsers, type FirstUser } from './first-users.ts';
-import { Stopping } from './stopping.ts';
-import { warnOfUnknownNames } from './unknown-names.ts';
+import { createInitialUsers, parseInitialUsers, type InitialUser } from './initial-users.ts';
+import { GracefulShutdown } from './graceful-shutdown.ts';
+import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 
 const READY_POLL_MS = 50;
 /** Delay before retrying the creation of initial users and buckets. */
@@ -53,31 +53,31 @@ const AUTH_POLL_MS = 30_000;
 const HEALTH_SAMPLE_MS = 200;
 const MAX_USERS_FILE_BYTES = 1024 * 1024;
 
-const INITIAL_STATE = { node: null, waitsFor: null, heldUp: null, drains: null, operatorToken: null };
+const INITIAL_STATE = { node: null, waitReason: null, blockedReason: null, drainReason: null, operatorToken: null };
 
 export async function serve(parsedSettings: NodeSettings, log: Log): Promise<void> {
-  const version = programVersion();
+  const version = readProgramVersion();
   const clock = new NodeClock();
   const random = new NodeRandom();
-  const meter = new PromMeter(programBuild());
+  const meter = new PromMeter(getBuildInfo());
   registerLoopDelayMetrics(meter);
-  const connections = allowedConnections(parsedSettings, log);
-  const files = settingFiles(parsedSettings, clock);
+  const connections = getEffectiveConnectionLimits(parsedSettings, log);
+  const files = createSettingFiles(parsedSettings, clock);
   void files.checkPermissions(log);
-  const settings = await withRootKey(parsedSettings, files);
+  const settings = await loadRootKey(parsedSettings, files);
   const initialUsers = await loadUsersFile(settings, files);
-  const tokens: GatewayTokens = { now: settings.gatewayTokensFile === null ? null : [] };
-  const areTokensLoaded = await useTokensFile(settings, { clock, files, log }, tokens);
+  const tokens: GatewayTokens = { current: settings.gatewayTokensFile === null ? null : [] };
+  const areTokensLoaded = await watchTokensFile(settings, { clock, files, log }, tokens);
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
-  const tls = await gatewayTls(settings, { clock, files, log }, (identity) => {
+  const tls = await watchGatewayTls(settings, { clock, files, log }, (identity) => {
     renewTls(identity);
   });
-  const state: ServedState = { ...INITIAL_STATE, tokens };
+  const state: ServerState = { ...INITIAL_STATE, tokens };
   let secret: ClusterSecret | null = null;
   const audit = openAudit(settings, clock, log);
-  const objects = objectService(settings, {
+  const objects = createGatewayServices(settings, {
     audit: audit?.log ?? null,
-    tokens: () => tokens.now ?? [],
+    tokens: () => tokens.current ?? [],
     node: () => state.node,
     clusterSecret: () => secret,
     clock,
@@ -96,26 +96,26 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   };
 
   // Until the node has started there is nothing to drain, so exit immediately.
-  let onSignal: (signal: string) => void = () => endProcess(EXIT.OK);
+  let onSignal: (signal: string) => void = () => exitProcess(EXIT.OK);
   onStopSignal((signal) => {
     onSignal(signal);
   });
 
-  const installation = await installationOf(settings, { clock, random, log, meter });
-  state.waitsFor = 'waiting for the cluster secret';
-  secret = await clusterSecret(settings, { files, clock, random, log }, installation);
+  const installation = await loadInstallation(settings, { clock, random, log, meter });
+  state.waitReason = 'waiting for the cluster secret';
+  secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
   if (!areTokensLoaded && installation !== null)
-    await useTokensOf(installation, settings, { clock, files, log }, tokens);
-  state.waitsFor = null;
-  if (secret !== null) state.operatorToken = adminToken(secret);
-  const bootstrapExpect = (await installation?.founderCount()) ?? settings.bootstrapExpect;
-  warnIfInsecure(settings, log, { isOpen: isOpen(settings, tokens, objects.closedRing), hasTls: tls !== null });
+    await watchInstallationTokens(installation, settings, { clock, files, log }, tokens);
+  state.waitReason = null;
+  if (secret !== null) state.operatorToken = deriveAdminToken(secret);
+  const bootstrapExpect = (await installation?.readBootstrapCount()) ?? settings.bootstrapExpect;
+  warnIfInsecure(settings, log, { isOpen: isAuthDisabled(settings, tokens, objects.closedRing), hasTls: tls !== null });
 
   const node = await startNode(
     { ...settings, bootstrapExpect },
     { clock, random, log, meter, connections, installation, secret },
     (detail) => {
-      state.heldUp = detail;
+      state.blockedReason = detail;
     },
   );
   node.setPorts(ports);
@@ -123,10 +123,10 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { clock, log });
-  if (installation !== null) keepToInstallation(installation, node, clock, log);
+  if (installation !== null) monitorInstallation(installation, node, clock, log);
   // Generate tokens even though they are unused, so that removing the other credentials later does not leave the
   // gateway unauthenticated.
-  if (!settings.kubernetesTokens) void installation?.tokens(false);
+  if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
   startBackgroundWork(
     settings,
@@ -134,17 +134,17 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
     { objects, firstUsers: initialUsers, hasSecret: secret !== null },
     { clock, log },
   );
-  const shutdown = new Stopping(settings, { clock, log, node, gateway, installation });
+  const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
-    state.drains = 'draining: the node received a stop signal';
+    state.drainReason = 'draining: the node received a stop signal';
     shutdown.begin(signal);
   };
   await exitWhenStopped(node, { installation, stopping: shutdown, servers, audit, log });
 }
 
-async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly FirstUser[]> {
+async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly InitialUser[]> {
   if (usersFile === null) return [];
-  return parseFirstUsers((await files.read(usersFile, MAX_USERS_FILE_BYTES)).toString('utf8'));
+  return parseInitialUsers((await files.read(usersFile, MAX_USERS_FILE_BYTES)).toString('utf8'));
 }
 
 /** Starts background work, and creates the configured users and buckets once the node is ready. */
@@ -155,18 +155,18 @@ function startBackgroundWork(
     objects,
     firstUsers: initialUsers,
     hasSecret,
-  }: { readonly objects: StoredObjects; readonly firstUsers: readonly FirstUser[]; readonly hasSecret: boolean },
+  }: { readonly objects: GatewayServices; readonly firstUsers: readonly InitialUser[]; readonly hasSecret: boolean },
   { clock, log }: { readonly clock: NodeClock; readonly log: Log },
 ): void {
   const { store, vault, identities, closedRing } = objects;
   const provision = async (): Promise<void> => {
-    await vault.prepare();
+    await vault.rewrap();
     if (rootAccessKey !== null)
-      await closedRing.close(rootAccessKey, async (previousId) => {
+      await closedRing.enable(rootAccessKey, async (previousId) => {
         // Other nodes need the cluster secret to decrypt the shared root key.
         if (hasSecret) await identities.shareRootKey(previousId);
       });
-    await makeFirstUsers(identities, initialUsers);
+    await createInitialUsers(identities, initialUsers);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
   };
@@ -181,7 +181,7 @@ function startBackgroundWork(
   const pollAuthMode = (): void => {
     clock.after(AUTH_POLL_MS, () => {
       closedRing
-        .look()
+        .refresh()
         .catch(() => undefined)
         .finally(pollAuthMode);
     });
@@ -194,7 +194,7 @@ function startBackgroundWork(
 
 interface ExitDeps {
   readonly installation: Installation | null;
-  readonly stopping: Stopping;
+  readonly stopping: GracefulShutdown;
   readonly servers: Servers;
   readonly audit: Audit | null;
   readonly log: Log;
@@ -212,7 +212,7 @@ async function exitWhenStopped(
   await servers.close();
   await audit?.flush();
   logExitReason(end, log);
-  endProcess(end.kind === 'stopped' || end.kind === 'left' ? EXIT.OK : EXIT.ERROR);
+  exitProcess(end.kind === 'stopped' || end.kind === 'left' ? EXIT.OK : EXIT.ERROR);
 }
 
 interface StartDeps {
@@ -242,11 +242,11 @@ function startNode(
     meter,
     loopDelayMs: () => loopDelay.take().p99Ms,
     rules: ALL_RULES,
-    mayFound: installation === null ? null : (id: NodeId) => installation.mayFound(id),
+    authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
-  const options = nodeOptions(settings, interfaces(settings).listen, transport, acceptedConnectionsMax);
-  return listening('--port', DhtNode.start(deps, options, onStartupBlocked));
+  const options = toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax);
+  return withPortHint('--port', DhtNode.start(deps, options, onStartupBlocked));
 }
 
 /** Logs when the node becomes ready, and warns about common reasons why it does not. */
@@ -256,8 +256,8 @@ function monitorStartup(
   { clock, log }: { readonly clock: NodeClock; readonly log: Log },
 ): void {
   logWhenReady(node, clock, log);
-  warnWhenAlone(node, { clock, log }, settings.dataDir);
-  warnOfUnknownNames(settings, { clock, log, resolve: (host) => new NameResolver().resolve(host) });
+  warnIfMembersMissing(node, { clock, log }, settings.dataDir);
+  warnIfHostsUnresolved(settings, { clock, log, resolve: (host) => new NameResolver().resolve(host) });
 }
 
 function warnIfInsecure(
@@ -267,7 +267,7 @@ function warnIfInsecure(
 ): void {
   if (settings.insecureTransport)
     log.warn('Traffic between nodes is neither encrypted nor authenticated', { reason: '--insecure-transport' });
-  if (isLoopback(interfaces(settings).httpListen)) return;
+  if (isLoopback(getBindInterfaces(settings).httpListen)) return;
   if (isOpen) log.warn('Gateway allows anonymous reads and writes', { reason: 'authentication is disabled' });
   else if (!hasTls) log.warn('Gateway tokens are sent unencrypted', { reason: '--tls-cert-file is not set' });
 }
@@ -278,7 +278,7 @@ function logWhenReady(node: DhtNode, clock: NodeClock, log: Log): void {
   else clock.after(READY_POLL_MS, () => logWhenReady(node, clock, log));
 }
 
-function logExitReason(end: NodeEnd, log: Log): void {
+function logExitReason(end: NodeTermination, log: Log): void {
   switch (end.kind) {
     case 'stopped':
       return log.info('Node stopped');

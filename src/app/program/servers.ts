@@ -1,20 +1,20 @@
 /** Opens the HTTP ports. They listen before the node starts, so that clients and probes get a "not ready" response. */
-import type { NodeSettings } from '../config/settings-catalogue.ts';
-import { advertised, interfaces, isLoopback } from '../config/parse-settings.ts';
-import { OBJECT_BYTES_MAX } from '../../common/domain/limits.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { getAdvertisedAddress, getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
+import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
-import { healthChecks, type HealthDeps } from '../../api/admin/health.ts';
+import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';
 import { createProbesApp } from '../../api/admin/probes-app.ts';
 import { createConsoleApp } from '../../api/console/console-app.ts';
 import { SignInLinks } from '../../api/console/sign-in-links.ts';
 import { createGatewayApp } from '../../api/gateway-app.ts';
-import { bucketOfHost } from '../../api/s3/host-bucket.ts';
-import { Access } from '../../api/http/access.ts';
-import { OWNER_TOKEN } from '../../api/http/bearer-tokens.ts';
+import { createHostBucketResolver } from '../../api/s3/host-bucket.ts';
+import { Authenticator } from '../../api/http/authenticator.ts';
+import { ADMIN_TOKEN_NAME } from '../../api/http/bearer-tokens.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import { isConsoleRequest } from '../../api/http/console-request.ts';
-import type { ClosedRing } from '../../model/identity/closed-ring.ts';
-import { rawProblem } from '../../api/http/problem.ts';
+import type { AuthRequirement } from '../../model/identity/auth-requirement.ts';
+import { encodeRawProblem } from '../../api/http/problem.ts';
 import { applyForwardedHeaders } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
@@ -24,27 +24,27 @@ import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { requestsWithin, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
-import { consolePage } from '../../platform/runtime/console-page.ts';
-import { codeOf } from '../../platform/runtime/error-code.ts';
+import { capConcurrentRequests, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
+import { readConsolePage } from '../../platform/runtime/console-page.ts';
+import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import type { GatewayTokens } from './credentials.ts';
-import { program } from './commands.ts';
-import { hostingOf } from './hosting.ts';
-import type { StoredObjects } from './object-service.ts';
+import { getProgramCommand } from './commands.ts';
+import { createHosting } from './hosting.ts';
+import type { GatewayServices } from './object-service.ts';
 import { ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
 
 /** Mutable process state that the HTTP apps read. */
-export interface ServedState {
+export interface ServerState {
   /** Null until the node has started. */
   node: DhtNode | null;
   /** The prerequisite that the process is waiting for before it starts the node, if any. */
-  waitsFor: string | null;
+  waitReason: string | null;
   /** Why the node's startup is blocked, if it is. */
-  heldUp: string | null;
+  blockedReason: string | null;
   /** Why the node is draining, if it is. */
-  drains: string | null;
+  drainReason: string | null;
   readonly tokens: GatewayTokens;
   operatorToken: string | null;
 }
@@ -56,12 +56,12 @@ type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tl
 const PREFERRED_CONSOLE_PORT = 9080;
 
 /** Whether this node serves requests without credentials. */
-export function isOpen(
+export function isAuthDisabled(
   { rootAccessKey, anonymous }: NodeSettings,
   tokens: GatewayTokens,
-  { isClosed }: Pick<ClosedRing, 'isClosed'>,
+  { isRequired }: Pick<AuthRequirement, 'isRequired'>,
 ): boolean {
-  return tokens.now === null && rootAccessKey === null && (anonymous || isClosed !== true);
+  return tokens.current === null && rootAccessKey === null && (anonymous || isRequired !== true);
 }
 
 export interface ServersDeps {
@@ -73,7 +73,7 @@ export interface ServersDeps {
   readonly version: string;
   /** Null for plain HTTP. */
   readonly tls: TlsIdentity | null;
-  readonly objects: StoredObjects;
+  readonly objects: GatewayServices;
   /** Null if auditing is off. */
   readonly audit: AuditLog | null;
 }
@@ -94,21 +94,21 @@ export interface Servers {
 /** Dependencies shared by the apps of all ports. */
 interface AppContext extends ServersDeps {
   readonly settings: NodeSettings;
-  readonly state: ServedState;
+  readonly state: ServerState;
   readonly requestIds: RequestIds;
   readonly throttle: SignInThrottle;
-  readonly hostBucket: ReturnType<typeof bucketOfHost>;
+  readonly hostBucket: ReturnType<typeof createHostBucketResolver>;
   /** The client-facing servers that have started so far. */
   readonly servers: HttpServer[];
 }
 
-export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServedState): Promise<Servers> {
+export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServerState): Promise<Servers> {
   const { connections, tls } = deps;
-  const { listen, httpListen, adminListen } = interfaces(settings);
+  const { listen, httpListen, adminListen } = getBindInterfaces(settings);
   const context = createContext(settings, deps, state);
   const apps = createApps(context, () => gateway.port);
 
-  const gateway: HttpServer = await listening(
+  const gateway: HttpServer = await withPortHint(
     '--http-port',
     startClientServer(context, apps.gateway, {
       host: httpListen,
@@ -117,7 +117,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       tls,
     }),
   );
-  const admin = await listening(
+  const admin = await withPortHint(
     '--admin-port',
     startClientServer(context, apps.admin, {
       host: adminListen,
@@ -128,7 +128,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   );
   const startConsole = (port: number): Promise<HttpServer> =>
     startClientServer(context, apps.console, { host: httpListen, port, connectionsMax: connections.console, tls });
-  const consoleServer = await listening(
+  const consoleServer = await withPortHint(
     '--console-port',
     settings.consolePort === 0
       ? startConsole(PREFERRED_CONSOLE_PORT).catch(() => startConsole(0))
@@ -136,7 +136,8 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   );
   const startProbes = (port: number): Promise<HttpServer> =>
     startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
-  const probes = settings.probePort === null ? null : await listening('--probe-port', startProbes(settings.probePort));
+  const probes =
+    settings.probePort === null ? null : await withPortHint('--probe-port', startProbes(settings.probePort));
 
   const ports = { httpPort: gateway.port, adminPort: admin.port, consolePort: consoleServer.port };
   return {
@@ -149,8 +150,8 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   };
 }
 
-function createContext(settings: NodeSettings, deps: ServersDeps, state: ServedState): AppContext {
-  const parseHostBucket = bucketOfHost(settings.s3Domain);
+function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerState): AppContext {
+  const parseHostBucket = createHostBucketResolver(settings.s3Domain);
   return {
     ...deps,
     settings,
@@ -173,24 +174,24 @@ function createAccess({
   hostBucket,
   throttle,
   servers,
-}: AppContext): Access {
+}: AppContext): Authenticator {
   const { closedRing } = objects;
-  const allowsAnonymous = (): boolean => isOpen(settings, state.tokens, closedRing);
-  return new Access(log, {
-    hosts: { own: [settings.host, advertised(settings).host], allowed: settings.allowedHosts },
+  const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, closedRing);
+  return new Authenticator(log, {
+    hosts: { own: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
     isOpen: allowsAnonymous,
-    learnsWhetherOpen: () =>
-      closedRing.isClosed === null && !settings.anonymous && allowsAnonymous() ? closedRing.look() : null,
-    gatewayTokens: () => state.tokens.now ?? [],
+    resolveAuthMode: () =>
+      closedRing.isRequired === null && !settings.anonymous && allowsAnonymous() ? closedRing.refresh() : null,
+    gatewayTokens: () => state.tokens.current ?? [],
     key: (id) => objects.accessKey(id),
     wallNow: () => clock.wallNow(),
     hostBucket,
     throttle,
     operatorToken: () => state.operatorToken,
-    isAdminExposed: !isLoopback(interfaces(settings).adminListen),
+    isAdminExposed: !isLoopback(getBindInterfaces(settings).adminListen),
     audit,
     onUser: ({ socket }, user) => {
-      for (const server of servers) server.belongsTo(socket, user);
+      for (const server of servers) server.assignToUser(socket, user);
     },
   });
 }
@@ -203,37 +204,38 @@ function createApps(
   const health: HealthDeps = {
     clock,
     node: () => state.node,
-    waitsFor: () => state.waitsFor,
-    heldUp: () => state.heldUp,
-    drains: () => state.drains,
+    waitReason: () => state.waitReason,
+    startupDelayReason: () => state.blockedReason,
+    drainReason: () => state.drainReason,
   };
   const common = { node: () => state.node, clock, log, requestIds, access: createAccess(context) };
   const gateway = createGateway(context, common.access);
   const signInLinks = new SignInLinks({ clock, random: random.fork('sign-in links') });
   const findRootKeyId = (): string | null =>
-    settings.rootAccessKey ?? (state.tokens.now?.some(({ name }) => name === OWNER_TOKEN) ? OWNER_TOKEN : null);
-  const hosting = hostingOf(settings, program(), () => state.node?.view().port ?? settings.port);
+    settings.rootAccessKey ??
+    (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
+  const hosting = createHosting(settings, getProgramCommand(), () => state.node?.view().port ?? settings.port);
   const admin = createAdminApp(
-    { ...health, ...common, metrics: meter, hosting, signInLinks, ownersKey: findRootKeyId },
+    { ...health, ...common, metrics: meter, hosting, signInLinks, adminKeyId: findRootKeyId },
     { version },
   );
   const { documents } = context.objects.store;
   const consoleApp = createConsoleApp(
     { ...common, random: random.fork('console sessions'), documents, gateway, admin, signInLinks },
     {
-      page: consolePage(),
+      page: readConsolePage(),
       publicUrl: settings.publicUrl,
       httpPort,
       isTls: context.tls !== null,
       region: settings.s3Region,
       s3Domain: settings.s3Domain,
-      isExposed: !isLoopback(interfaces(settings).httpListen),
+      isExposed: !isLoopback(getBindInterfaces(settings).httpListen),
     },
   );
-  return { gateway, admin, console: consoleApp, probes: createProbesApp(healthChecks(health)) };
+  return { gateway, admin, console: consoleApp, probes: createProbesApp(createHealthChecks(health)) };
 }
 
-function createGateway(context: AppContext, access: Access): App {
+function createGateway(context: AppContext, access: Authenticator): App {
   const { settings, state, objects, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
   const service = { ...objects, throttle };
   return createGatewayApp(
@@ -247,12 +249,12 @@ function createGateway(context: AppContext, access: Access): App {
       service: () => (state.node === null ? null : service),
       identities: () => (state.node === null ? null : objects.identities),
       // The console forwards requests to this app, so the socket may belong to either server.
-      clientOf: ({ socket }) => servers.reduce((client, server) => client || server.clientOf(socket), ''),
+      getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },
     {
-      requestsMax: requestsWithin(context.connections.gateway, settings.httpRequestsMax),
+      requestsMax: capConcurrentRequests(context.connections.gateway, settings.httpRequestsMax),
       uploadsMax: NODE_TUNING.operations.fanOutsMax,
-      objectBytesMax: OBJECT_BYTES_MAX,
+      objectBytesMax: MAX_OBJECT_BYTES,
       version: context.version,
     },
   );
@@ -274,14 +276,14 @@ function startServer({ requestIds }: AppContext, app: App, listener: Listener): 
   return HttpServer.start(app, {
     ...listener,
     progress: HTTP_PROGRESS,
-    errorAnswer: (parserCode) => rawProblem(parserCode, requestIds.next()),
+    formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
   });
 }
 
 /** Adds the name of the port's flag to an EADDRINUSE error. */
-export async function listening<T>(flag: string, start: Promise<T>): Promise<T> {
+export async function withPortHint<T>(flag: string, start: Promise<T>): Promise<T> {
   return start.catch((error: unknown) => {
-    if (error instanceof Error && codeOf(error) === 'EADDRINUSE')
+    if (error instanceof Error && getErrnoCode(error) === 'EADDRINUSE')
       error.message += `; use ${flag} to choose another port`;
     throw error;
   });

@@ -2,11 +2,11 @@
 import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
 import type { Findings } from './canary-state.ts';
 
-export const OPERATIONS = ['put', 'get', 'delete', 'list'] as const;
-export type Operation = (typeof OPERATIONS)[number];
+export const CANARY_OPERATIONS = ['put', 'get', 'delete', 'list'] as const;
+export type CanaryOperation = (typeof CANARY_OPERATIONS)[number];
 /** `ok` includes 404. `conflict` is a failed precondition. `unknown` is a write that may have been applied. */
-export const RESULTS = ['ok', 'conflict', 'unavailable', 'unknown', 'error'] as const;
-export type Result = (typeof RESULTS)[number];
+export const CANARY_RESULTS = ['ok', 'conflict', 'unavailable', 'unknown', 'error'] as const;
+export type CanaryResult = (typeof CANARY_RESULTS)[number];
 
 /** In seconds; the same buckets as the gateway's. */
 const DURATION_BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
@@ -35,7 +35,7 @@ const FINDING_METRICS: Readonly<Record<keyof Findings, readonly [name: string, h
 export interface CanaryGauges {
   /** Objects that should exist. */
   readonly objects: number;
-  readonly doubtful: number;
+  readonly anomalies: number;
   /** 1 or 0. */
   readonly usesS3: number;
   readonly unknownWrites: number;
@@ -53,7 +53,7 @@ export class CanaryMetrics {
 
   constructor(meter: Meter, readGauges: () => CanaryGauges) {
     const labelNames = ['op', 'result'];
-    const initial = OPERATIONS.flatMap((op) => RESULTS.map((result) => ({ op, result })));
+    const initial = CANARY_OPERATIONS.flatMap((op) => CANARY_RESULTS.map((result) => ({ op, result })));
     this.#operations = meter.counter({
       name: 'dht_canary_operations_total',
       help: 'Canary requests by operation and result.',
@@ -64,7 +64,7 @@ export class CanaryMetrics {
       name: 'dht_canary_operation_duration_seconds',
       help: 'Duration of canary requests, including failed ones.',
       labelNames: ['op'],
-      initial: OPERATIONS.map((op) => ({ op })),
+      initial: CANARY_OPERATIONS.map((op) => ({ op })),
       buckets: DURATION_BUCKETS,
     });
     this.#acknowledgedWrites = meter.counter({
@@ -101,7 +101,7 @@ export class CanaryMetrics {
           name: 'dht_canary_suspect_objects',
           help: 'Objects that returned an anomalous read and are being reread for confirmation.',
         }),
-        'doubtful',
+        'anomalies',
       ],
       [
         meter.gauge({ name: 'dht_canary_unknown_writes', help: 'Writes whose outcome is still unknown.' }),
@@ -123,21 +123,21 @@ export class CanaryMetrics {
     });
   }
 
-  operation(op: Operation, result: Result, durationMs: number): void {
+  recordOperation(op: CanaryOperation, result: CanaryResult, durationMs: number): void {
     this.#operations.add(1, { op, result });
     this.#durations.observe(durationMs / 1000, { op });
     if ((op === 'put' || op === 'delete') && result === 'ok') this.#acknowledgedWrites.add(1);
   }
 
-  skipped(): void {
+  recordSkip(): void {
     this.#skippedOperations.add(1);
   }
 
-  saved(isSaved: boolean): void {
+  recordSave(isSaved: boolean): void {
     this.#saves.add(1, { result: isSaved ? 'ok' : 'failed' });
   }
 
-  found(finding: keyof Findings, count: number): void {
+  recordFinding(finding: keyof Findings, count: number): void {
     this.#findings.get(finding)?.add(count);
   }
 }

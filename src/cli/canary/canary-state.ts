@@ -6,7 +6,7 @@
  * The JSON field names are part of the stored format.
  */
 import { z } from 'zod';
-import { NOTHING_KNOWN, type Expectation } from './expectation.ts';
+import { INITIAL_EXPECTATION, type Expectation } from './expectation.ts';
 
 /** Cumulative counts of consistency and durability violations. */
 export interface Findings {
@@ -51,22 +51,22 @@ export interface CanaryState {
 
 export const NO_FINDINGS: Findings = { lost: 0, stale: 0, corrupt: 0, resurrected: 0, unexpected: 0 };
 export const NO_VERSIONS: VersionHistory = { live: [], deleted: null };
-export const NEW_SLOT: SlotState = { generation: 0, expectation: NOTHING_KNOWN, history: NO_VERSIONS };
+export const NEW_SLOT: SlotState = { generation: 0, expectation: INITIAL_EXPECTATION, history: NO_VERSIONS };
 
 const FORMAT = 1;
 
 /** Returns the key of the state object. */
-export function stateName(prefix: string): string {
+export function getStateKey(prefix: string): string {
   return `${prefix}state`;
 }
 
 /** Returns the slot of a key of the form PREFIX INDEX[.GENERATION]; null for any other key. */
-export function slotIndexOf(key: string, prefix: string): number | null {
+export function parseSlotIndex(key: string, prefix: string): number | null {
   const index = key.startsWith(prefix) ? /^(\d+)(?:\.\d+)?$/.exec(key.slice(prefix.length))?.[1] : undefined;
   return index === undefined ? null : Number(index);
 }
 
-export function stateText({ seed, run, findings, slots, s3 }: CanaryState): string {
+export function serializeState({ seed, run, findings, slots, s3 }: CanaryState): string {
   return JSON.stringify({
     format: FORMAT,
     seed,
@@ -77,8 +77,8 @@ export function stateText({ seed, run, findings, slots, s3 }: CanaryState): stri
   });
 }
 
-function encodeSlot({ generation, expectation: { settled, next, pending }, history }: SlotState): readonly unknown[] {
-  const register = [generation, settled, next, pending.map(({ result, replaces }) => [result, replaces])];
+function encodeSlot({ generation, expectation: { confirmed, next, pending }, history }: SlotState): readonly unknown[] {
+  const register = [generation, confirmed, next, pending.map(({ result, replaces }) => [result, replaces])];
   const { live, deleted } = history;
   return live.length === 0 && deleted === null ? register : [...register, live.map((v) => [v.id, v.version]), deleted];
 }
@@ -95,9 +95,14 @@ const slotSchema = z
     z.array(z.tuple([z.string(), count])).optional(),
     z.string().nullable().optional(),
   ])
-  .transform(([generation, settled, next, pending, live = [], deleted = null]): SlotState => ({
+  .transform(([generation, confirmed, next, pending, live = [], deleted = null]): SlotState => ({
     generation,
-    expectation: { settled, next, pending: pending.map(([result, replaces]) => ({ result, replaces })), doubt: null },
+    expectation: {
+      confirmed,
+      next,
+      pending: pending.map(([result, replaces]) => ({ result, replaces })),
+      anomaly: null,
+    },
     history: { live: live.map(([id, version]) => ({ id, version })), deleted },
   }));
 

@@ -11,34 +11,34 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { CanaryMetrics, type Operation, type Result } from './canary-metrics.ts';
-import { CanaryRequests, type Condition, type WriteAnswer } from './canary-requests.ts';
+import { CanaryMetrics, type CanaryOperation, type CanaryResult } from './canary-metrics.ts';
+import { V1Requests, type CanaryPrecondition, type CanaryWriteResult } from './v1-requests.ts';
 import {
   NEW_SLOT,
   NO_FINDINGS,
   NO_VERSIONS,
-  slotIndexOf,
-  stateName,
+  parseSlotIndex,
+  getStateKey,
   type CanaryState,
   type Findings,
   type VersionHistory,
 } from './canary-state.ts';
 import {
   ABSENT,
-  NOTHING_KNOWN,
-  acknowledged,
-  begun,
+  INITIAL_EXPECTATION,
+  acknowledgeWrite,
+  beginWrite,
   isWritable,
-  observed,
-  PENDING_MAX,
-  refused,
-  type DoubtRules,
+  checkRead,
+  MAX_PENDING_WRITES,
+  discardWrite,
+  type AnomalyThresholds,
   type Expectation,
 } from './expectation.ts';
-import { digestHeader, payload, sizeOf, versionIn } from './payload.ts';
+import { formatContentDigest, generatePayload, choosePayloadSize, verifyPayload } from './payload.ts';
 import { PART_BYTES_MIN } from './s3-client.ts';
 import { S3Requests, type S3RequestOptions } from './s3-requests.ts';
-import { StateKeeper, type Saved } from './state-keeper.ts';
+import { CanaryStateStore, type StateSaveResult } from './state-store.ts';
 import { addVersion, VersionAuditor } from './version-auditor.ts';
 
 /** `auto` uses S3, and falls back to /v1 if the gateway rejects the bucket setup. */
@@ -63,14 +63,14 @@ export interface CanaryDeps {
   readonly http: HttpClient;
   readonly meter: Meter;
   /** Logs one line. */
-  readonly note: (line: string) => void;
+  readonly log: (line: string) => void;
 }
 
 const MAX_IN_FLIGHT = 16;
 const LOAD_RETRY_MS = 1000;
 /** Delay before rereading an object with an anomaly, so that in-flight writes can finish. */
 const REREAD_DELAY_MS = 500;
-const ANOMALY_THRESHOLDS: DoubtRules = { readsMin: 5, forMs: 10_000 };
+const ANOMALY_THRESHOLDS: AnomalyThresholds = { minReads: 5, minDurationMs: 10_000 };
 const RUN_ID_BYTES = 8;
 /** Share of operations that are writes or audits. The rest are reads. */
 const WRITE_PERCENT = 40;
@@ -107,9 +107,9 @@ interface Slot {
 export class Canary {
   readonly #deps: CanaryDeps;
   readonly #options: CanaryOptions;
-  readonly #requests: CanaryRequests;
+  readonly #requests: V1Requests;
   readonly #metrics: CanaryMetrics;
-  readonly #stateStore: StateKeeper;
+  readonly #stateStore: CanaryStateStore;
   readonly #runId: string;
   readonly #startedAt: number;
   readonly #ended = Promise.withResolvers<'stopped' | 'superseded'>();
@@ -131,14 +131,15 @@ export class Canary {
     this.#seed = options.seed;
     this.#runId = deps.random.hex(RUN_ID_BYTES);
     this.#startedAt = deps.clock.wallNow() / 1000;
-    this.#requests = new CanaryRequests({ ...deps, random: deps.random.fork('gateway') }, options);
-    this.#stateStore = new StateKeeper(this.#requests, stateName(options.prefix), this.#runId, () =>
+    this.#requests = new V1Requests({ ...deps, random: deps.random.fork('gateway') }, options);
+    this.#stateStore = new CanaryStateStore(this.#requests, getStateKey(options.prefix), this.#runId, () =>
       this.#snapshotState(),
     );
     this.#metrics = new CanaryMetrics(deps.meter, () => ({
-      objects: this.#slots.filter(({ expectation: { settled } }) => settled !== null && settled !== ABSENT).length,
+      objects: this.#slots.filter(({ expectation: { confirmed } }) => confirmed !== null && confirmed !== ABSENT)
+        .length,
       usesS3: Number(this.#s3 !== null),
-      doubtful: this.#slots.filter(({ expectation }) => expectation.doubt !== null).length,
+      anomalies: this.#slots.filter(({ expectation }) => expectation.anomaly !== null).length,
       unknownWrites: this.#slots.reduce((sum, { expectation }) => sum + expectation.pending.length, 0),
       oldestVerified: this.#slots.reduce(
         (oldest, { verifiedAt }) => Math.min(oldest, verifiedAt === 0 ? this.#startedAt : verifiedAt),
@@ -192,11 +193,11 @@ export class Canary {
     // This save fences any earlier canary that is still running: its next save fails, so it cannot write.
     if ((await this.#stateStore.save()) !== 'ok') return this.#scheduleReload('cannot save the canary state');
     for (const [finding, total] of Object.entries(this.#findings) as [keyof Findings, number][])
-      this.#metrics.found(finding, total);
-    if (loadResult.kind === 'unreadable') this.#reportFinding('corrupt', 1, stateName(prefix));
+      this.#metrics.recordFinding(finding, total);
+    if (loadResult.kind === 'unreadable') this.#reportFinding('corrupt', 1, getStateKey(prefix));
     const signing = this.#s3?.requests.isSigned === false ? ', unsigned because the token has no name' : '';
     const target = this.#s3 === null ? 'over /v1' : `in S3 bucket ${bucket}${signing}`;
-    this.#deps.note(`${slots.length === 0 ? 'starting' : 'resuming'} with ${count} objects under ${prefix} ${target}`);
+    this.#deps.log(`${slots.length === 0 ? 'starting' : 'resuming'} with ${count} objects under ${prefix} ${target}`);
     this.#tick();
   }
 
@@ -210,15 +211,15 @@ export class Canary {
     if (result.kind !== 'ok') {
       const reason = `cannot set up versioned bucket ${bucket} (${result.reason})`;
       if (api === 's3' || result.kind !== 'rejected' || result.code === 'RequestTimeTooSkewed') return reason;
-      this.#deps.note(`WARNING: ${reason}; falling back to /v1, so S3 is not checked`);
+      this.#deps.log(`WARNING: ${reason}; falling back to /v1, so S3 is not checked`);
       return null;
     }
     const auditor = new VersionAuditor({
       requests,
-      decode: (key, body) => versionIn(body, this.#seed, key),
+      decode: (key, body) => verifyPayload(body, this.#seed, key),
       report: (finding, subject) => this.#reportFinding(finding, 1, subject),
       save: async () => (await this.#save()) === 'ok' && !this.#isStopping,
-      timed: (op, send, toResult) => this.#measure(op, send, toResult),
+      measure: (op, send, toResult) => this.#measure(op, send, toResult),
     });
     this.#s3 = { requests, auditor };
     return null;
@@ -227,7 +228,7 @@ export class Canary {
   #scheduleReload(reason: string): void {
     if (this.#isStopping) return;
     const hint = reason === 'DHT_ERR_UNAUTHORIZED' ? '; check DHT_TOKEN, DHT_TOKEN_FILE or --token-file' : '';
-    this.#deps.note(`waiting for the cluster: ${reason}${hint}`);
+    this.#deps.log(`waiting for the cluster: ${reason}${hint}`);
     this.#timer = this.#deps.clock.after(LOAD_RETRY_MS, () => void this.#load());
   }
 
@@ -235,7 +236,7 @@ export class Canary {
     if (this.#isStopping) return;
     this.#timer = this.#deps.clock.after(1000 / this.#options.rate, () => this.#tick());
     if (this.#inFlight >= MAX_IN_FLIGHT) {
-      this.#metrics.skipped();
+      this.#metrics.recordSkip();
       return;
     }
     if (this.#s3 !== null && this.#deps.clock.monotonicNow() >= this.#nextGcAtMs)
@@ -263,7 +264,7 @@ export class Canary {
     const { prefix } = this.#options;
     this.#nextGcAtMs = Infinity;
     await auditor.collectGarbage(prefix, (key) => {
-      const slot = this.#slots[slotIndexOf(key, prefix) ?? -1];
+      const slot = this.#slots[parseSlotIndex(key, prefix) ?? -1];
       if (slot === undefined || slot.isBusy) return 'ignore';
       return key === this.#getKey(slot) ? 'current' : 'retired';
     });
@@ -278,7 +279,7 @@ export class Canary {
   #chooseNextStep(): { readonly kind: 'read' | 'write'; readonly slot: Slot } | null {
     const now = this.#deps.clock.monotonicNow();
     const idle = this.#slots.filter(({ isBusy, notBeforeMs }) => !isBusy && now >= notBeforeMs);
-    const anomalousSlot = idle.find(({ expectation }) => expectation.doubt !== null);
+    const anomalousSlot = idle.find(({ expectation }) => expectation.anomaly !== null);
     if (anomalousSlot !== undefined) return { kind: 'read', slot: anomalousSlot };
     if (this.#deps.random.below(100) < WRITE_PERCENT) {
       const writable = idle.filter(({ expectation, isFresh }) => isFresh && isWritable(expectation));
@@ -305,14 +306,14 @@ export class Canary {
     const now = clock.monotonicNow();
     slot.readAtMs = now;
     if (response.kind === 'unavailable' || response.kind === 'error') return;
-    const observedVersion = response.kind === 'absent' ? ABSENT : versionIn(response.body, this.#seed, name);
+    const observedVersion = response.kind === 'absent' ? ABSENT : verifyPayload(response.body, this.#seed, name);
     if (observedVersion === null) {
       if (!slot.isCorrupt) this.#reportFinding('corrupt', 1, name);
       slot.isCorrupt = true;
       return;
     }
     slot.isCorrupt = false;
-    const { expectation, verdict: check } = observed(slot.expectation, observedVersion, now, ANOMALY_THRESHOLDS);
+    const { expectation, verdict: check } = checkRead(slot.expectation, observedVersion, now, ANOMALY_THRESHOLDS);
     slot.expectation = expectation;
     slot.etag = response.kind === 'absent' ? null : response.etag;
     slot.isFresh = true;
@@ -335,19 +336,19 @@ export class Canary {
     }
     slot.history = addVersion(slot.history, response.versionId, observedVersion);
     slot.verifiedAt = clock.wallNow() / 1000;
-    if (expectation.pending.length >= PENDING_MAX) await this.#rotateKey(slot, name);
+    if (expectation.pending.length >= MAX_PENDING_WRITES) await this.#rotateKey(slot, name);
   }
 
   async #write(slot: Slot): Promise<void> {
     const name = this.#getKey(slot);
-    const isDelete = slot.expectation.settled !== ABSENT && this.#deps.random.below(100) < DELETE_PERCENT;
-    const { expectation, write } = begun(slot.expectation, isDelete ? 'delete' : 'store');
-    const condition: Condition = slot.etag === null ? { kind: 'absent' } : { kind: 'etag', etag: slot.etag };
+    const isDelete = slot.expectation.confirmed !== ABSENT && this.#deps.random.below(100) < DELETE_PERCENT;
+    const { expectation, write } = beginWrite(slot.expectation, isDelete ? 'delete' : 'store');
+    const condition: CanaryPrecondition = slot.etag === null ? { kind: 'absent' } : { kind: 'etag', etag: slot.etag };
     slot.expectation = expectation;
     const saveResult = await this.#save();
     if (saveResult !== 'ok' || this.#isStopping) {
       // The write was never sent.
-      slot.expectation = refused(slot.expectation, write);
+      slot.expectation = discardWrite(slot.expectation, write);
       return;
     }
     slot.writesSinceAudit += 1;
@@ -360,7 +361,7 @@ export class Canary {
       : await this.#measure('put', () => this.#put(slot, write.result, condition), toWriteLabel);
     switch (response.kind) {
       case 'ok':
-        slot.expectation = acknowledged(slot.expectation, write);
+        slot.expectation = acknowledgeWrite(slot.expectation, write);
         slot.etag = isDelete ? null : response.etag;
         slot.history = addVersion(slot.history, response.versionId, write.result);
         return;
@@ -370,20 +371,23 @@ export class Canary {
       case 'conflict':
       case 'error':
         slot.isFresh = false;
-        slot.expectation = refused(slot.expectation, write);
+        slot.expectation = discardWrite(slot.expectation, write);
         return;
       case 'unavailable':
-        slot.expectation = refused(slot.expectation, write);
+        slot.expectation = discardWrite(slot.expectation, write);
         return;
     }
   }
 
-  #put(slot: Slot, version: number, condition: Condition): Promise<WriteAnswer> {
+  #put(slot: Slot, version: number, condition: CanaryPrecondition): Promise<CanaryWriteResult> {
     const name = { seed: this.#seed, object: this.#getKey(slot), version };
     const hasTwoParts = this.#s3 !== null && slot.index === 0 && version % TWO_PART_INTERVAL === 0;
-    const body = payload(name, sizeOf(name, this.#options.sizeMax) + (hasTwoParts ? PART_BYTES_MIN : 0));
+    const body = generatePayload(
+      name,
+      choosePayloadSize(name, this.#options.sizeMax) + (hasTwoParts ? PART_BYTES_MIN : 0),
+    );
     return this.#s3 === null
-      ? this.#requests.store(name.object, body, digestHeader(body), condition)
+      ? this.#requests.put(name.object, body, formatContentDigest(body), condition)
       : this.#s3.requests.put(name.object, body, condition, version % MULTIPART_INTERVAL === 0);
   }
 
@@ -395,7 +399,7 @@ export class Canary {
   async #rotateKey(slot: Slot, oldKey: string): Promise<void> {
     const { generation, expectation, history, etag } = slot;
     slot.generation += 1;
-    slot.expectation = NOTHING_KNOWN;
+    slot.expectation = INITIAL_EXPECTATION;
     slot.history = NO_VERSIONS;
     slot.isFresh = false;
     if ((await this.#save()) !== 'ok') {
@@ -408,25 +412,25 @@ export class Canary {
     }
   }
 
-  async #save(): Promise<Saved> {
+  async #save(): Promise<StateSaveResult> {
     const saveResult = await this.#stateStore.save();
-    this.#metrics.saved(saveResult === 'ok');
+    this.#metrics.recordSave(saveResult === 'ok');
     if (saveResult === 'superseded') this.#shutDown('superseded');
     return saveResult;
   }
 
-  async #measure<T>(op: Operation, send: () => Promise<T>, toResult: (response: T) => Result): Promise<T> {
+  async #measure<T>(op: CanaryOperation, send: () => Promise<T>, toResult: (response: T) => CanaryResult): Promise<T> {
     const { clock } = this.#deps;
     const startedAt = clock.monotonicNow();
     const response = await send();
-    this.#metrics.operation(op, toResult(response), elapsedMs(startedAt, clock.monotonicNow()));
+    this.#metrics.recordOperation(op, toResult(response), elapsedMs(startedAt, clock.monotonicNow()));
     return response;
   }
 
   #reportFinding(finding: keyof Findings, count: number, name: string): void {
-    this.#deps.note(`FOUND ${finding}: ${name}`);
+    this.#deps.log(`FOUND ${finding}: ${name}`);
     this.#findings = { ...this.#findings, [finding]: this.#findings[finding] + count };
-    this.#metrics.found(finding, count);
+    this.#metrics.recordFinding(finding, count);
     void this.#save();
   }
 
@@ -452,6 +456,6 @@ export class Canary {
   }
 }
 
-function toWriteLabel({ kind }: WriteAnswer): Result {
+function toWriteLabel({ kind }: CanaryWriteResult): CanaryResult {
   return kind;
 }

@@ -13,18 +13,18 @@
  */
 
 /** Per-object version number, starting at 1. */
-export type Version = number;
-export const ABSENT: Version = 0;
+export type CanaryVersion = number;
+export const ABSENT: CanaryVersion = 0;
 
 /** A conditional write. It is a delete if `result` is ABSENT, and a create if `replaces` is ABSENT. */
-export interface Write {
-  readonly result: Version;
-  readonly replaces: Version;
+export interface CanaryWrite {
+  readonly result: CanaryVersion;
+  readonly replaces: CanaryVersion;
 }
 
 /** Consecutive anomalous reads since the last valid one. */
 interface Anomaly {
-  readonly seen: Version;
+  readonly seen: CanaryVersion;
   readonly reads: number;
   /** Monotonic time of the first anomalous read. */
   readonly sinceMs: number;
@@ -32,19 +32,19 @@ interface Anomaly {
 
 export interface Expectation {
   /** The last acknowledged or read version. If null, the first read is accepted as is. */
-  readonly settled: Version | null;
+  readonly confirmed: CanaryVersion | null;
   /** Writes that are in flight or have an unknown outcome. */
-  readonly pending: readonly Write[];
+  readonly pending: readonly CanaryWrite[];
   /** The version number of the next write. */
-  readonly next: Version;
-  readonly doubt: Anomaly | null;
+  readonly next: CanaryVersion;
+  readonly anomaly: Anomaly | null;
 }
 
 /**
  * `anomalous`: not yet confirmed. `stale`: `reads` anomalous reads were followed by a valid one. `unexpected`: this
  * canary never wrote the version.
  */
-export type Verdict =
+export type ReadCheck =
   | { readonly kind: 'expected' }
   | { readonly kind: 'anomalous' }
   | { readonly kind: 'stale'; readonly reads: number }
@@ -52,33 +52,33 @@ export type Verdict =
   | { readonly kind: 'resurrected' }
   | { readonly kind: 'unexpected' };
 
-export interface DoubtRules {
+export interface AnomalyThresholds {
   /** An anomaly is confirmed after at least this many reads spanning at least `minDurationMs`. */
-  readonly readsMin: number;
-  readonly forMs: number;
+  readonly minReads: number;
+  readonly minDurationMs: number;
 }
 
-export const PENDING_MAX = 4;
-export const NOTHING_KNOWN: Expectation = { settled: null, pending: [], next: 1, doubt: null };
+export const MAX_PENDING_WRITES = 4;
+export const INITIAL_EXPECTATION: Expectation = { confirmed: null, pending: [], next: 1, anomaly: null };
 
 /** Whether the current version is known and another pending write is allowed. */
-export function isWritable({ settled, pending, doubt }: Expectation): boolean {
-  return settled !== null && doubt === null && pending.length < PENDING_MAX;
+export function isWritable({ confirmed, pending, anomaly }: Expectation): boolean {
+  return confirmed !== null && anomaly === null && pending.length < MAX_PENDING_WRITES;
 }
 
 /** Returns the versions that a read may return, or null if any version is valid. */
-export function possible({ settled, pending }: Expectation): ReadonlySet<Version> | null {
-  return settled === null ? null : findReachableVersions(settled, pending);
+export function getValidVersions({ confirmed, pending }: Expectation): ReadonlySet<CanaryVersion> | null {
+  return confirmed === null ? null : findReachableVersions(confirmed, pending);
 }
 
 /** Records a pending write. Call this before the write is sent. */
-export function begun(
+export function beginWrite(
   expectation: Expectation,
   kind: 'store' | 'delete',
-): { readonly expectation: Expectation; readonly write: Write } {
-  const { settled, pending, next } = expectation;
-  if (settled === null) throw new Error('Cannot write before the current version is known.');
-  const write = { result: kind === 'delete' ? ABSENT : next, replaces: settled };
+): { readonly expectation: Expectation; readonly write: CanaryWrite } {
+  const { confirmed, pending, next } = expectation;
+  if (confirmed === null) throw new Error('Cannot write before the current version is known.');
+  const write = { result: kind === 'delete' ? ABSENT : next, replaces: confirmed };
   return {
     expectation: { ...expectation, pending: [...pending, write], next: kind === 'delete' ? next : next + 1 },
     write,
@@ -86,60 +86,68 @@ export function begun(
 }
 
 /** Records an acknowledged write. Pending writes that were conditional on the replaced version can no longer apply. */
-export function acknowledged(expectation: Expectation, write: Write): Expectation {
+export function acknowledgeWrite(expectation: Expectation, write: CanaryWrite): Expectation {
   return confirmVersion(expectation, removeWrite(expectation.pending, write), write.result);
 }
 
 /** Records a write that was definitely not applied. Only a read can confirm the current version. */
-export function refused(expectation: Expectation, write: Write): Expectation {
+export function discardWrite(expectation: Expectation, write: CanaryWrite): Expectation {
   return { ...expectation, pending: removeWrite(expectation.pending, write) };
 }
 
 /** Checks a read against the model. The canary must have no write to this object in flight. */
-export function observed(
+export function checkRead(
   expectation: Expectation,
-  version: Version,
+  version: CanaryVersion,
   nowMs: number,
-  thresholds: DoubtRules,
-): { readonly expectation: Expectation; readonly verdict: Verdict } {
-  const { settled, pending, next, doubt } = expectation;
-  const validVersions = possible(expectation);
+  thresholds: AnomalyThresholds,
+): { readonly expectation: Expectation; readonly verdict: ReadCheck } {
+  const { confirmed, pending, next, anomaly } = expectation;
+  const validVersions = getValidVersions(expectation);
   if (version >= next) {
     // The object is newer than the model: either the state was rolled back or there is a second writer.
     const advanced = { ...expectation, next: version + 1 };
     return {
       expectation: confirmVersion(advanced, pending, version),
-      verdict: { kind: settled === null ? 'expected' : 'unexpected' },
+      verdict: { kind: confirmed === null ? 'expected' : 'unexpected' },
     };
   }
   if (validVersions === null || validVersions.has(version)) {
     return {
       expectation: confirmVersion(expectation, removeAppliedWrites(pending, version), version),
-      verdict: doubt === null ? { kind: 'expected' } : { kind: 'stale', reads: doubt.reads },
+      verdict: anomaly === null ? { kind: 'expected' } : { kind: 'stale', reads: anomaly.reads },
     };
   }
-  const updatedAnomaly: Anomaly = { seen: version, reads: (doubt?.reads ?? 0) + 1, sinceMs: doubt?.sinceMs ?? nowMs };
-  if (updatedAnomaly.reads < thresholds.readsMin || nowMs - updatedAnomaly.sinceMs < thresholds.forMs)
-    return { expectation: { ...expectation, doubt: updatedAnomaly }, verdict: { kind: 'anomalous' } };
+  const updatedAnomaly: Anomaly = {
+    seen: version,
+    reads: (anomaly?.reads ?? 0) + 1,
+    sinceMs: anomaly?.sinceMs ?? nowMs,
+  };
+  if (updatedAnomaly.reads < thresholds.minReads || nowMs - updatedAnomaly.sinceMs < thresholds.minDurationMs)
+    return { expectation: { ...expectation, anomaly: updatedAnomaly }, verdict: { kind: 'anomalous' } };
   // Adopt the observed version, so that the violation is counted only once.
   return {
     expectation: confirmVersion(expectation, pending, version),
-    verdict: { kind: settled === ABSENT ? 'resurrected' : 'lost' },
+    verdict: { kind: confirmed === ABSENT ? 'resurrected' : 'lost' },
   };
 }
 
-function confirmVersion(expectation: Expectation, pending: readonly Write[], settled: Version): Expectation {
-  const validVersions = findReachableVersions(settled, pending);
+function confirmVersion(
+  expectation: Expectation,
+  pending: readonly CanaryWrite[],
+  confirmed: CanaryVersion,
+): Expectation {
+  const validVersions = findReachableVersions(confirmed, pending);
   // A replaced version cannot become current again, but absence can recur.
   return {
     ...expectation,
-    settled,
-    doubt: null,
+    confirmed,
+    anomaly: null,
     pending: pending.filter(({ replaces }) => replaces === ABSENT || validVersions.has(replaces)),
   };
 }
 
-function findReachableVersions(from: Version, pending: readonly Write[]): ReadonlySet<Version> {
+function findReachableVersions(from: CanaryVersion, pending: readonly CanaryWrite[]): ReadonlySet<CanaryVersion> {
   const versions = new Set([from]);
   for (let previousSize = 0; previousSize < versions.size;) {
     previousSize = versions.size;
@@ -149,12 +157,12 @@ function findReachableVersions(from: Version, pending: readonly Write[]): Readon
 }
 
 /** Removes the chain of pending writes that must have been applied to produce `version`. */
-function removeAppliedWrites(pending: readonly Write[], version: Version): readonly Write[] {
+function removeAppliedWrites(pending: readonly CanaryWrite[], version: CanaryVersion): readonly CanaryWrite[] {
   const last = version === ABSENT ? undefined : pending.find(({ result }) => result === version);
   return last === undefined ? pending : removeAppliedWrites(removeWrite(pending, last), last.replaces);
 }
 
-function removeWrite(pending: readonly Write[], write: Write): readonly Write[] {
+function removeWrite(pending: readonly CanaryWrite[], write: CanaryWrite): readonly CanaryWrite[] {
   // Compare by identity, because two deletes of the same version are structurally equal.
   return pending.filter((candidate) => candidate !== write);
 }

@@ -5,7 +5,7 @@
  */
 import { createHash, hash } from 'node:crypto';
 
-export interface PayloadName {
+export interface PayloadId {
   /** Distinguishes the contents of different canaries. */
   readonly seed: string;
   /** The object key. */
@@ -17,7 +17,7 @@ const HEADER_PATTERN = /^dht-canary ([0-9a-f]{1,64}) (\S{1,200}) (\d{1,15}) (\d{
 const MAX_HEADER_BYTES = 320;
 
 /** Generates a body of `size` bytes, or only the header line if that is longer. */
-export function payload({ seed, object, version }: PayloadName, size: number): Buffer {
+export function generatePayload({ seed, object, version }: PayloadId, size: number): Buffer {
   const line = Buffer.from(`dht-canary ${seed} ${object} ${version} ${size}\n`);
   const fillerBytes = Math.max(0, size - line.length);
   if (fillerBytes === 0) return line;
@@ -25,20 +25,20 @@ export function payload({ seed, object, version }: PayloadName, size: number): B
 }
 
 /** Verifies a body and returns its version, or null if it is corrupt or belongs to another object. */
-export function versionIn(body: Buffer, seed: string, object: string): number | null {
+export function verifyPayload(body: Buffer, seed: string, object: string): number | null {
   const [, foundSeed, foundObject, version, size] =
     HEADER_PATTERN.exec(body.toString('latin1', 0, MAX_HEADER_BYTES)) ?? [];
   if (foundSeed !== seed || foundObject !== object) return null;
   const id = { seed, object, version: Number(version) };
   // The size field may itself be corrupt, so never generate more bytes than were read.
-  return Number(size) <= body.length && payload(id, Number(size)).equals(body) ? id.version : null;
+  return Number(size) <= body.length && generatePayload(id, Number(size)).equals(body) ? id.version : null;
 }
 
 /**
  * Returns a deterministic size. Most are small and one in eight ranges up to `sizeMax`, which covers both inline and
  * streamed bodies.
  */
-export function sizeOf({ seed, object, version }: PayloadName, sizeMax: number): number {
+export function choosePayloadSize({ seed, object, version }: PayloadId, sizeMax: number): number {
   const sample = Number.parseInt(hash('sha256', `${seed} ${object} ${version}`, 'hex').slice(0, 8), 16);
   const limit = sample % 8 === 0 ? sizeMax : Math.min(sizeMax, MAX_SMALL_BODY_BYTES);
   return 1 + (Math.floor(sample / 8) % limit);
@@ -47,6 +47,6 @@ export function sizeOf({ seed, object, version }: PayloadName, sizeMax: number):
 const MAX_SMALL_BODY_BYTES = 16 * 1024;
 
 /** Formats a Content-Digest header value (RFC 9530). */
-export function digestHeader(body: Buffer): string {
+export function formatContentDigest(body: Buffer): string {
   return `sha-256=:${hash('sha256', body, 'base64')}:`;
 }

@@ -6,7 +6,7 @@
  */
 import aws4 from 'aws4';
 import sax from 'sax';
-import { NoAnswer, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
+import { NoResponseError, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
 
 /** Minimum size in bytes of every part of a multipart upload except the last. */
 export const PART_BYTES_MIN = 5 * 2 ** 20;
@@ -253,7 +253,7 @@ export class S3Client {
     try {
       response = await send(request);
     } catch (error) {
-      if (!(error instanceof NoAnswer)) throw error;
+      if (!(error instanceof NoResponseError)) throw error;
       return { kind: error.mayHaveArrived ? 'unknown' : 'unsent', code: null, reason: error.message };
     }
     if (response.status < 300) return { kind: 'ok', response };

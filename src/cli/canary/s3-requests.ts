@@ -3,15 +3,15 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { Random } from '../../common/ports/random.ts';
 import {
-  headersOf,
-  type Condition,
-  type ReadAnswer,
-  type RequestOptions,
-  type WriteAnswer,
-} from './canary-requests.ts';
+  toPreconditionHeaders,
+  type CanaryPrecondition,
+  type CanaryReadResult,
+  type CanaryRequestOptions,
+  type CanaryWriteResult,
+} from './v1-requests.ts';
 import { S3Client, type S3Credential, type S3Failure, type S3WriteResult } from './s3-client.ts';
 
-export interface S3RequestOptions extends RequestOptions {
+export interface S3RequestOptions extends CanaryRequestOptions {
   readonly bucket: string;
 }
 
@@ -35,7 +35,7 @@ export class S3Requests {
   }
 
   /** Reads the current version, or the given one. */
-  async read(key: string, versionId: string | null = null): Promise<ReadAnswer> {
+  async read(key: string, versionId: string | null = null): Promise<CanaryReadResult> {
     const result = await this.client.getObject(key, versionId);
     if (result.kind === 'ok') return { ...result, kind: 'body' };
     if (result.kind === 'absent') return result;
@@ -43,29 +43,34 @@ export class S3Requests {
     return { kind: result.kind === 'rejected' ? 'error' : 'unavailable', reason: result.reason };
   }
 
-  async put(key: string, body: Buffer, condition: Condition, isMultipart: boolean): Promise<WriteAnswer> {
-    if (!isMultipart) return toWriteResult(await this.client.putObject(key, body, headersOf(condition)));
+  async put(
+    key: string,
+    body: Buffer,
+    condition: CanaryPrecondition,
+    isMultipart: boolean,
+  ): Promise<CanaryWriteResult> {
+    if (!isMultipart) return toWriteResult(await this.client.putObject(key, body, toPreconditionHeaders(condition)));
     const upload = await this.client.stageUpload(key, body);
     return toWriteResult(
-      upload.kind === 'ok' ? await this.client.completeUpload(upload, headersOf(condition)) : upload,
+      upload.kind === 'ok' ? await this.client.completeUpload(upload, toPreconditionHeaders(condition)) : upload,
     );
   }
 
-  async remove(key: string, condition: Condition): Promise<WriteAnswer> {
-    const result = await this.client.deleteObject(key, headersOf(condition));
+  async remove(key: string, condition: CanaryPrecondition): Promise<CanaryWriteResult> {
+    const result = await this.client.deleteObject(key, toPreconditionHeaders(condition));
     // Success without a delete marker means that there was nothing for the condition to match.
     return result.kind === 'ok' && result.versionId === null ? { kind: 'conflict' } : toWriteResult(result);
   }
 }
 
 /** Maps a failed request to its `result` label. */
-export function failureResult({ kind }: S3Failure): 'error' | 'unavailable' | 'unknown' {
+export function toFailureLabel({ kind }: S3Failure): 'error' | 'unavailable' | 'unknown' {
   return ({ rejected: 'error', unsent: 'unavailable', unknown: 'unknown' } as const)[kind];
 }
 
-function toWriteResult(result: S3WriteResult): WriteAnswer {
+function toWriteResult(result: S3WriteResult): CanaryWriteResult {
   if (result.kind === 'ok' || result.kind === 'conflict') return result;
-  return { kind: failureResult(result), reason: result.reason };
+  return { kind: toFailureLabel(result), reason: result.reason };
 }
 
 /** Both NAME:TOKEN and KEY:SECRET can sign requests. A cluster with authentication disabled accepts any key. */

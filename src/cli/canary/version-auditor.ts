@@ -4,11 +4,11 @@
  * Each version is checked twice, in ListObjectVersions and by GetObject. It is lost (or resurrected) if both are
  * wrong; if only one is, that response was stale.
  */
-import type { Operation, Result } from './canary-metrics.ts';
+import type { CanaryOperation, CanaryResult } from './canary-metrics.ts';
 import type { Findings, KnownVersion, VersionHistory } from './canary-state.ts';
 import { ABSENT } from './expectation.ts';
 import type { ObjectVersion, S3Result } from './s3-client.ts';
-import { failureResult, type S3Requests } from './s3-requests.ts';
+import { toFailureLabel, type S3Requests } from './s3-requests.ts';
 
 /** Versions of a key that an audit keeps: the current one and one noncurrent. */
 const RETAINED_VERSIONS = 2;
@@ -20,7 +20,11 @@ export interface AuditorDeps {
   readonly report: (finding: keyof Findings, subject: string) => void;
   /** Saves the canary's state. False if that failed or another canary has taken over. */
   readonly save: () => Promise<boolean>;
-  readonly timed: <T>(op: Operation, send: () => Promise<T>, toResult: (response: T) => Result) => Promise<T>;
+  readonly measure: <T>(
+    op: CanaryOperation,
+    send: () => Promise<T>,
+    toResult: (response: T) => CanaryResult,
+  ) => Promise<T>;
 }
 
 export class VersionAuditor {
@@ -68,9 +72,9 @@ export class VersionAuditor {
    * @param classifyKey - Returns 'ignore' for a key that is not this canary's or has a request in flight.
    */
   async collectGarbage(prefix: string, classifyKey: (key: string) => 'current' | 'retired' | 'ignore'): Promise<void> {
-    const { requests, timed, save } = this.#deps;
+    const { requests, measure, save } = this.#deps;
     const retired = (await this.#listVersions(prefix))?.filter(({ key }) => classifyKey(key) === 'retired') ?? [];
-    const listing = await timed('list', () => requests.client.listUploads(prefix), toReadLabel);
+    const listing = await measure('list', () => requests.client.listUploads(prefix), toReadLabel);
     const abandoned = listing.kind === 'ok' ? listing.uploads.filter(({ key }) => classifyKey(key) !== 'ignore') : [];
     // A successful save after the listings proves that they contain nothing written by a newer canary.
     if (retired.length + abandoned.length === 0 || !(await save())) return;
@@ -112,8 +116,8 @@ export class VersionAuditor {
 
   /** Returns the version number in the body, or ABSENT for a delete marker. */
   async #readVersion(key: string, id: string): Promise<number | 'corrupt' | 'missing' | 'unavailable'> {
-    const { requests, timed, decode } = this.#deps;
-    const read = await timed(
+    const { requests, measure, decode } = this.#deps;
+    const read = await measure(
       'get',
       () => requests.read(key, id),
       ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
@@ -124,13 +128,17 @@ export class VersionAuditor {
   }
 
   async #listVersions(prefix: string): Promise<readonly ObjectVersion[] | null> {
-    const listing = await this.#deps.timed('list', () => this.#deps.requests.client.listVersions(prefix), toReadLabel);
+    const listing = await this.#deps.measure(
+      'list',
+      () => this.#deps.requests.client.listVersions(prefix),
+      toReadLabel,
+    );
     return listing.kind === 'ok' ? listing.versions : null;
   }
 
   async #delete(send: () => Promise<S3Result<object>>): Promise<boolean> {
-    const result = await this.#deps.timed('delete', send, (candidate) =>
-      candidate.kind === 'ok' ? 'ok' : failureResult(candidate),
+    const result = await this.#deps.measure('delete', send, (candidate) =>
+      candidate.kind === 'ok' ? 'ok' : toFailureLabel(candidate),
     );
     return result.kind === 'ok';
   }
@@ -143,7 +151,7 @@ export function addVersion(history: VersionHistory, id: string | null, version: 
   return { ...history, live: [...history.live, { id, version }] };
 }
 
-function toReadLabel({ kind }: S3Result<object>): Result {
+function toReadLabel({ kind }: S3Result<object>): CanaryResult {
   if (kind === 'ok') return kind;
   return kind === 'rejected' ? 'error' : 'unavailable';
 }

@@ -1,9 +1,9 @@
 /** `dht canary`: runs the durability canary and serves its metrics until it receives a termination signal. */
 import { hash } from 'node:crypto';
 import { Option, type Command } from 'commander';
-import { CanaryRequests } from '../canary/canary-requests.ts';
+import { V1Requests } from '../canary/v1-requests.ts';
 import { Canary, CANARY_APIS, type CanaryOptions } from '../canary/canary.ts';
-import { cleanUp, cleanUpBucket } from '../canary/clean-up.ts';
+import { cleanUpV1Objects, cleanUpBucket } from '../canary/cleanup.ts';
 import { S3Requests } from '../canary/s3-requests.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveGatewayToken, resolveGatewayUrls } from './connection-settings.ts';
@@ -60,7 +60,7 @@ async function runCanary(
   const server = deps.metricsServer();
   const log = (line: string): void => deps.terminal.note(`dht canary: ${escapeControlCharacters(line)}\n`);
   const canary = new Canary(
-    { clock: deps.clock, random: deps.random.fork('canary'), http: deps.http, meter: server.meter, note: log },
+    { clock: deps.clock, random: deps.random.fork('canary'), http: deps.http, meter: server.meter, log },
     options,
   );
   const listener = await server.listen({ host: listen, port }).catch((error: unknown) => {
@@ -80,7 +80,7 @@ async function runCanary(
 async function runCleanup(context: CommandContext, options: CanaryOptions): Promise<void> {
   const deps = { ...context.deps, random: context.deps.random.fork('clean') };
   // Deleting the state first stops any canary that is still running.
-  const steps = [() => cleanUp(new CanaryRequests(deps, options), options.prefix)];
+  const steps = [() => cleanUpV1Objects(new V1Requests(deps, options), options.prefix)];
   if (options.api !== 'v1') steps.push(() => cleanUpBucket(new S3Requests(deps, options).client, options.prefix));
   let removed = 0;
   for (const step of steps) {

@@ -1,6 +1,6 @@
 /** Entry point of all `dht` commands except `dht node`. Parses arguments and maps errors to exit codes. */
 import { Command, CommanderError } from 'commander';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { registerKeyCommands, registerUserCommands } from './access-commands.ts';
 import { registerBucketCommands } from './bucket-command.ts';
 import { registerCanaryCommand } from './canary-command.ts';

@@ -19,7 +19,7 @@ import {
   type DevFlags,
   type DevNode,
 } from './dev-plan.ts';
-import { DevProcesses, shellText } from './dev-processes.ts';
+import { DevProcesses, formatShellCommand } from './dev-processes.ts';
 import { fetchSignInLink, READY_TIMEOUT_MS, waitUntilReady } from './dev-readiness.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { createIntegerParser, MAX_PORT } from './option-parsers.ts';
@@ -151,7 +151,7 @@ async function printReadyMessage(
     ['  NODE', 'GATEWAY', 'ADMIN', 'PID'],
     ...rows.map(({ name, gateway, admin, pid }) => [`  ${name}`, gateway, admin, String(pid ?? '')]),
   ]);
-  const dht = shellText(context.options.program);
+  const dht = formatShellCommand(context.options.program);
   deps.terminal.print(`${headline} Open the console:
 
   ${link ?? first.console}

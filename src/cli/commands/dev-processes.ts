@@ -86,7 +86,7 @@ export class DevProcesses {
     const [command = '', ...args] = node.command;
     const child = deps.processes.start({ command, args, environment: this.#environment, outputFile: node.logFile });
     this.#running.set(node, child);
-    const status = await child.ended;
+    const status = await child.exited;
     this.#running.delete(node);
     if (this.#isStopping) return;
     this.#hasUnexpectedExit = true;
@@ -96,7 +96,7 @@ export class DevProcesses {
     if (this.#isReportingExits)
       deps.terminal.note(
         `\n${summary}; ${this.#running.size} of ${this.#exits.length} nodes are running. Restart it with:\n\n` +
-          `  ${shellText(node.command)}\n\n`,
+          `  ${formatShellCommand(node.command)}\n\n`,
       );
   }
 }
@@ -111,6 +111,6 @@ async function readFatalError({ deps: { files } }: CommandContext, node: DevNode
 }
 
 /** Joins arguments into a command line, quoted for a POSIX shell. */
-export function shellText(args: readonly string[]): string {
+export function formatShellCommand(args: readonly string[]): string {
   return args.map((arg) => (/^[\w./:=,@%+-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`)).join(' ');
 }

@@ -1,5 +1,5 @@
 /** Download destinations: a regular file or a stream. */
-import type { FilePlace, OpenFile, PartFile } from '../../common/ports/local-files.ts';
+import type { FileTarget, OpenFile, PartFile } from '../../common/ports/local-files.ts';
 import type { DownloadSink } from './download.ts';
 import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
 
@@ -8,21 +8,21 @@ const MIN_RESUMABLE_BYTES = 1024 * 1024;
 
 /** Writes to a partial file that replaces the target on success. A later command can resume a partial file. */
 export class FileSink implements DownloadSink {
-  readonly #target: FilePlace;
+  readonly #target: FileTarget;
   #partial: PartFile | null = null;
   #size = 0;
 
-  constructor(target: FilePlace) {
+  constructor(target: FileTarget) {
     this.#target = target;
   }
 
   resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null> {
     return wrapSaveErrors(async () => {
-      const tag = await this.#target.unfinished();
+      const tag = await this.#target.findPartialTag();
       if (tag === null) return null;
       this.#partial = await this.#target.begin(tag);
       this.#size = this.#partial.size;
-      const file = await this.#partial.kept();
+      const file = await this.#partial.openExisting();
       const next = () => file.next().catch(throwSaveError);
       return { etag: `"${tag}"`, file: { size: file.size, next, close: () => file.close().catch(throwSaveError) } };
     });

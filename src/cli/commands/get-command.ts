@@ -1,6 +1,6 @@
 /** `dht get`: downloads one object, or with `-r` all objects under a prefix. */
 import { Option, type Command } from 'commander';
-import type { FilePlace } from '../../common/ports/local-files.ts';
+import type { FileTarget } from '../../common/ports/local-files.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from './command-context.ts';
 import { Download, type DownloadSink } from './download.ts';
@@ -32,9 +32,9 @@ async function downloadObject(context: CommandContext, name: string, output: str
   }
   const destination = output === '-' ? null : await files.destination(output).catch(throwSaveError);
   if (destination === null || destination.kind === 'standard-output')
-    return await downloadTo(context, name, new StreamSink((bytes) => terminal.pour(bytes)), null);
+    return await downloadTo(context, name, new StreamSink((bytes) => terminal.writeChunk(bytes)), null);
   if (destination.kind === 'file')
-    return await downloadTo(context, name, new FileSink(destination.place), destination.place.path);
+    return await downloadTo(context, name, new FileSink(destination.target), destination.target.path);
   const stream = await destination.open().catch(throwSaveError);
   try {
     await downloadTo(context, name, new StreamSink((bytes) => stream.append(bytes)), output);
@@ -44,11 +44,11 @@ async function downloadObject(context: CommandContext, name: string, output: str
 }
 
 /** Maps a key to a file in the current directory. Keys are not normalized: "a//b" must not overwrite "a/b". */
-async function resolveLocalPath({ deps }: CommandContext, name: string): Promise<FilePlace> {
+async function resolveLocalPath({ deps }: CommandContext, name: string): Promise<FileTarget> {
   const segments = name.split('/');
   if (segments.some((segment) => ['', '.', '..'].includes(segment)))
     throw new CommandFailure(EXIT.ERROR, `${name}: the key is not a valid relative path; specify a file with -o`);
-  return await deps.files.placeBelow(segments).catch(throwSaveError);
+  return await deps.files.resolveTarget(segments).catch(throwSaveError);
 }
 
 /** @param file - The path to report, or null for stdout, which suppresses the summary and the progress bar. */

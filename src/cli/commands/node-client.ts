@@ -1,9 +1,14 @@
 import type { z } from 'zod';
 import { listPageSchema, receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
-import { OperationKeys } from '../../common/domain/operation-key.ts';
+import { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
-import { NoAnswer, type HttpDownload, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
-import { FileChanged, type OpenFile } from '../../common/ports/local-files.ts';
+import {
+  NoResponseError,
+  type HttpDownload,
+  type HttpRequest,
+  type HttpResponse,
+} from '../../common/ports/http-client.ts';
+import { FileChangedError, type OpenFile } from '../../common/ports/local-files.ts';
 import type { CommandContext } from './command-context.ts';
 import {
   resolveAdminUrl,
@@ -47,13 +52,13 @@ export interface FileUpload {
 /** Client for a node's gateway and admin APIs. All methods throw CommandFailure. */
 export class NodeClient {
   readonly #context: CommandContext;
-  readonly #keys: OperationKeys;
+  readonly #keys: IdempotencyKeyGenerator;
   #token: Promise<string | null> | null = null;
   #hasWarnedSlow = false;
 
   constructor(context: CommandContext) {
     this.#context = context;
-    this.#keys = new OperationKeys(context.deps);
+    this.#keys = new IdempotencyKeyGenerator(context.deps);
   }
 
   get #gatewayUrl(): string {
@@ -186,7 +191,7 @@ export class NodeClient {
         onBytes(chunk?.length ?? 0);
         return chunk;
       } catch (error) {
-        readError = new CommandFailure(EXIT.ERROR, getErrorMessage(error), null, error instanceof FileChanged);
+        readError = new CommandFailure(EXIT.ERROR, getErrorMessage(error), null, error instanceof FileChangedError);
         throw readError;
       }
     };
@@ -240,7 +245,7 @@ export class NodeClient {
         if (isPending) timer = startTimer();
       });
     } catch (error) {
-      const isWriteSent = isWrite && (!(error instanceof NoAnswer) || error.mayHaveArrived);
+      const isWriteSent = isWrite && (!(error instanceof NoResponseError) || error.mayHaveArrived);
       const isUnknown = isWriteSent && isFullySent();
       const message = `${getErrorMessage(error)}${isUnknown ? '; the write may or may not have been applied' : ''}`;
       throw new CommandFailure(isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE, message, null, isWriteSent);

@@ -1,5 +1,5 @@
 /** Retry policies for reads and writes. */
-import type { OperationKeys } from '../../common/domain/operation-key.ts';
+import type { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { sleep } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
@@ -29,7 +29,7 @@ export async function readWithRetries<T>(clock: Clock, send: () => Promise<T>): 
  * - DHT_ERR_EARLIER_TRY_UNKNOWN: no key (null). An unknown outcome is then no longer retried.
  */
 export async function writeWithRetries<T>(
-  { clock, keys }: { readonly clock: Clock; readonly keys: OperationKeys },
+  { clock, keys }: { readonly clock: Clock; readonly keys: IdempotencyKeyGenerator },
   send: (key: string | null) => Promise<T>,
 ): Promise<T> {
   let key: string | null = keys.next();
@@ -41,7 +41,7 @@ export async function writeWithRetries<T>(
       if (!(error instanceof CommandFailure)) throw error;
       const canRetry = attempt < MAX_ATTEMPTS;
       if (canRetry && unknownOutcome === null && key !== null && isClockSkewError(error)) {
-        const hasServerTime = keys.follow(error.response.headers.get('date'));
+        const hasServerTime = keys.syncClock(error.response.headers.get('date'));
         if (error.code === 'DHT_ERR_EARLIER_TRY_UNKNOWN') {
           key = null;
           continue;

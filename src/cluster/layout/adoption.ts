@@ -8,26 +8,26 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { RingArc } from '../../common/domain/ring-position.ts';
-import { descentOf } from './descent.ts';
-import { arcsWhere } from '../ring/held-arcs.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
+import { compareLineage } from './lineage.ts';
+import { filterRanges } from '../ring/replicated-ranges.ts';
 
-export interface Adoption {
+export interface AdoptionPlan {
   /**
    * Token ranges whose registers are discarded. A bucket's watermark is cleared only if they cover the whole bucket.
    */
-  readonly discards: readonly RingArc[];
+  readonly discards: readonly TokenRange[];
 }
 
 /** @param current - The locally persisted layout, or null if there is none. Must be older than `next`. */
-export function adoption(current: Layout | null, next: Layout, self: NodeId): Adoption {
+export function planAdoption(current: Layout | null, next: Layout, self: NodeId): AdoptionPlan {
   const currentEpoch = current?.epoch ?? 0;
-  return { discards: arcsWhere(next, (_sets, i) => (next.arcs[i]?.since.get(self) ?? 0) > currentEpoch) };
+  return { discards: filterRanges(next, (_sets, i) => (next.ranges[i]?.since.get(self) ?? 0) > currentEpoch) };
 }
 
 /** Whether `incoming` supersedes `current`. */
-export function isNewer(incoming: Layout, current: Layout | null): boolean {
+export function isNewerLayout(incoming: Layout, current: Layout | null): boolean {
   if (current === null) return true;
-  const lineage = descentOf(incoming, current);
+  const lineage = compareLineage(incoming, current);
   return lineage === 'follows' || lineage === 'recovered';
 }

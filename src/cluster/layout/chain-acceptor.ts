@@ -53,7 +53,7 @@ export type AcceptorStep =
   /** No state change. Send the reply once earlier votes are durable. */
   | { readonly kind: 'reply'; readonly reply: ChainReply };
 
-export function acceptorStep(state: AcceptorState, request: ChainRequest): AcceptorStep {
+export function stepChainAcceptor(state: AcceptorState, request: ChainRequest): AcceptorStep {
   const { layout, slot } = state;
   if (layout === null || request.layout.epoch > layout.epoch) return { kind: 'adopt', layout: request.layout };
   if (request.layout.epoch < layout.epoch || !layout.voters.includes(state.self))

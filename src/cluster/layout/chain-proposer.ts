@@ -23,7 +23,7 @@ export interface ProposerState {
   readonly layout: Layout;
   readonly ballot: Ballot;
   /** The proposer's own value, or null for a probe. */
-  readonly wish: Layout | null;
+  readonly proposal: Layout | null;
   readonly phase: 'preparing' | 'accepting' | 'ended';
   readonly promises: ReadonlyMap<NodeId, ChainVote | null>;
   /** The value sent with ACCEPT. */
@@ -48,19 +48,19 @@ export interface ProposerStep {
 }
 
 /** Builds a ballot for instance layout.epoch + 1. `hlc` must exceed every value this node has used or seen rejected. */
-export function chainBallot(layout: Layout, hlc: number, self: NodeId): Ballot {
+export function createChainBallot(layout: Layout, hlc: number, self: NodeId): Ballot {
   return { epoch: layout.epoch + 1, hlc, nodeId: self };
 }
 
 export function startProposal(layout: Layout, ballot: Ballot, proposal: Layout | null): ProposerStep {
   assert(proposal === null || proposal.epoch === layout.epoch + 1, 'proposal must be for the next epoch');
   return {
-    state: { layout, ballot, wish: proposal, phase: 'preparing', promises: new Map(), value: null, accepts: new Set() },
+    state: { layout, ballot, proposal, phase: 'preparing', promises: new Map(), value: null, accepts: new Set() },
     effects: [{ kind: 'send', to: layout.voters, request: { kind: 'prepare', layout, ballot } }],
   };
 }
 
-export function proposerStep(state: ProposerState, from: NodeId, reply: ChainReply): ProposerStep {
+export function stepChainProposer(state: ProposerState, from: NodeId, reply: ChainReply): ProposerStep {
   if (state.phase === 'ended') return { state, effects: [] };
   if (reply.kind === 'layout') {
     return reply.layout.epoch > state.layout.epoch
@@ -88,7 +88,7 @@ function onPromise(state: ProposerState, from: NodeId, reply: ChainReply & { kin
   const promises = new Map(state.promises).set(from, reply.accepted);
   if (!isQuorum(state, promises.size)) return { state: { ...state, promises }, effects: [] };
   const { layout, ballot } = state;
-  const value = findHighestVote([...promises.values()])?.value ?? state.wish;
+  const value = findHighestVote([...promises.values()])?.value ?? state.proposal;
   if (value === null) return endRound({ ...state, promises }, { kind: 'idle' });
   return {
     state: { ...state, promises, phase: 'accepting', value },

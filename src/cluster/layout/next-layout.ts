@@ -13,7 +13,7 @@
  *          after abortAfterMs: a joining node is down, or a moving range has no live majority
  * ```
  * A rebalance batches all pending changes. If the batch is not feasible, it applies the first change that is feasible
- * alone. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-out.ts) is
+ * alone. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
  * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
  * The effective replication factor is min(n, members).
  * Source: protocol L3, L4, L5, L6, L11.
@@ -22,30 +22,30 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, MemberState } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { allReplicaSets, type ReplicaSets } from '../ring/placement.ts';
+import { getAllReplicaSets, type ReplicaSets } from '../ring/placement.ts';
 import { allocateTokens } from '../ring/token-allocation.ts';
-import { isRecoveryMove } from './descent.ts';
-import { byNodeId, type Joiner } from './founding-layout.ts';
-import { nextArcs } from './layout-arcs.ts';
-import { chooseVoters } from './voter-choice.ts';
+import { isRecoveryLayout } from './lineage.ts';
+import { compareByNodeId, type JoiningNode } from './initial-layout.ts';
+import { computeNextRanges } from './layout-ranges.ts';
+import { chooseVoters } from './voter-selection.ts';
 
-export interface Situation {
+export interface LayoutPlanInput {
   /** Pending join requests in arrival order. Existing members are ignored. */
-  readonly joins: readonly Joiner[];
+  readonly joins: readonly JoiningNode[];
   /** Pending leave requests. Non-members are ignored. */
   readonly leaves: ReadonlySet<NodeId>;
-  /** Members due for automatic removal (automatic-out.ts). Non-members are ignored. */
-  readonly outs: ReadonlySet<NodeId>;
+  /** Members due for automatic removal (automatic-removal.ts). Non-members are ignored. */
+  readonly removals: ReadonlySet<NodeId>;
   /** Nodes that are currently up, including non-members and this node. */
   readonly live: ReadonlySet<NodeId>;
   /** The highest epoch that each node has reported as persisted, including this node. */
   readonly seen: ReadonlyMap<NodeId, Epoch>;
   /** Per node, the ends of the ranges it has caught up on in the current epoch, including this node. */
-  readonly caught: ReadonlyMap<NodeId, ReadonlySet<Position>>;
+  readonly caughtUp: ReadonlyMap<NodeId, ReadonlySet<Position>>;
   /** Time since this node adopted the current layout. */
   readonly layoutAgeMs: number;
   /** Time since the rebalance progress left `waiting`, or 0 if it has not. */
-  readonly caughtForMs: number;
+  readonly caughtUpForMs: number;
 }
 
 export interface NextLayoutOptions {
@@ -62,12 +62,12 @@ export interface NextLayoutOptions {
  * `waiting`: a majority of some new replica set has not caught up. `quorum`: a majority of every new set has.
  * `complete`: every live member of every new set has.
  */
-export type MoveProgress = 'waiting' | 'quorum' | 'complete';
+export type RebalanceProgress = 'waiting' | 'quorum' | 'complete';
 
 /** Returns the value to propose for instance layout.epoch + 1, or null if there is nothing to propose. */
-export function nextLayout(
+export function planNextLayout(
   layout: Layout,
-  input: Situation,
+  input: LayoutPlanInput,
   options: NextLayoutOptions,
   rules: Rules = ALL_RULES,
 ): Layout | null {
@@ -77,8 +77,11 @@ export function nextLayout(
 }
 
 /** Returns the catch-up progress of a transitional layout. */
-export function moveProgress(layout: Layout, input: Pick<Situation, 'live' | 'caught'>): MoveProgress {
-  const hasCaughtUp = (nodeId: NodeId, end: Position): boolean => input.caught.get(nodeId)?.has(end) === true;
+export function getRebalanceProgress(
+  layout: Layout,
+  input: Pick<LayoutPlanInput, 'live' | 'caughtUp'>,
+): RebalanceProgress {
+  const hasCaughtUp = (nodeId: NodeId, end: Position): boolean => input.caughtUp.get(nodeId)?.has(end) === true;
   const movingRanges = getMovingRanges(layout);
   if (!movingRanges.every((sets) => isMajority(sets.new, (nodeId) => hasCaughtUp(nodeId, sets.end)))) return 'waiting';
   const isComplete = movingRanges.every((sets) =>
@@ -95,12 +98,12 @@ export function isMajority(nodeIds: readonly NodeId[], condition: (nodeId: NodeI
 // ----------------------------------------------------------------------------------------------- stable -> moving
 
 interface Changes {
-  readonly joins: readonly Joiner[];
+  readonly joins: readonly JoiningNode[];
   readonly leaves: readonly NodeId[];
-  readonly outs: readonly NodeId[];
+  readonly removals: readonly NodeId[];
 }
 
-function planRebalanceStart(layout: Layout, input: Situation): Layout | null {
+function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | null {
   const { live } = input;
   const isMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
   const joins = input.joins.filter(
@@ -112,25 +115,25 @@ function planRebalanceStart(layout: Layout, input: Situation): Layout | null {
   const leaves = layout.members.map((member) => member.nodeId).filter((nodeId) => input.leaves.has(nodeId));
   const removals = layout.members
     .map((member) => member.nodeId)
-    .filter((nodeId) => input.outs.has(nodeId) && !input.leaves.has(nodeId));
-  const candidates: Changes[] = [{ joins, leaves, outs: removals }];
+    .filter((nodeId) => input.removals.has(nodeId) && !input.leaves.has(nodeId));
+  const candidates: Changes[] = [{ joins, leaves, removals }];
   if (joins.length + leaves.length + removals.length > 1) {
-    for (const joiningNode of joins) candidates.push({ joins: [joiningNode], leaves: [], outs: [] });
-    for (const nodeId of leaves) candidates.push({ joins: [], leaves: [nodeId], outs: [] });
-    for (const nodeId of removals) candidates.push({ joins: [], leaves: [], outs: [nodeId] });
+    for (const joiningNode of joins) candidates.push({ joins: [joiningNode], leaves: [], removals: [] });
+    for (const nodeId of leaves) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
+    for (const nodeId of removals) candidates.push({ joins: [], leaves: [], removals: [nodeId] });
   }
   for (const changes of candidates) {
-    if (changes.joins.length + changes.leaves.length + changes.outs.length === 0) continue;
+    if (changes.joins.length + changes.leaves.length + changes.removals.length === 0) continue;
     const moving = buildTransitionalLayout(layout, changes, input.seen);
     if (moving !== null && getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
   }
   return null;
 }
 
-function buildTransitionalLayout(layout: Layout, changes: Changes, seen: Situation['seen']): Layout | null {
+function buildTransitionalLayout(layout: Layout, changes: Changes, seen: LayoutPlanInput['seen']): Layout | null {
   const joining: LayoutMember[] = [];
   let remaining = layout.members.filter(
-    ({ nodeId }) => !changes.leaves.includes(nodeId) && !changes.outs.includes(nodeId),
+    ({ nodeId }) => !changes.leaves.includes(nodeId) && !changes.removals.includes(nodeId),
   );
   for (const joiningNode of changes.joins) {
     const replacedMember = layout.members.find((member) => member.name === joiningNode.name);
@@ -144,14 +147,14 @@ function buildTransitionalLayout(layout: Layout, changes: Changes, seen: Situati
   const departing = layout.members
     .filter((member) => !remaining.includes(member))
     .map((member) =>
-      withState(member, changes.outs.includes(member.nodeId) && !isReplaced(member) ? 'lost' : 'leaving'),
+      withState(member, changes.removals.includes(member.nodeId) && !isReplaced(member) ? 'lost' : 'leaving'),
     );
   return {
     ...layout,
     epoch: layout.epoch + 1,
     phase: 'moving',
-    members: [...after, ...departing].sort(byNodeId),
-    arcs: nextArcs(layout, { before: layout.members, after }, seen),
+    members: [...after, ...departing].sort(compareByNodeId),
+    ranges: computeNextRanges(layout, { before: layout.members, after }, seen),
   };
 }
 
@@ -160,7 +163,7 @@ const tokenCache = new WeakMap<Layout, Map<string, readonly Position[]>>();
 const MAX_CACHED_ALLOCATIONS = 100;
 
 function allocateTokensCached(
-  joiningNode: Joiner,
+  joiningNode: JoiningNode,
   current: readonly LayoutMember[],
   layout: Layout,
 ): readonly Position[] {
@@ -177,14 +180,19 @@ function allocateTokensCached(
 
 // ----------------------------------------------------------------------------------------------- moving -> stable
 
-function planRebalanceEnd(layout: Layout, input: Situation, options: NextLayoutOptions, rules: Rules): Layout | null {
-  const progress = moveProgress(layout, input);
+function planRebalanceEnd(
+  layout: Layout,
+  input: LayoutPlanInput,
+  options: NextLayoutOptions,
+  rules: Rules,
+): Layout | null {
+  const progress = getRebalanceProgress(layout, input);
   // A joining node that has not persisted the transitional layout may be gone (its request arrived late). Do not
   // promote a dead node to a member.
   const hasJoined = layout.members.every(
     (member) => member.state !== 'joining' || (input.seen.get(member.nodeId) ?? 0) >= layout.epoch,
   );
-  if (hasJoined && (progress === 'complete' || (progress === 'quorum' && input.caughtForMs >= options.settleMs))) {
+  if (hasJoined && (progress === 'complete' || (progress === 'quorum' && input.caughtUpForMs >= options.settleMs))) {
     const after = layout.members.filter((member) => member.state !== 'leaving' && member.state !== 'lost');
     const voters = chooseVoters(
       layout,
@@ -195,7 +203,7 @@ function planRebalanceEnd(layout: Layout, input: Situation, options: NextLayoutO
     if (voters !== null) return buildStableLayout(layout, after, voters, input.seen);
   }
   // A recovery cannot be aborted, because the layout before it has no quorum.
-  if (input.layoutAgeMs < options.abortAfterMs || isRecoveryMove(layout) || !isBlocked(layout, input.live, rules))
+  if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout) || !isBlocked(layout, input.live, rules))
     return null;
   const before = layout.members.filter((member) => member.state !== 'joining');
   return buildStableLayout(layout, before, layout.voters, input.seen);
@@ -212,7 +220,7 @@ function buildStableLayout(
   layout: Layout,
   owners: readonly LayoutMember[],
   voters: readonly NodeId[],
-  seen: Situation['seen'],
+  seen: LayoutPlanInput['seen'],
 ): Layout {
   const members = owners.map((member) => withState(member, 'member'));
   return {
@@ -221,14 +229,14 @@ function buildStableLayout(
     phase: 'stable',
     members,
     voters,
-    arcs: nextArcs(layout, { before: members, after: members }, seen),
+    ranges: computeNextRanges(layout, { before: members, after: members }, seen),
   };
 }
 
 // --------------------------------------------------------------------------------------------------------- shared
 
 function getMovingRanges(layout: Layout): ReplicaSets[] {
-  return allReplicaSets(layout).filter((sets) => sets.isMoving);
+  return getAllReplicaSets(layout).filter((sets) => sets.isMoving);
 }
 
 /** Whether both the old and the new replica set have a live majority. */

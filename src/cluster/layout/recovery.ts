@@ -14,57 +14,59 @@
  *
  * No surviving data is dropped, and the quorum rules need no special case. A recovery is never aborted. The epoch jumps
  * by a random amount so that independently recovered clusters do not share epochs, and `recoveries` distinguishes them
- * permanently (descent.ts). A lost member that returns waits for its removal to finish, then rejoins.
+ * permanently (lineage.ts). A lost member that returns waits for its removal to finish, then rejoins.
  * Source: protocol L12; similar to quorum-loss recovery in etcd and Consul.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutArc, RecoveryRecord } from '../../common/domain/layout.ts';
+import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/layout.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { allReplicaSets, memberById, type ReplicaSets } from '../ring/placement.ts';
+import { getAllReplicaSets, findMember, type ReplicaSets } from '../ring/placement.ts';
 import { ringSize } from '../../common/domain/ring-position.ts';
-import { isRecoveryMove } from './descent.ts';
-import { recoveryArcs } from './layout-arcs.ts';
+import { isRecoveryLayout } from './lineage.ts';
+import { computeRecoveryRanges } from './layout-ranges.ts';
 import { isMajority } from './next-layout.ts';
-import { voterCount } from './voter-choice.ts';
+import { getVoterCount } from './voter-selection.ts';
 
 /** The impact of permanently losing a set of members. */
 export interface RecoveryAssessment {
   /** False if the voters and every range still have a majority. */
   readonly isNeeded: boolean;
-  readonly hasVoters: boolean;
+  readonly hasVoterQuorum: boolean;
   /** Fraction of the ring with no surviving replica. Its objects are lost. */
   readonly lostShare: number;
   /** Fraction of the ring with surviving replicas but no majority. Its latest writes may be lost. */
-  readonly doubtfulShare: number;
+  readonly atRiskShare: number;
   /** A minimal set of down members whose restart, with their disks, would make recovery unnecessary. */
-  readonly startInstead: readonly NodeId[];
+  readonly membersToRestart: readonly NodeId[];
 }
 
 export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): RecoveryAssessment {
   const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
   const shares = { lost: 0, atRisk: 0 };
-  for (const sets of allReplicaSets(layout)) {
+  for (const sets of getAllReplicaSets(layout)) {
     if (isMajority(sets.old, isSurvivor)) continue;
     shares[sets.all.some(isSurvivor) ? 'atRisk' : 'lost'] += getRingFraction(sets, layout);
   }
-  const hasVoters = isMajority(layout.voters, isSurvivor);
+  const hasVoterQuorum = isMajority(layout.voters, isSurvivor);
   return {
     isNeeded: needsRecovery(layout, lostIds),
-    hasVoters,
+    hasVoterQuorum,
     lostShare: shares.lost,
-    doubtfulShare: shares.atRisk,
-    startInstead: findMembersToRestart(layout, lostIds),
+    atRiskShare: shares.atRisk,
+    membersToRestart: findMembersToRestart(layout, lostIds),
   };
 }
 
 /** Whether the live members outside `except` have a quorum for at least one range. */
-export function servesWithout(layout: Layout, live: ReadonlySet<NodeId>, except: ReadonlySet<NodeId>): boolean {
+export function hasQuorumWithout(layout: Layout, live: ReadonlySet<NodeId>, except: ReadonlySet<NodeId>): boolean {
   const isAvailable = (nodeId: NodeId): boolean => live.has(nodeId) && !except.has(nodeId);
-  return allReplicaSets(layout).some((sets) => isMajority(sets.old, isAvailable) && isMajority(sets.new, isAvailable));
+  return getAllReplicaSets(layout).some(
+    (sets) => isMajority(sets.old, isAvailable) && isMajority(sets.new, isAvailable),
+  );
 }
 
 /** Builds the recovery layout that removes the `lostIds` members. */
-export function recoveredLayout(
+export function buildRecoveryLayout(
   layout: Layout,
   lostIds: ReadonlySet<NodeId>,
   record: RecoveryRecord,
@@ -96,7 +98,7 @@ export function recoveredLayout(
       skipsDiscard: true,
     };
   };
-  const ranges: LayoutArc[] = recoveryArcs(layout, survivors, record.epoch, getOldSet);
+  const ranges: LayoutRange[] = computeRecoveryRanges(layout, survivors, record.epoch, getOldSet);
   return {
     ...layout,
     epoch: record.epoch,
@@ -105,8 +107,8 @@ export function recoveredLayout(
     voters: survivors
       .map((member) => member.nodeId)
       .sort()
-      .slice(0, voterCount(survivors.length)),
-    arcs: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
+      .slice(0, getVoterCount(survivors.length)),
+    ranges: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
     recoveries: [...layout.recoveries, record],
   };
 }
@@ -119,7 +121,7 @@ function padWithLostMembers(remaining: readonly NodeId[], others: readonly NodeI
 function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
   return (
     !isMajority(layout.voters, (nodeId) => !lostIds.has(nodeId)) ||
-    !allReplicaSets(layout).every((sets) => hasMajorities(sets, lostIds, isRecoveryMove(layout)))
+    !getAllReplicaSets(layout).every((sets) => hasMajorities(sets, lostIds, isRecoveryLayout(layout)))
   );
 }
 
@@ -137,7 +139,7 @@ function getRingFraction(sets: ReplicaSets, layout: Layout): number {
 /** Greedily adds the member that restores the most quorums until none is missing, then drops redundant members. */
 function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): readonly NodeId[] {
   const countLostQuorums = (missing: ReadonlySet<NodeId>): number =>
-    allReplicaSets(layout).filter((sets) => !hasMajorities(sets, missing, isRecoveryMove(layout))).length +
+    getAllReplicaSets(layout).filter((sets) => !hasMajorities(sets, missing, isRecoveryLayout(layout))).length +
     (isMajority(layout.voters, (id) => !missing.has(id)) ? 0 : 1);
   const without = (set: ReadonlySet<NodeId>, nodeId: NodeId): ReadonlySet<NodeId> =>
     new Set([...set].filter((other) => other !== nodeId));
@@ -160,21 +162,21 @@ function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): rea
 }
 
 /** Describes the data loss that a recovery would cause, and the lossless alternative. */
-export function costInWords(layout: Layout, lostIds: ReadonlySet<NodeId>): string {
-  const { hasVoters, lostShare, doubtfulShare, startInstead: toRestart } = assessRecovery(layout, lostIds);
-  const getName = (nodeId: NodeId): string => memberById(layout, nodeId)?.name ?? nodeId;
+export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId>): string {
+  const { hasVoterQuorum, lostShare, atRiskShare, membersToRestart: toRestart } = assessRecovery(layout, lostIds);
+  const getName = (nodeId: NodeId): string => findMember(layout, nodeId)?.name ?? nodeId;
   const formatPercent = (share: number): string => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
   const sentences = [`Members to remove permanently: ${[...lostIds].map(getName).sort().join(', ')}.`];
   if (lostShare > 0)
     sentences.push(`No replica survives for ${formatPercent(lostShare)} of the key space; those objects are lost.`);
-  if (doubtfulShare > 0)
+  if (atRiskShare > 0)
     sentences.push(
-      `Only a minority of replicas survives for ${formatPercent(doubtfulShare)} of the key space; recent ` +
+      `Only a minority of replicas survives for ${formatPercent(atRiskShare)} of the key space; recent ` +
         'acknowledged writes and deletes there may be lost, and older versions may reappear.',
     );
-  if (lostShare + doubtfulShare === 0)
+  if (lostShare + atRiskShare === 0)
     sentences.push('No object is lost: every token range has a majority of its replicas.');
-  if (!hasVoters) sentences.push('The voters have no majority, so the latest layout change may be lost.');
+  if (!hasVoterQuorum) sentences.push('The voters have no majority, so the latest layout change may be lost.');
   sentences.push(
     `To avoid data loss, start ${toRestart.map(getName).sort().join(' and ')} with ` +
       `${toRestart.length === 1 ? 'its disk' : 'their disks'} instead.`,

@@ -14,11 +14,11 @@ const REFUTATIONS_PER_BOOT = 2 ** 20;
 const RANDOM_RANGE = 2 ** 16;
 
 /** Returns the first incarnation of a boot. `randomFraction` is in [0, 1). */
-export function firstIncarnation(boot: number, randomFraction: number): number {
+export function createInitialIncarnation(boot: number, randomFraction: number): number {
   return boot * REFUTATIONS_PER_BOOT + Math.floor(randomFraction * RANDOM_RANGE);
 }
 
 /** Extracts the boot counter from an incarnation. */
-export function bootOfIncarnation(incarnation: number): number {
+export function getIncarnationBoot(incarnation: number): number {
   return Math.floor(incarnation / REFUTATIONS_PER_BOOT);
 }

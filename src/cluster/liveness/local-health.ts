@@ -11,7 +11,7 @@
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
-export const AWARENESS_MAX = 8;
+export const MAX_AWARENESS = 8;
 
 export interface LocalHealthOptions {
   /** Ping period. A delay of more than half a period invalidates the current round. */
@@ -33,9 +33,9 @@ export class LocalHealth {
    *
    * @returns True if the lag invalidates the pings in flight.
    */
-  ranLate(lagMs: number, now: MonotonicMs): boolean {
+  recordLag(lagMs: number, now: MonotonicMs): boolean {
     if (lagMs > this.#options.periodMs / 2) {
-      this.#awareness = Math.min(AWARENESS_MAX, this.#awareness + Math.ceil(lagMs / this.#options.periodMs));
+      this.#awareness = Math.min(MAX_AWARENESS, this.#awareness + Math.ceil(lagMs / this.#options.periodMs));
       this.#healthySince = now;
       this.#suppressedUntil = plusMs(now, this.#options.periodMs);
       return true;
@@ -49,8 +49,8 @@ export class LocalHealth {
   }
 
   /** Records that a peer falsely suspected this node, which suggests that it is responding slowly. */
-  wasAccused(): void {
-    this.#awareness = Math.min(AWARENESS_MAX, this.#awareness + 1);
+  recordFalseSuspicion(): void {
+    this.#awareness = Math.min(MAX_AWARENESS, this.#awareness + 1);
   }
 
   get awareness(): number {
@@ -59,11 +59,11 @@ export class LocalHealth {
 
   /** Timeout multiplier, from 1 to 8. */
   get timeoutFactor(): number {
-    return Math.min(AWARENESS_MAX, 1 + this.#awareness);
+    return Math.min(MAX_AWARENESS, 1 + this.#awareness);
   }
 
   /** False for one period after a local stall. */
-  mayAccuse(now: MonotonicMs): boolean {
+  canSuspect(now: MonotonicMs): boolean {
     return this.#suppressedUntil === null || now >= this.#suppressedUntil;
   }
 }

@@ -29,14 +29,14 @@ export interface PingDetectorOptions {
  * `up`: fewer than `missesMax` misses. `link-bad`: reachable only indirectly. `unconfirmed`: indirect probes are
  * pending. `unresponsive`: direct and indirect probes failed.
  */
-export type PingVerdict = 'up' | 'link-bad' | 'unconfirmed' | 'unresponsive';
+export type PingStatus = 'up' | 'link-bad' | 'unconfirmed' | 'unresponsive';
 
 /** Timers can fire slightly early. A ping due within this margin is sent now instead of on the next tick. */
 const TIMER_SLACK_MS = 5;
 
 interface TargetState {
   lastPingAt: MonotonicMs | null;
-  isPingOut: boolean;
+  isPingInFlight: boolean;
   misses: number;
   /** The latest indirect probe round. Results of older rounds are ignored. */
   probeRound: number;
@@ -59,7 +59,7 @@ export class PingDetector {
     for (const id of this.#targets.keys()) if (!targetIds.has(id)) this.#targets.delete(id);
     for (const id of targets) {
       if (!this.#targets.has(id)) {
-        this.#targets.set(id, { lastPingAt: null, isPingOut: false, misses: 0, probeRound: 0, probe: 'none' });
+        this.#targets.set(id, { lastPingAt: null, isPingInFlight: false, misses: 0, probeRound: 0, probe: 'none' });
       }
     }
   }
@@ -71,13 +71,13 @@ export class PingDetector {
   takeDue(now: MonotonicMs): readonly NodeId[] {
     const sinceMs = ({ lastPingAt }: TargetState): number =>
       lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now);
-    const idle = [...this.#targets].filter(([, target]) => !target.isPingOut);
+    const idle = [...this.#targets].filter(([, target]) => !target.isPingInFlight);
     const { periodMs } = this.#options;
     if (!idle.some(([, target]) => sinceMs(target) >= periodMs - TIMER_SLACK_MS)) return [];
     const due = idle.filter(([, target]) => sinceMs(target) >= periodMs / 2);
     for (const [, target] of due) {
       target.lastPingAt = now;
-      target.isPingOut = true;
+      target.isPingInFlight = true;
     }
     return due.map(([id]) => id);
   }
@@ -91,19 +91,19 @@ export class PingDetector {
     return Math.max(0, dueMs);
   }
 
-  answered(id: NodeId): void {
+  recordAck(id: NodeId): void {
     const target = this.#targets.get(id);
     if (target === undefined) return;
-    target.isPingOut = false;
+    target.isPingInFlight = false;
     target.misses = 0;
     target.probe = 'none';
   }
 
   /** Records a missed ping. Returns the number of the indirect probe round to start, or null. */
-  missed(id: NodeId, sentAt: MonotonicMs): number | null {
+  recordMiss(id: NodeId, sentAt: MonotonicMs): number | null {
     const target = this.#targets.get(id);
     if (target === undefined || target.lastPingAt !== sentAt) return null;
-    target.isPingOut = false;
+    target.isPingInFlight = false;
     if (this.#validFrom !== null && sentAt < this.#validFrom) return null;
     target.misses += 1;
     const extraMisses = target.misses - this.#options.probeAfterMisses;
@@ -114,24 +114,24 @@ export class PingDetector {
   }
 
   /** Records the result of an indirect probe round. */
-  probed(id: NodeId, round: number, isReachable: boolean): void {
+  recordProbeResult(id: NodeId, round: number, isReachable: boolean): void {
     const target = this.#targets.get(id);
     if (target === undefined || target.probeRound !== round || target.misses === 0) return;
     target.probe = isReachable ? 'acked' : 'failed';
   }
 
   /** Resets a node that restarted. Earlier misses and pings in flight refer to its previous process. */
-  renewed(id: NodeId): void {
+  recordRestart(id: NodeId): void {
     const target = this.#targets.get(id);
     if (target !== undefined)
-      this.#targets.set(id, { ...target, lastPingAt: null, isPingOut: false, misses: 0, probe: 'none' });
+      this.#targets.set(id, { ...target, lastPingAt: null, isPingInFlight: false, misses: 0, probe: 'none' });
   }
 
   /**
    * Discards indirect probe failures after the node refutes a suspicion. It stays locally unreachable until it acks a
    * ping, and is suspected again only if new probes fail.
    */
-  refuted(id: NodeId): void {
+  recordRefutation(id: NodeId): void {
     const target = this.#targets.get(id);
     if (target === undefined || target.probe === 'none' || target.probe === 'acked') return;
     target.probe = 'none';
@@ -139,11 +139,11 @@ export class PingDetector {
   }
 
   /** Invalidates the pings in flight after a local stall. */
-  stalled(now: MonotonicMs): void {
+  recordStall(now: MonotonicMs): void {
     this.#validFrom = now;
   }
 
-  verdict(id: NodeId): PingVerdict {
+  getStatus(id: NodeId): PingStatus {
     const target = this.#targets.get(id);
     if (target === undefined || target.misses < this.#options.missesMax) return 'up';
     switch (target.probe) {
@@ -158,7 +158,7 @@ export class PingDetector {
   }
 
   /** Returns the number of consecutive misses, or 0 for an unmonitored node. */
-  misses(id: NodeId): number {
+  getMissCount(id: NodeId): number {
     return this.#targets.get(id)?.misses ?? 0;
   }
 

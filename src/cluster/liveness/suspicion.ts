@@ -16,43 +16,43 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 
-export type RumourState = 'alive' | 'restarting' | 'suspect' | 'down' | 'left';
+export type RumorState = 'alive' | 'restarting' | 'suspect' | 'down' | 'left';
 
-export interface Rumour {
+export interface Rumor {
   readonly incarnation: number;
-  readonly state: RumourState;
+  readonly state: RumorState;
   /** The nodes that independently suspect this one, sorted. Empty unless the state is suspect or down. */
   readonly accusers: readonly NodeId[];
 }
 
 /** Two accusers are required. Keeping a few more tolerates the loss of one. */
-export const ACCUSERS_MAX = 4;
+export const MAX_ACCUSERS = 4;
 
-const RANK: Readonly<Record<RumourState, number>> = { alive: 0, restarting: 1, suspect: 2, down: 3, left: 4 };
+const RANK: Readonly<Record<RumorState, number>> = { alive: 0, restarting: 1, suspect: 2, down: 3, left: 4 };
 
 /** Merges two rumors about one node. Returns `current` itself if `incoming` adds nothing. */
-export function mergeRumours(current: Rumour, incoming: Rumour): Rumour {
+export function mergeRumors(current: Rumor, incoming: Rumor): Rumor {
   if (incoming.incarnation !== current.incarnation)
     return incoming.incarnation > current.incarnation ? incoming : current;
   if (RANK[incoming.state] !== RANK[current.state])
     return RANK[incoming.state] > RANK[current.state] ? incoming : current;
-  const accusers = [...new Set([...current.accusers, ...incoming.accusers])].sort().slice(0, ACCUSERS_MAX);
+  const accusers = [...new Set([...current.accusers, ...incoming.accusers])].sort().slice(0, MAX_ACCUSERS);
   return accusers.every((a, i) => a === current.accusers[i]) && accusers.length === current.accusers.length
     ? current
     : { ...current, accusers };
 }
 
 /** Adds a suspicion by `accuser`. Has no effect on a node that is down or has left. */
-export function accuse(current: Rumour, accuser: NodeId): Rumour {
-  return mergeRumours(current, { incarnation: current.incarnation, state: 'suspect', accusers: [accuser] });
+export function addSuspicion(current: Rumor, accuser: NodeId): Rumor {
+  return mergeRumors(current, { incarnation: current.incarnation, state: 'suspect', accusers: [accuser] });
 }
 
 /** Returns the time a suspect has to refute before it is marked down: base * max(1, log10 n). */
-export function suspicionMs(baseMs: number, members: number): number {
+export function getSuspicionTimeoutMs(baseMs: number, members: number): number {
   return baseMs * Math.max(1, Math.log10(members));
 }
 
 /** Returns the accusers required to mark a suspect down: two, or one if only one other member is live. */
-export function accusersNeeded(liveOthers: number): number {
+export function getRequiredAccusers(liveOthers: number): number {
   return Math.max(1, Math.min(2, liveOthers));
 }

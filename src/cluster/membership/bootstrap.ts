@@ -18,7 +18,7 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { isSameAddress } from '../../common/domain/node-address.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import { foundingLayout, type Joiner } from '../layout/founding-layout.ts';
+import { createInitialLayout, type JoiningNode } from '../layout/initial-layout.ts';
 import type { WhoAreYouReply } from '../../rpc/protocol/message.ts';
 import type { Exchange } from './exchange.ts';
 import type { MembershipOptions } from './membership-options.ts';
@@ -41,25 +41,25 @@ export class Bootstrap {
   constructor(deps: BootstrapDeps, promised: NodeId | null) {
     this.#deps = deps;
     this.#promisedNodeId = promised;
-    this.#isAuthorized = !deps.options.asksToFound;
+    this.#isAuthorized = !deps.options.needsBootstrapAuthorization;
   }
 
   /** Whether bootstrap is authorized. Authorization is never revoked. */
-  get isPermitted(): boolean {
+  get isAuthorized(): boolean {
     return this.#isAuthorized;
   }
 
   /** Why the last authorization request was denied, or null. */
-  get refusal(): string | null {
+  get denialReason(): string | null {
     return this.#denialReason;
   }
 
-  permit(): void {
+  authorize(): void {
     this.#isAuthorized = true;
     this.#denialReason = null;
   }
 
-  refuse(detail: string): void {
+  deny(detail: string): void {
     this.#denialReason = detail;
   }
 
@@ -69,16 +69,16 @@ export class Bootstrap {
     this.#missingNodes = this.#initialNames.filter((name) => !this.isSelf(name));
   }
 
-  get promised(): NodeId | null {
+  get promisedNodeId(): NodeId | null {
     return this.#promisedNodeId;
   }
 
   /** The initial nodes that bootstrap is still waiting for. Empty if this node is not an initial node. */
-  get waitsFor(): readonly string[] {
+  get missingNodes(): readonly string[] {
     return this.#missingNodes;
   }
 
-  get isFounder(): boolean {
+  get isBootstrapNode(): boolean {
     const [first] = this.#initialNames;
     return first !== undefined && this.isSelf(first);
   }
@@ -89,14 +89,14 @@ export class Bootstrap {
   }
 
   /** Whether this node may accept its first layout from the given cluster or sender. */
-  mayFollow(clusterId: ClusterId | null, from: NodeId | null): boolean {
+  canAcceptLayout(clusterId: ClusterId | null, from: NodeId | null): boolean {
     return (
       this.#promisedNodeId === null || this.#promisedNodeId === from || clusterId === (this.#promisedNodeId as string)
     );
   }
 
   /** The promised bootstrap node. The first layout is fetched from it if it has joined a cluster it did not create. */
-  get founder(): PeerTarget | null {
+  get bootstrapNode(): PeerTarget | null {
     const [first] = this.#initialNames;
     return this.#promisedNodeId === null || first === undefined
       ? null
@@ -108,25 +108,25 @@ export class Bootstrap {
   }
 
   /** Records an empty node's reply in the current round. */
-  heardEmpty(address: string, reply: WhoAreYouReply): void {
+  recordEmptyReply(address: string, reply: WhoAreYouReply): void {
     if (!this.#initialNames.includes(address)) return;
     this.#emptyReplies.set(address, reply);
     const { nodeId } = reply.from;
     if (address !== this.#initialNames[0] || nodeId === this.#promisedNodeId) return;
     this.#promisedNodeId = nodeId;
     this.#deps.exchange.write(
-      (tag) => ({ kind: 'save-bootstrap-node', tag, founder: nodeId }),
+      (tag) => ({ kind: 'save-bootstrap-node', tag, bootstrapNode: nodeId }),
       () => undefined,
     );
     this.#log('Promised to follow the bootstrap node', { founder: nodeId });
   }
 
   /** Call after a round that found no cluster. Returns the initial layout if this node should bootstrap now. */
-  founding(): Layout | null {
+  tryCreateLayout(): Layout | null {
     if (this.#initialNames.length === 0) return null;
     const { self } = this.#deps.options;
-    const hasPromised = this.isFounder
-      ? (reply: WhoAreYouReply): boolean => reply.promisedFounder === self.nodeId
+    const hasPromised = this.isBootstrapNode
+      ? (reply: WhoAreYouReply): boolean => reply.promisedBootstrapNode === self.nodeId
       : () => true;
     const others = this.#initialNames.filter((name) => !this.isSelf(name));
     const missingNodes = others.filter((name) => {
@@ -137,7 +137,7 @@ export class Bootstrap {
       this.#log('Bootstrap is waiting for initial nodes', { missing: missingNodes.join(', ') });
     this.#missingNodes = missingNodes;
     if (
-      !this.isFounder ||
+      !this.isBootstrapNode ||
       missingNodes.length > 0 ||
       (this.#promisedNodeId !== null && this.#promisedNodeId !== self.nodeId)
     )
@@ -152,7 +152,7 @@ export class Bootstrap {
       });
       return null;
     }
-    return this.foundingOf(
+    return this.createLayout(
       members.map(({ from, zone, weight }) => ({
         nodeId: from.nodeId,
         name: from.name,
@@ -164,10 +164,10 @@ export class Bootstrap {
   }
 
   /** Builds the initial layout for this node and `others`. */
-  foundingOf(others: readonly Joiner[]): Layout {
+  createLayout(others: readonly JoiningNode[]): Layout {
     const { self, zone, weight, ring } = this.#deps.options;
     const clusterId = self.nodeId as string as ClusterId;
-    return foundingLayout({ ...ring, clusterId, members: [{ ...self, zone, weight }, ...others] });
+    return createInitialLayout({ ...ring, clusterId, members: [{ ...self, zone, weight }, ...others] });
   }
 
   serve(id: number, layout: Layout | null, now: MonotonicMs): void {
@@ -178,7 +178,7 @@ export class Bootstrap {
       from: self,
       state: layout === null ? 'empty' : 'member',
       clusterId: layout?.clusterId ?? null,
-      promisedFounder: layout === null ? this.#promisedNodeId : null,
+      promisedBootstrapNode: layout === null ? this.#promisedNodeId : null,
       zone,
       weight,
       keyBits: ring.keyBits,

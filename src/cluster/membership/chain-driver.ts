@@ -15,19 +15,19 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { acceptorStep, type ChainReply, type ChainRequest } from '../layout/chain-acceptor.ts';
+import { stepChainAcceptor, type ChainReply, type ChainRequest } from '../layout/chain-acceptor.ts';
 import {
-  chainBallot,
-  proposerStep,
+  createChainBallot,
+  stepChainProposer,
   startProposal,
   type ProposerState,
   type ProposerStep,
 } from '../layout/chain-proposer.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, LayoutAcceptRequest, LayoutPrepareRequest, PeerReply } from '../../rpc/protocol/message.ts';
-import { memberById } from '../ring/placement.ts';
-import type { Answer, Exchange } from './exchange.ts';
-import type { LayoutKeeper } from './layout-keeper.ts';
+import { findMember } from '../ring/placement.ts';
+import type { ExchangeResult, Exchange } from './exchange.ts';
+import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /** The number of distinct boots that a ballot can encode. */
@@ -37,18 +37,18 @@ export interface ChainDriverDeps {
   readonly self: NodeId;
   readonly boot: number;
   readonly exchange: Exchange;
-  readonly keeper: LayoutKeeper;
+  readonly keeper: LayoutState;
   readonly random: Random;
   readonly times: MembershipTimes;
   readonly rules: Rules;
-  /** Voting is fenced while a forced recovery may be in progress (recover.ts). */
+  /** Voting is fenced while a forced recovery may be in progress (recovery-coordinator.ts). */
   readonly isFenced: (now: MonotonicMs) => boolean;
 }
 
 interface Round {
   proposer: ProposerState;
   /** Outstanding requests in the current phase. */
-  waiting: number;
+  outstanding: number;
 }
 
 export class ChainDriver {
@@ -80,7 +80,7 @@ export class ChainDriver {
         request.kind === 'layout-prepare'
           ? { kind: 'prepare', layout: request.layout, ballot: request.ballot }
           : { kind: 'accept', layout: request.layout, ballot: request.ballot, value: request.value };
-      const step = acceptorStep(
+      const step = stepChainAcceptor(
         { self: this.#deps.self, layout: layoutState.layout, slot: layoutState.slot },
         chainRequest,
       );
@@ -114,7 +114,7 @@ export class ChainDriver {
   // --------------------------------------------------------------------------------------------------- proposer
 
   /** Whether a round can start: none is running, the backoff has expired, and no layout is being adopted. */
-  isFree(now: MonotonicMs): boolean {
+  canPropose(now: MonotonicMs): boolean {
     return (
       this.#round === null &&
       !this.#deps.keeper.isChanging &&
@@ -125,17 +125,17 @@ export class ChainDriver {
   /** Proposes the next layout. A null proposal is a probe that completes another proposer's unfinished round. */
   propose(proposal: Layout | null, now: MonotonicMs): void {
     const { layout } = this.#deps.keeper;
-    if (layout === null || !this.isFree(now)) return;
+    if (layout === null || !this.canPropose(now)) return;
     this.#roundNumber += 1;
     const hlc = this.#roundNumber * BOOT_RANGE + (this.#deps.boot % BOOT_RANGE);
-    const step = startProposal(layout, chainBallot(layout, hlc, this.#deps.self), proposal);
-    const round: Round = { proposer: step.state, waiting: 0 };
+    const step = startProposal(layout, createChainBallot(layout, hlc, this.#deps.self), proposal);
+    const round: Round = { proposer: step.state, outstanding: 0 };
     this.#round = round;
     this.#applyStep(round, step, now);
   }
 
   /** Discards the current round, which belongs to an older instance. */
-  layoutChanged(): void {
+  onLayoutChanged(): void {
     this.#round = null;
     this.#failures = 0;
     this.#backoffUntil = null;
@@ -146,7 +146,7 @@ export class ChainDriver {
     for (const effect of step.effects) {
       switch (effect.kind) {
         case 'send':
-          round.waiting = effect.to.length;
+          round.outstanding = effect.to.length;
           for (const voter of effect.to) this.#sendToVoter(round, voter, effect.request);
           break;
         case 'decided':
@@ -174,31 +174,32 @@ export class ChainDriver {
   #sendToVoter(round: Round, voter: NodeId, request: ChainRequest): void {
     const { exchange, rules, times } = this.#deps;
     const { phase, layout } = round.proposer;
-    const advertise = memberById(layout, voter)?.advertise ?? '';
+    const advertise = findMember(layout, voter)?.advertise ?? '';
     const target = { advertise, nodeId: voter };
-    const onResult = (result: Answer<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
+    const onResult = (result: ExchangeResult<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
       if (this.#round !== round) return;
       if (result.kind === 'reply') {
         const reply = toChainReply(result.reply);
         const effectiveReply = reply?.kind === 'promised' && !rules.adoptHighest ? { ...reply, accepted: null } : reply;
-        if (effectiveReply !== null) this.#applyStep(round, proposerStep(round.proposer, voter, effectiveReply), now);
+        if (effectiveReply !== null)
+          this.#applyStep(round, stepChainProposer(round.proposer, voter, effectiveReply), now);
       }
       if (this.#round !== round || round.proposer.phase !== phase) return;
-      round.waiting -= 1;
-      if (round.waiting === 0) this.#backOff(now);
+      round.outstanding -= 1;
+      if (round.outstanding === 0) this.#backOff(now);
     };
     if (request.kind === 'prepare') {
-      exchange.ask<'layout-prepare'>(
+      exchange.request<'layout-prepare'>(
         target,
         { kind: 'layout-prepare', layout: request.layout, ballot: request.ballot },
-        times.askTimeoutMs,
+        times.requestTimeoutMs,
         onResult,
       );
     } else {
-      exchange.ask<'layout-accept'>(
+      exchange.request<'layout-accept'>(
         target,
         { kind: 'layout-accept', layout: request.layout, ballot: request.ballot, value: request.value },
-        times.askTimeoutMs,
+        times.requestTimeoutMs,
         onResult,
       );
     }
@@ -207,7 +208,7 @@ export class ChainDriver {
   #backOff(now: MonotonicMs): void {
     const { random, times } = this.#deps;
     this.#round = null;
-    const backoffMs = Math.min(times.proposalRestMaxMs, times.proposalRestMs * 2 ** Math.min(this.#failures, 10));
+    const backoffMs = Math.min(times.proposalBackoffMaxMs, times.proposalBackoffMs * 2 ** Math.min(this.#failures, 10));
     this.#failures += 1;
     this.#backoffUntil = plusMs(now, backoffMs * (0.5 + random.float()));
   }
@@ -216,10 +217,10 @@ export class ChainDriver {
     const { exchange, keeper: layoutState, self, times } = this.#deps;
     for (const member of listAllMembers(current, decided)) {
       if (member.nodeId === self) continue;
-      exchange.ask<'layout-announce'>(
+      exchange.request<'layout-announce'>(
         member,
         { kind: 'layout-announce', layout: decided },
-        times.askTimeoutMs,
+        times.requestTimeoutMs,
         (result) => {
           if (result.kind === 'reply' && result.reply.layout !== null)
             layoutState.offer(result.reply.layout, result.from);
@@ -241,7 +242,7 @@ function listAllMembers(
   current: Layout,
   decided: Layout,
 ): readonly { readonly nodeId: NodeId; readonly advertise: string }[] {
-  const removed = current.members.filter((member) => memberById(decided, member.nodeId) === undefined);
+  const removed = current.members.filter((member) => findMember(decided, member.nodeId) === undefined);
   return [...decided.members, ...removed].map(({ nodeId, advertise }) => ({ nodeId, advertise }));
 }
 

@@ -11,17 +11,17 @@ import { isReplyTo, type PeerReply, type ReplyByRequest } from '../../rpc/protoc
 import type { MembershipEffect } from './membership-effect.ts';
 import type { CallFailureKind, MembershipKind, MembershipRequest } from './membership-event.ts';
 
-export type Answer<K extends MembershipKind> =
-  { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyByRequest[K] } | NoAnswer;
+export type ExchangeResult<K extends MembershipKind> =
+  { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyByRequest[K] } | ExchangeFailure;
 
-export interface NoAnswer {
+export interface ExchangeFailure {
   readonly kind: 'none';
   /** `fault`: the peer replied with an error. */
   readonly failure: CallFailureKind | 'fault';
   readonly detail: string;
 }
 
-type RawResult = { readonly kind: 'reply'; readonly from: NodeId; readonly reply: PeerReply } | NoAnswer;
+type RawResult = { readonly kind: 'reply'; readonly from: NodeId; readonly reply: PeerReply } | ExchangeFailure;
 type ResultCallback = (result: RawResult, now: MonotonicMs) => void;
 
 interface PendingWrite {
@@ -48,11 +48,11 @@ export class Exchange {
     return effects;
   }
 
-  ask<K extends MembershipKind>(
+  request<K extends MembershipKind>(
     target: PeerTarget,
     request: Extract<MembershipRequest, { readonly kind: K }>,
     timeoutMs: number,
-    callback: (result: Answer<K>, now: MonotonicMs) => void,
+    callback: (result: ExchangeResult<K>, now: MonotonicMs) => void,
   ): void {
     const tag = this.#nextTag++;
     const message: MembershipRequest = request;
@@ -111,19 +111,19 @@ export class Exchange {
     });
   }
 
-  replied(tag: number, from: NodeId, reply: PeerReply, now: MonotonicMs): void {
+  onReply(tag: number, from: NodeId, reply: PeerReply, now: MonotonicMs): void {
     this.#settle(tag, { kind: 'reply', from, reply }, now);
   }
 
-  failed(tag: number, failure: CallFailureKind, detail: string, now: MonotonicMs): void {
+  onFailure(tag: number, failure: CallFailureKind, detail: string, now: MonotonicMs): void {
     this.#settle(tag, { kind: 'none', failure, detail }, now);
   }
 
-  persisted(tag: number, now: MonotonicMs): void {
+  onPersisted(tag: number, now: MonotonicMs): void {
     this.#takeWrite(tag).done(now);
   }
 
-  refused(tag: number, now: MonotonicMs): void {
+  onWriteRejected(tag: number, now: MonotonicMs): void {
     this.#takeWrite(tag).refused(now);
   }
 

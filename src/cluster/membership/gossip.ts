@@ -10,8 +10,8 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import { firstIncarnation } from '../liveness/incarnation.ts';
-import type { RumourState } from '../liveness/suspicion.ts';
+import { createInitialIncarnation } from '../liveness/incarnation.ts';
+import type { RumorState } from '../liveness/suspicion.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { GossipEntry, NodeRef } from '../../rpc/protocol/message.ts';
 import type { Exchange } from './exchange.ts';
@@ -32,11 +32,11 @@ export interface GossipDeps {
 
 export interface GossipEvents {
   /** The member restarted. */
-  onRenewed(nodeId: NodeId): void;
+  onRestarted(nodeId: NodeId): void;
   /** The member announced that it is alive. */
   onRefuted(nodeId: NodeId): void;
   /** A peer falsely suspected this node. */
-  onAccused(): void;
+  onFalselySuspected(): void;
 }
 
 export class Gossip {
@@ -44,14 +44,14 @@ export class Gossip {
   readonly #events: GossipEvents;
   readonly #queue: GossipQueue;
   #incarnation: number;
-  #selfState: RumourState = 'alive';
+  #selfState: RumorState = 'alive';
   #unhealthyOffset = 0;
 
   constructor(deps: GossipDeps, events: GossipEvents) {
     this.#deps = deps;
     this.#events = events;
     this.#queue = new GossipQueue(deps.retransmitMultiplier);
-    this.#incarnation = firstIncarnation(deps.boot, deps.random.float());
+    this.#incarnation = createInitialIncarnation(deps.boot, deps.random.float());
   }
 
   get incarnation(): number {
@@ -59,12 +59,12 @@ export class Gossip {
   }
 
   /** The state that this node advertises for itself. */
-  get selfState(): RumourState {
+  get selfState(): RumorState {
     return this.#selfState;
   }
 
   /** Number of queued updates. */
-  get waiting(): number {
+  get queueLength(): number {
     return this.#queue.size;
   }
 
@@ -74,25 +74,25 @@ export class Gossip {
   }
 
   /** Starts advertising that this node is shutting down. */
-  goes(state: 'restarting' | 'left'): void {
+  markDeparting(state: 'restarting' | 'left'): void {
     this.#selfState = state;
   }
 
   /** Advertises `alive` again. Overriding the announced shutdown requires a higher incarnation. */
-  comesBack(): void {
+  markAlive(): void {
     this.#selfState = 'alive';
     this.#incarnation += 1;
     this.pushSelf();
   }
 
   /** Queues and logs a locally detected state change. */
-  warnOf(nodeId: NodeId, message: string): void {
+  reportFailure(nodeId: NodeId, message: string): void {
     this.#queue.push(nodeId);
     this.#log('warn', message, nodeId);
   }
 
   /** Applies received gossip. Returns the nodes for which the sender's state is stale. */
-  hear(entries: readonly GossipEntry[], now: MonotonicMs): readonly NodeId[] {
+  apply(entries: readonly GossipEntry[], now: MonotonicMs): readonly NodeId[] {
     const { self, table } = this.#deps;
     const corrections: NodeId[] = [];
     for (const entry of entries) {
@@ -102,11 +102,11 @@ export class Gossip {
       }
       const previousState = table.state(entry.nodeId);
       const previousBoot = table.boot(entry.nodeId);
-      const outcome = table.hear(entry, now);
+      const outcome = table.merge(entry, now);
       if (outcome === 'correction') corrections.push(entry.nodeId);
       if (outcome !== 'updated') continue;
       this.#queue.push(entry.nodeId);
-      if (previousBoot !== 0 && table.boot(entry.nodeId) !== previousBoot) this.#events.onRenewed(entry.nodeId);
+      if (previousBoot !== 0 && table.boot(entry.nodeId) !== previousBoot) this.#events.onRestarted(entry.nodeId);
       const newState = table.state(entry.nodeId);
       if (newState === 'alive') this.#events.onRefuted(entry.nodeId);
       if (newState !== previousState)
@@ -123,13 +123,13 @@ export class Gossip {
    * Selects the entries for a ping: this node, any suspicion of the receiver, corrections, queued updates, and a
    * rotating sample of other unhealthy members.
    */
-  entriesFor(to: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
+  selectEntries(to: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
     const { self, table } = this.#deps;
     const selected = new Set<NodeId>();
     if (to !== null && table.state(to) !== 'alive') selected.add(to);
     for (const nodeId of corrections) selected.add(nodeId);
     for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.others.length + 1)) selected.add(nodeId);
-    const { troubled: unhealthy } = table;
+    const { unhealthy } = table;
     for (let i = 0; i < Math.min(MAX_GOSSIP_ENTRIES, unhealthy.length); i++) {
       const nodeId = unhealthy[(this.#unhealthyOffset + i) % unhealthy.length];
       if (nodeId !== undefined) selected.add(nodeId);
@@ -140,7 +140,7 @@ export class Gossip {
       { ...self, incarnation: this.#incarnation, state: this.#selfState, accusers: [], downForMs: 0 },
     ];
     for (const nodeId of selected) {
-      const entry = table.gossipEntry(nodeId);
+      const entry = table.toGossipEntry(nodeId);
       if (entry !== null) entries.push(entry);
     }
     return entries;
@@ -158,12 +158,12 @@ export class Gossip {
     }
     if (this.#selfState !== 'alive' || entry.state === 'alive' || entry.incarnation < this.#incarnation) return;
     this.#incarnation = entry.incarnation + 1;
-    this.#events.onAccused();
+    this.#events.onFalselySuspected();
     this.pushSelf();
   }
 
   #log(level: 'info' | 'warn', message: string, nodeId: NodeId): void {
-    const entry = this.#deps.table.gossipEntry(nodeId);
+    const entry = this.#deps.table.toGossipEntry(nodeId);
     this.#deps.exchange.emit({
       kind: 'log',
       level,

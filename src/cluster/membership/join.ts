@@ -15,7 +15,7 @@
  * reclaimed only once, so two live nodes cannot keep replacing each other.
  * Source: [Chord] "Node Joins"; protocol#liveness, protocol#bootstrap.
  */
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -24,11 +24,11 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { isMajority } from '../layout/next-layout.ts';
 import type { NodeRef, WhoAreYouReply } from '../../rpc/protocol/message.ts';
 import { nodeKey } from '../../common/domain/hasher.ts';
-import { memberById } from '../ring/placement.ts';
+import { findMember } from '../ring/placement.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import type { Exchange } from './exchange.ts';
-import type { FailureWatch } from './failure-watch.ts';
-import type { LayoutKeeper } from './layout-keeper.ts';
+import type { FailureDetector } from './failure-detector.ts';
+import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipEvent } from './membership-event.ts';
 import type { MembershipMetrics } from './membership-metrics.ts';
@@ -50,11 +50,11 @@ const MAX_KNOWN_MEMBERS = 8;
 export interface JoinDeps {
   readonly options: MembershipOptions;
   readonly exchange: Exchange;
-  readonly keeper: LayoutKeeper;
+  readonly keeper: LayoutState;
   readonly bootstrap: Bootstrap;
-  readonly watch: FailureWatch;
+  readonly failureDetector: FailureDetector;
   readonly table: MemberTable;
-  readonly notes: MembershipMetrics;
+  readonly metrics: MembershipMetrics;
 }
 
 interface JoinTask {
@@ -62,15 +62,15 @@ interface JoinTask {
   readonly whenMember: JoinCommand['whenMember'];
   /** Deadline for finding a cluster, or null to retry forever. */
   readonly deadline: MonotonicMs | null;
-  readonly beganAt: MonotonicMs;
+  readonly startedAt: MonotonicMs;
 }
 
 /** The member that receives JOIN requests. */
 interface Contact {
   readonly target: PeerTarget;
   /** The node from which to fetch the first layout. */
-  readonly giver: PeerTarget;
-  readonly until: MonotonicMs;
+  readonly layoutSource: PeerTarget;
+  readonly expiresAt: MonotonicMs;
 }
 
 export class Join {
@@ -104,7 +104,7 @@ export class Join {
       keeper: { layout },
       options: { self },
     } = deps;
-    const ownEntry = layout === null ? undefined : memberById(layout, self.nodeId);
+    const ownEntry = layout === null ? undefined : findMember(layout, self.nodeId);
     this.#isCandidate = layout === null || ownEntry?.state === 'joining';
   }
 
@@ -113,7 +113,7 @@ export class Join {
     return this.#hasServed && (this.#task === null || this.#task.whenMember === 'stay');
   }
 
-  get isUnderWay(): boolean {
+  get isInProgress(): boolean {
     return this.#task !== null;
   }
 
@@ -123,12 +123,13 @@ export class Join {
     if (this.#task === null) return this.#failure ?? '';
     if (this.#contact !== null)
       return `sent a join request to ${this.#contact.target.advertise}; waiting for the layout`;
-    if (bootstrap.refusal !== null) return `no cluster found, and bootstrap is not authorized: ${bootstrap.refusal}`;
+    if (bootstrap.denialReason !== null)
+      return `no cluster found, and bootstrap is not authorized: ${bootstrap.denialReason}`;
     const hints = [...this.#failedSeeds].map(([seed, reason]) => `; no response from ${seed}: ${reason}`);
     if (this.#selfAlias !== null)
       hints.push(`; ${this.#selfAlias} is this node, which --join must list as ${this.#deps.options.self.name}`);
-    if (bootstrap.waitsFor.length > 0)
-      return `no cluster found; bootstrap is waiting for ${bootstrap.waitsFor.join(', ')}${hints.join('')}`;
+    if (bootstrap.missingNodes.length > 0)
+      return `no cluster found; bootstrap is waiting for ${bootstrap.missingNodes.join(', ')}${hints.join('')}`;
     return `searching for a cluster through ${this.#task.seeds.join(', ') || 'known members'}${hints.join('')}`;
   }
 
@@ -142,24 +143,29 @@ export class Join {
     const seeds = [...new Set([...command.seeds, ...command.initialNames])];
     const whenMember = layoutState.isMember ? command.whenMember : 'stay';
     this.#start(
-      { seeds, whenMember, deadline: command.timeoutMs === null ? null : plusMs(now, command.timeoutMs), beganAt: now },
+      {
+        seeds,
+        whenMember,
+        deadline: command.timeoutMs === null ? null : plusMs(now, command.timeoutMs),
+        startedAt: now,
+      },
       now,
     );
   }
 
   /** Bootstraps a single-node cluster. */
-  found(now: MonotonicMs): void {
+  bootstrapSingleNode(now: MonotonicMs): void {
     const { bootstrap, exchange, keeper: layoutState } = this.#deps;
     if (layoutState.isMember) exchange.emit({ kind: 'joined' });
     else if (layoutState.layout !== null)
       this.#fail('DHT_ERR_CONFLICT', 'this node previously belonged to a cluster and can only rejoin it');
-    else if (!bootstrap.isPermitted)
+    else if (!bootstrap.isAuthorized)
       this.#fail('DHT_ERR_CONFLICT', 'this node can bootstrap a cluster only as part of its installation');
-    else if (bootstrap.promised !== null)
+    else if (bootstrap.promisedNodeId !== null)
       this.#fail('DHT_ERR_CONFLICT', 'this node has promised to follow another bootstrap node');
     else {
-      this.#start({ seeds: [], whenMember: 'stay', deadline: null, beganAt: now }, now);
-      this.#adoptInitialLayout(bootstrap.foundingOf([]), now);
+      this.#start({ seeds: [], whenMember: 'stay', deadline: null, startedAt: now }, now);
+      this.#adoptInitialLayout(bootstrap.createLayout([]), now);
     }
   }
 
@@ -169,21 +175,21 @@ export class Join {
   }
 
   /** Whether this node may adopt `layout` as its first layout. */
-  mayTakeFirst(layout: Layout, from: NodeId | null): boolean {
+  canAdoptFirst(layout: Layout, from: NodeId | null): boolean {
     const { bootstrap, options } = this.#deps;
-    if (this.#task === null || memberById(layout, options.self.nodeId) === undefined) return false;
-    return from === options.self.nodeId || bootstrap.mayFollow(layout.clusterId, from);
+    if (this.#task === null || findMember(layout, options.self.nodeId) === undefined) return false;
+    return from === options.self.nodeId || bootstrap.canAcceptLayout(layout.clusterId, from);
   }
 
-  layoutChanged(layout: Layout | null, now: MonotonicMs): void {
-    const { exchange, notes: metrics, options } = this.#deps;
+  onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
+    const { exchange, metrics, options } = this.#deps;
     this.#nextAttemptAt = now;
     this.#contact = null;
     if (layout === null) {
       if (this.#task !== null) this.#task = { ...this.#task, whenMember: 'stay' };
       return;
     }
-    const ownEntry = memberById(layout, options.self.nodeId);
+    const ownEntry = findMember(layout, options.self.nodeId);
     if (ownEntry !== undefined) this.#isCandidate = ownEntry.state === 'joining';
     if (ownEntry === undefined) this.#onRemoved(layout, now);
     else if (ownEntry.state === 'member' && this.#task !== null) {
@@ -212,7 +218,7 @@ export class Join {
     }
     this.#nextAttemptAt = plusMs(now, options.times.retryMs);
     this.#warnIfNoCluster(task, now);
-    if (this.#contact !== null && isAtOrAfter(now, this.#contact.until)) this.#contact = null;
+    if (this.#contact !== null && isAtOrAfter(now, this.#contact.expiresAt)) this.#contact = null;
     if (this.#contact !== null) this.#sendJoin(this.#contact);
     else if (this.#outstandingQueries === 0)
       this.#discover(task, [...new Set([...task.seeds, ...this.#listKnownMembers()])], now);
@@ -223,7 +229,7 @@ export class Join {
       this.#hasWarned ||
       this.#hasSeenCluster ||
       this.#deps.keeper.layout !== null ||
-      !isAtOrAfter(now, plusMs(task.beganAt, NO_CLUSTER_WARN_MS))
+      !isAtOrAfter(now, plusMs(task.startedAt, NO_CLUSTER_WARN_MS))
     )
       return;
     this.#hasWarned = true;
@@ -238,15 +244,15 @@ export class Join {
   // ----------------------------------------------------------------------------------------------------- discovery
 
   #discover(task: JoinTask, addresses: readonly string[], now: MonotonicMs): void {
-    const { bootstrap, exchange, notes: metrics, options } = this.#deps;
+    const { bootstrap, exchange, metrics, options } = this.#deps;
     const others = addresses.filter((address) => !bootstrap.isSelf(address));
     this.#outstandingQueries = others.length;
     bootstrap.beginRound();
     for (const advertise of others) {
-      exchange.ask<'who-are-you'>(
+      exchange.request<'who-are-you'>(
         { advertise, nodeId: null },
         { kind: 'who-are-you', from: options.self },
-        options.times.askTimeoutMs,
+        options.times.requestTimeoutMs,
         (result, at) => {
           this.#outstandingQueries -= 1;
           if (this.#task !== task) return;
@@ -267,9 +273,9 @@ export class Join {
   #onRoundEnd(now: MonotonicMs): void {
     const { bootstrap, keeper: layoutState } = this.#deps;
     if (this.#hasSeenCluster || layoutState.layout !== null || layoutState.isChanging) return;
-    const initialLayout = bootstrap.founding();
+    const initialLayout = bootstrap.tryCreateLayout();
     if (initialLayout === null) return;
-    if (bootstrap.isPermitted) this.#adoptInitialLayout(initialLayout, now);
+    if (bootstrap.isAuthorized) this.#adoptInitialLayout(initialLayout, now);
     else this.#deps.exchange.emit({ kind: 'authorize-bootstrap' });
   }
 
@@ -279,10 +285,10 @@ export class Join {
     layoutState.whenSettled(() => {
       for (const { nodeId, advertise } of initialLayout.members) {
         if (nodeId === options.self.nodeId) continue;
-        exchange.ask<'layout-announce'>(
+        exchange.request<'layout-announce'>(
           { nodeId, advertise },
           { kind: 'layout-announce', layout: initialLayout },
-          options.times.askTimeoutMs,
+          options.times.requestTimeoutMs,
           () => undefined,
         );
       }
@@ -296,21 +302,21 @@ export class Join {
       return;
     }
     if (reply.state === 'empty' || reply.clusterId === null) {
-      this.#deps.notes.joinAttempted('no_ring');
-      if (layoutState.layout === null) bootstrap.heardEmpty(address, reply);
+      this.#deps.metrics.joinAttempted('no_ring');
+      if (layoutState.layout === null) bootstrap.recordEmptyReply(address, reply);
       return;
     }
     this.#hasSeenCluster = true;
     if (this.#contact !== null || layoutState.isChanging) return;
     if (layoutState.layout !== null && this.#resolveWithExistingLayout(layoutState.layout, reply)) return;
     const seed: PeerTarget = { advertise: address, nodeId: reply.from.nodeId };
-    const layoutSource = bootstrap.mayFollow(reply.clusterId, null) ? null : bootstrap.founder;
+    const layoutSource = bootstrap.canAcceptLayout(reply.clusterId, null) ? null : bootstrap.bootstrapNode;
     this.#findSuccessor(seed, layoutSource);
   }
 
   /** Resolves the join for a node that already has a layout. Returns false if it must rejoin the seed's cluster. */
   #resolveWithExistingLayout(layout: Layout, reply: WhoAreYouReply): boolean {
-    const { exchange, keeper: layoutState, notes: metrics } = this.#deps;
+    const { exchange, keeper: layoutState, metrics } = this.#deps;
     if (reply.clusterId === layout.clusterId) {
       if (!layoutState.isMember) return false;
       this.#task = null;
@@ -346,16 +352,20 @@ export class Join {
     const address = parseAddress(options.self.name);
     if (address === null) return;
     const position = nodeKey(address, options.ring.keyBits);
-    exchange.ask<'find-successor'>(
+    exchange.request<'find-successor'>(
       seed,
       { kind: 'find-successor', position, hops: 0 },
-      options.times.askTimeoutMs,
+      options.times.requestTimeoutMs,
       (result, now) => {
-        if (result.kind === 'none') this.#deps.notes.joinAttempted('unreachable');
+        if (result.kind === 'none') this.#deps.metrics.joinAttempted('unreachable');
         if (result.kind === 'none' || this.#task === null || this.#contact !== null) return;
         const { node } = result.reply;
         const target = bootstrap.isSelf(node.advertise) || bootstrap.isSelf(node.name) ? seed : node;
-        this.#contact = { target, giver: layoutSource ?? target, until: plusMs(now, options.times.contactMs) };
+        this.#contact = {
+          target,
+          layoutSource: layoutSource ?? target,
+          expiresAt: plusMs(now, options.times.contactMs),
+        };
         this.#nextAttemptAt = plusMs(now, options.times.retryMs);
         this.#sendJoin(this.#contact);
       },
@@ -365,13 +375,13 @@ export class Join {
   // ------------------------------------------------------------------------------------------------- join requests
 
   #sendJoin(contact: Contact): void {
-    const { exchange, notes: metrics, options, watch: failureDetector } = this.#deps;
+    const { exchange, metrics, options, failureDetector } = this.#deps;
     const { self, zone, weight, ring, times } = options;
     failureDetector.ping(contact.target, () => undefined);
-    exchange.ask<'join'>(
+    exchange.request<'join'>(
       contact.target,
       { kind: 'join', node: self, zone, weight, keyBits: ring.keyBits },
-      times.askTimeoutMs,
+      times.requestTimeoutMs,
       (result) => {
         if (this.#contact !== contact || this.#task === null) return;
         if (result.kind === 'none') {
@@ -383,7 +393,7 @@ export class Join {
           case 'accepted':
             return;
           case 'member':
-            this.#fetch(contact.giver);
+            this.#fetch(contact.layoutSource);
             return;
           case 'refused':
             metrics.joinAttempted('rejected');
@@ -396,9 +406,15 @@ export class Join {
 
   #fetch(layoutSource: PeerTarget): void {
     const { exchange, keeper: layoutState, options } = this.#deps;
-    exchange.ask<'layout-fetch'>(layoutSource, { kind: 'layout-fetch' }, options.times.askTimeoutMs, (result) => {
-      if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
-    });
+    exchange.request<'layout-fetch'>(
+      layoutSource,
+      { kind: 'layout-fetch' },
+      options.times.requestTimeoutMs,
+      (result) => {
+        if (result.kind === 'reply' && result.reply.layout !== null)
+          layoutState.offer(result.reply.layout, result.from);
+      },
+    );
   }
 
   // ------------------------------------------------------------------------------------------------------- helpers
@@ -423,13 +439,13 @@ export class Join {
         message: 'Node is not in the latest layout; rejoining',
         fields: { epoch: layout.epoch },
       });
-      this.#start({ seeds: [], whenMember: 'stay', deadline: null, beganAt: now }, now);
+      this.#start({ seeds: [], whenMember: 'stay', deadline: null, startedAt: now }, now);
     }
   }
 
   #isReplaced(layout: Layout): boolean {
     const { self } = this.#deps.options;
-    const replacement = namesakeOf(layout, self);
+    const replacement = findMemberWithSameName(layout, self);
     if (replacement === null || this.#isCandidate) return false;
     return this.#hasServed || replacement.advertise !== self.advertise;
   }
@@ -441,8 +457,11 @@ export class Join {
       options: { self },
       table,
     } = this.#deps;
-    if (layout === null || memberById(layout, self.nodeId)?.state !== 'member') return false;
-    return isMajority(layout.voters, (voter) => voter === self.nodeId || table.seen.get(voter) === layout.epoch);
+    if (layout === null || findMember(layout, self.nodeId)?.state !== 'member') return false;
+    return isMajority(
+      layout.voters,
+      (voter) => voter === self.nodeId || table.reportedEpochs.get(voter) === layout.epoch,
+    );
   }
 
   /**
@@ -461,17 +480,17 @@ export class Join {
     if (isFirst) return;
     for (const { nodeId, advertise } of layout?.members.slice(0, MAX_KNOWN_MEMBERS) ?? []) {
       if (nodeId !== self.nodeId)
-        exchange.ask<'who-are-you'>(
+        exchange.request<'who-are-you'>(
           { advertise, nodeId: null },
           { kind: 'who-are-you', from: self },
-          times.askTimeoutMs,
+          times.requestTimeoutMs,
           () => undefined,
         );
     }
   }
 
   #onReplaced(layout: Layout): void {
-    const detail = replacedText(layout, this.#deps.options.self);
+    const detail = describeReplacement(layout, this.#deps.options.self);
     this.#deps.exchange.emit({
       kind: 'log',
       level: 'warn',
@@ -495,13 +514,13 @@ export class Join {
 }
 
 /** Returns the member that has this node's name but a different nodeId. */
-export function namesakeOf(layout: Layout, self: NodeRef): NodeRef | null {
+export function findMemberWithSameName(layout: Layout, self: NodeRef): NodeRef | null {
   return layout.members.find((member) => member.name === self.name && member.nodeId !== self.nodeId) ?? null;
 }
 
 /** Explains that this node was replaced and how to fix it. */
-export function replacedText(layout: Layout, self: NodeRef): string {
-  const other = namesakeOf(layout, self);
+export function describeReplacement(layout: Layout, self: NodeRef): string {
+  const other = findMemberWithSameName(layout, self);
   const location = other === null || other.advertise === self.advertise ? '' : ` (at ${other.advertise})`;
   return (
     `another node took over this name${location}. Give each node a unique name, or stop the other node and restart ` +

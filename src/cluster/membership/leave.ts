@@ -18,12 +18,12 @@ import type { Rules } from '../../common/domain/rules.ts';
 import { isMajority } from '../layout/next-layout.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import { nodeKey } from '../../common/domain/hasher.ts';
-import { memberById } from '../ring/placement.ts';
-import { pointers, successorAt } from '../ring/pointers.ts';
+import { findMember } from '../ring/placement.ts';
+import { computePointers, findSuccessor } from '../ring/pointers.ts';
 import type { Exchange } from './exchange.ts';
-import type { FailureWatch } from './failure-watch.ts';
-import { namesakeOf } from './join.ts';
-import type { LayoutKeeper } from './layout-keeper.ts';
+import type { FailureDetector } from './failure-detector.ts';
+import { findMemberWithSameName } from './join.ts';
+import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
@@ -36,9 +36,9 @@ const LAST_MEMBER_WAIT_MS = 5_000;
 export interface LeaveDeps {
   readonly self: NodeRef;
   readonly exchange: Exchange;
-  readonly keeper: LayoutKeeper;
+  readonly keeper: LayoutState;
   readonly table: MemberTable;
-  readonly watch: FailureWatch;
+  readonly failureDetector: FailureDetector;
   readonly times: MembershipTimes;
   readonly rules: Rules;
 }
@@ -57,7 +57,7 @@ export class Leave {
     if (deps.keeper.layout !== null) this.#resume(deps.keeper.layout);
   }
 
-  get isWanted(): boolean {
+  get isRequested(): boolean {
     return this.#stage === 'requested';
   }
 
@@ -68,7 +68,7 @@ export class Leave {
   /** Describes the progress of the leave. */
   get detail(): string {
     const { keeper: layoutState, self } = this.#deps;
-    const ownEntry = layoutState.layout === null ? undefined : memberById(layoutState.layout, self.nodeId);
+    const ownEntry = layoutState.layout === null ? undefined : findMember(layoutState.layout, self.nodeId);
     if (this.#stage === 'left') return 'left the cluster';
     if (ownEntry === undefined) return 'removed from the layout; waiting for a majority of voters to persist it';
     return ownEntry.state === 'leaving' ? 'handing off its token ranges' : 'leave requested; waiting for the layout';
@@ -88,15 +88,15 @@ export class Leave {
     this.#nextAttemptAt = now;
   }
 
-  layoutChanged(layout: Layout | null, now: MonotonicMs): void {
+  onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
     this.#nextAttemptAt = now;
     this.#aloneSince = null;
     if (layout === null) return;
     this.#resume(layout);
     // A delayed join request added this node again, so it must hand off its ranges again.
-    if (this.#stage !== 'left' || memberById(layout, this.#deps.self.nodeId) === undefined) return;
+    if (this.#stage !== 'left' || findMember(layout, this.#deps.self.nodeId) === undefined) return;
     this.#stage = 'requested';
-    this.#deps.watch.comesBack();
+    this.#deps.failureDetector.announceRejoin();
   }
 
   tick(now: MonotonicMs): void {
@@ -107,7 +107,7 @@ export class Leave {
       this.#pollLayout(layout, now);
       return;
     }
-    const ownEntry = memberById(layout, self.nodeId);
+    const ownEntry = findMember(layout, self.nodeId);
     if (ownEntry === undefined && (this.#hasMajority(layout) || !rules.leaverWaits)) {
       this.#finish(layout);
       return;
@@ -128,25 +128,25 @@ export class Leave {
     const { self } = this.#deps;
     if (
       this.#stage === 'none' &&
-      memberById(layout, self.nodeId)?.state === 'leaving' &&
-      namesakeOf(layout, self) === null
+      findMember(layout, self.nodeId)?.state === 'leaving' &&
+      findMemberWithSameName(layout, self) === null
     )
       this.#stage = 'requested';
   }
 
   #sendLeave(layout: Layout): void {
-    const { exchange, self, times, watch: failureDetector } = this.#deps;
+    const { exchange, self, times, failureDetector } = this.#deps;
     const voter = layout.voters.find((nodeId) => !failureDetector.unreachable.has(nodeId)) ?? layout.voters[0];
-    const target = voter === undefined ? undefined : memberById(layout, voter);
+    const target = voter === undefined ? undefined : findMember(layout, voter);
     if (target === undefined) return;
-    exchange.ask<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.askTimeoutMs, (result) => {
+    exchange.request<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.requestTimeoutMs, (result) => {
       if (result.kind === 'reply' && result.reply.state === 'gone') this.#fetch(target);
     });
   }
 
   #fetch(target: LayoutMember): void {
     const { exchange, keeper: layoutState, times } = this.#deps;
-    exchange.ask<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.askTimeoutMs, (result) => {
+    exchange.request<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
       if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
     });
   }
@@ -166,40 +166,45 @@ export class Leave {
   }
 
   #hasReported(layout: Layout, voter: NodeId): boolean {
-    return (this.#deps.table.seen.get(voter) ?? 0) >= layout.epoch;
+    return (this.#deps.table.reportedEpochs.get(voter) ?? 0) >= layout.epoch;
   }
 
   #announceToVoters(layout: Layout): void {
     const { exchange, keeper: layoutState, times } = this.#deps;
     for (const voter of layout.voters) {
-      const target = memberById(layout, voter);
+      const target = findMember(layout, voter);
       if (target === undefined || this.#hasReported(layout, voter)) continue;
-      exchange.ask<'layout-announce'>(target, { kind: 'layout-announce', layout }, times.askTimeoutMs, (result) => {
-        if (result.kind === 'reply' && result.reply.layout !== null)
-          layoutState.offer(result.reply.layout, result.from);
-      });
+      exchange.request<'layout-announce'>(
+        target,
+        { kind: 'layout-announce', layout },
+        times.requestTimeoutMs,
+        (result) => {
+          if (result.kind === 'reply' && result.reply.layout !== null)
+            layoutState.offer(result.reply.layout, result.from);
+        },
+      );
     }
   }
 
   #finish(layout: Layout): void {
-    const { exchange, self, times, watch: failureDetector } = this.#deps;
+    const { exchange, self, times, failureDetector } = this.#deps;
     this.#stage = 'left';
     const address = parseAddress(self.name);
     const successor =
-      address === null ? null : successorAt(layout, nodeKey(address, layout.keyBits), failureDetector.unreachable);
+      address === null ? null : findSuccessor(layout, nodeKey(address, layout.keyBits), failureDetector.unreachable);
     const predecessor =
       successor === null
         ? null
-        : (pointers(layout, successor.nodeId, failureDetector.unreachable)?.predecessor ?? null);
+        : (computePointers(layout, successor.nodeId, failureDetector.unreachable)?.predecessor ?? null);
     if (successor !== null && predecessor !== null) {
-      exchange.ask<'notify'>(
+      exchange.request<'notify'>(
         predecessor,
-        { kind: 'notify', leaver: self, successor: toNodeRef(successor) },
-        times.askTimeoutMs,
+        { kind: 'notify', leavingNode: self, successor: toNodeRef(successor) },
+        times.requestTimeoutMs,
         () => undefined,
       );
     }
-    failureDetector.farewell('left');
+    failureDetector.announceShutdown('left');
     exchange.emit({ kind: 'left' });
   }
 }

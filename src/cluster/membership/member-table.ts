@@ -9,37 +9,37 @@
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { DownMember } from '../layout/automatic-out.ts';
-import { MEMBERS_MAX } from '../../common/domain/limits.ts';
-import { bootOfIncarnation } from '../liveness/incarnation.ts';
+import type { DownMember } from '../layout/automatic-removal.ts';
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { getIncarnationBoot } from '../liveness/incarnation.ts';
 import {
-  accuse,
-  accusersNeeded,
-  mergeRumours,
-  suspicionMs,
-  type Rumour,
-  type RumourState,
+  addSuspicion,
+  getRequiredAccusers,
+  mergeRumors,
+  getSuspicionTimeoutMs,
+  type Rumor,
+  type RumorState,
 } from '../liveness/suspicion.ts';
 import type { GossipEntry, NodeRef } from '../../rpc/protocol/message.ts';
-import { NO_METRICS, type MembershipMetrics } from './membership-metrics.ts';
+import { NOOP_MEMBERSHIP_METRICS, type MembershipMetrics } from './membership-metrics.ts';
 
 interface MemberEntry {
   ref: NodeRef;
-  rumour: Rumour;
+  rumor: Rumor;
   /** When the current state and incarnation were first recorded. */
   since: MonotonicMs;
   /** Continuous downtime. `observedForMs` is the part that this node observed directly. */
   downForMs: number;
-  watchedForMs: number;
+  observedForMs: number;
 }
 
 /** `updated`: disseminate the new state. `correction`: the sender's state is stale. `known`: no change. */
-export type RumourOutcome = 'updated' | 'correction' | 'known';
+export type RumorOutcome = 'updated' | 'correction' | 'known';
 
 /** Caps the downtime added per tick. A paused process resumes with stale state and has observed nothing meanwhile. */
 const MAX_DOWNTIME_STEP_MS = 1_000;
 
-const INITIAL_RUMOR: Rumour = { incarnation: 0, state: 'alive', accusers: [] };
+const INITIAL_RUMOR: Rumor = { incarnation: 0, state: 'alive', accusers: [] };
 
 export interface MemberTableOptions {
   /** Time a suspect has to refute, before scaling by cluster size. */
@@ -57,14 +57,14 @@ export class MemberTable {
   #others: readonly NodeId[] = [];
   #lastTickAt: MonotonicMs | null = null;
 
-  constructor(self: NodeRef, options: MemberTableOptions, metrics: MembershipMetrics = NO_METRICS) {
+  constructor(self: NodeRef, options: MemberTableOptions, metrics: MembershipMetrics = NOOP_MEMBERSHIP_METRICS) {
     this.#self = self;
     this.#options = options;
     this.#metrics = metrics;
   }
 
   /** Adds the members of a newly adopted layout and drops all other nodes. */
-  follow(layout: Layout, now: MonotonicMs): void {
+  applyLayout(layout: Layout, now: MonotonicMs): void {
     const ids = new Set(layout.members.map((member) => member.nodeId));
     for (const id of this.#entries.keys()) if (!ids.has(id)) this.#entries.delete(id);
     for (const id of this.#reportedEpochs.keys()) if (!ids.has(id)) this.#reportedEpochs.delete(id);
@@ -73,7 +73,7 @@ export class MemberTable {
       const ref = { nodeId, name, advertise };
       const entry = this.#entries.get(nodeId);
       if (entry === undefined)
-        this.#entries.set(nodeId, { ref, rumour: INITIAL_RUMOR, since: now, downForMs: 0, watchedForMs: 0 });
+        this.#entries.set(nodeId, { ref, rumor: INITIAL_RUMOR, since: now, downForMs: 0, observedForMs: 0 });
       else entry.ref = ref;
     }
     this.#others = [...this.#entries.keys()];
@@ -87,15 +87,15 @@ export class MemberTable {
   }
 
   /** Merges a gossip entry about another member. */
-  hear(entry: GossipEntry, now: MonotonicMs): RumourOutcome {
+  merge(entry: GossipEntry, now: MonotonicMs): RumorOutcome {
     const member = this.#entries.get(entry.nodeId);
     if (member === undefined) return 'known';
-    const merged = mergeRumours(member.rumour, {
+    const merged = mergeRumors(member.rumor, {
       incarnation: entry.incarnation,
       state: entry.state,
       accusers: entry.accusers,
     });
-    const isUpdated = merged !== member.rumour;
+    const isUpdated = merged !== member.rumor;
     if (isUpdated) this.#set(member, merged, now);
     // Within one outage, which only a higher incarnation ends, use the longest reported downtime.
     if (merged.state === 'down' && entry.state === 'down' && entry.incarnation === merged.incarnation)
@@ -105,86 +105,86 @@ export class MemberTable {
   }
 
   /** Records a local suspicion of the member. Returns true if its state changed. */
-  accuse(nodeId: NodeId, now: MonotonicMs): boolean {
+  suspect(nodeId: NodeId, now: MonotonicMs): boolean {
     const member = this.#entries.get(nodeId);
     if (member === undefined) return false;
-    const { rumour: rumor } = member;
+    const { rumor } = member;
     if (rumor.state === 'restarting' && elapsedMs(member.since, now) < this.#options.restartGraceMs) return false;
-    const merged = accuse(rumor, this.#self.nodeId);
+    const merged = addSuspicion(rumor, this.#self.nodeId);
     if (merged === rumor) return false;
     this.#set(member, merged, now);
     return true;
   }
 
   /** Accumulates the downtime of down members. Call on every tick. */
-  countDownTime(now: MonotonicMs): void {
+  accumulateDowntime(now: MonotonicMs): void {
     const deltaMs = this.#lastTickAt === null ? 0 : Math.min(elapsedMs(this.#lastTickAt, now), MAX_DOWNTIME_STEP_MS);
     this.#lastTickAt = now;
     for (const member of this.#entries.values()) {
-      if (member.rumour.state !== 'down') continue;
+      if (member.rumor.state !== 'down') continue;
       member.downForMs += deltaMs;
-      member.watchedForMs += deltaMs;
+      member.observedForMs += deltaMs;
     }
   }
 
   get hasDown(): boolean {
-    for (const { rumour: rumor } of this.#entries.values()) if (rumor.state === 'down') return true;
+    for (const { rumor } of this.#entries.values()) if (rumor.state === 'down') return true;
     return false;
   }
 
   get down(): ReadonlyMap<NodeId, DownMember> {
-    return new Map([...this.#entries].filter(([, { rumour: rumor }]) => rumor.state === 'down'));
+    return new Map([...this.#entries].filter(([, { rumor }]) => rumor.state === 'down'));
   }
 
   /** Marks suspects as down once they have timed out with enough accusers, and returns them. */
   expireSuspicions(now: MonotonicMs): readonly NodeId[] {
     const expired: NodeId[] = [];
-    const timeoutMs = suspicionMs(this.#options.suspicionBaseMs, this.#entries.size + 1);
+    const timeoutMs = getSuspicionTimeoutMs(this.#options.suspicionBaseMs, this.#entries.size + 1);
     for (const [nodeId, member] of this.#entries) {
-      if (member.rumour.state !== 'suspect' || elapsedMs(member.since, now) < timeoutMs) continue;
-      if (member.rumour.accusers.length < accusersNeeded(this.#countLivePeers(nodeId))) continue;
-      this.#set(member, { ...member.rumour, state: 'down' }, now);
+      if (member.rumor.state !== 'suspect' || elapsedMs(member.since, now) < timeoutMs) continue;
+      if (member.rumor.accusers.length < getRequiredAccusers(this.#countLivePeers(nodeId))) continue;
+      this.#set(member, { ...member.rumor, state: 'down' }, now);
       expired.push(nodeId);
     }
     return expired;
   }
 
   /** Records an epoch that a node reported as persisted. Returns true if it is a new maximum. */
-  sawEpoch(nodeId: NodeId, epoch: Epoch): boolean {
+  recordEpoch(nodeId: NodeId, epoch: Epoch): boolean {
     if (
       (this.#reportedEpochs.get(nodeId) ?? 0) >= epoch ||
-      (this.#reportedEpochs.size >= 2 * MEMBERS_MAX && !this.#reportedEpochs.has(nodeId))
+      (this.#reportedEpochs.size >= 2 * MAX_MEMBERS && !this.#reportedEpochs.has(nodeId))
     )
       return false;
     this.#reportedEpochs.set(nodeId, epoch);
     return true;
   }
 
-  get seen(): ReadonlyMap<NodeId, Epoch> {
+  get reportedEpochs(): ReadonlyMap<NodeId, Epoch> {
     return this.#reportedEpochs;
   }
 
-  state(nodeId: NodeId): RumourState | null {
-    return this.#entries.get(nodeId)?.rumour.state ?? null;
+  state(nodeId: NodeId): RumorState | null {
+    return this.#entries.get(nodeId)?.rumor.state ?? null;
   }
 
   /** Returns the member's latest known boot counter, or 0. */
   boot(nodeId: NodeId): number {
-    return bootOfIncarnation(this.#entries.get(nodeId)?.rumour.incarnation ?? 0);
+    return getIncarnationBoot(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
   }
 
   ref(nodeId: NodeId): NodeRef | null {
     return nodeId === this.#self.nodeId ? this.#self : (this.#entries.get(nodeId)?.ref ?? null);
   }
 
-  gossipEntry(nodeId: NodeId): GossipEntry | null {
+  toGossipEntry(nodeId: NodeId): GossipEntry | null {
     const member = this.#entries.get(nodeId);
-    return member === undefined ? null : { ...member.ref, ...member.rumour, downForMs: Math.floor(member.downForMs) };
+    return member === undefined ? null : { ...member.ref, ...member.rumor, downForMs: Math.floor(member.downForMs) };
   }
 
   /** The other members whose state is not `alive`. */
-  get troubled(): readonly NodeId[] {
-    return [...this.#entries].filter(([, member]) => member.rumour.state !== 'alive').map(([nodeId]) => nodeId);
+  get unhealthy(): readonly NodeId[] {
+    return [...this.#entries].filter(([, member]) => member.rumor.state !== 'alive').map(([nodeId]) => nodeId);
   }
 
   /** All members but this node, in layout order. */
@@ -192,32 +192,32 @@ export class MemberTable {
     return this.#others;
   }
 
-  #set(member: MemberEntry, rumor: Rumour, now: MonotonicMs): void {
-    if (rumor.state !== member.rumour.state || rumor.incarnation !== member.rumour.incarnation) {
+  #set(member: MemberEntry, rumor: Rumor, now: MonotonicMs): void {
+    if (rumor.state !== member.rumor.state || rumor.incarnation !== member.rumor.incarnation) {
       member.since = now;
       member.downForMs = 0;
-      member.watchedForMs = 0;
+      member.observedForMs = 0;
     }
-    this.#recordTransition(member.rumour, rumor);
-    member.rumour = rumor;
+    this.#recordTransition(member.rumor, rumor);
+    member.rumor = rumor;
   }
 
-  #recordTransition(from: Rumour, to: Rumour): void {
+  #recordTransition(from: Rumor, to: Rumor): void {
     if (to.state === from.state) return;
-    if (to.state === 'suspect') this.#metrics.suspected();
-    else if (to.state === 'down') this.#metrics.down();
+    if (to.state === 'suspect') this.#metrics.recordSuspicion();
+    else if (to.state === 'down') this.#metrics.recordDown();
     // A restart does not prove that the suspicion of the previous process was false.
     else if (
       (from.state === 'suspect' || from.state === 'down') &&
       to.state !== 'left' &&
-      bootOfIncarnation(to.incarnation) === bootOfIncarnation(from.incarnation)
+      getIncarnationBoot(to.incarnation) === getIncarnationBoot(from.incarnation)
     )
-      this.#metrics.refuted();
+      this.#metrics.recordRefutation();
   }
 
   #countLivePeers(nodeId: NodeId): number {
     let count = 1;
-    for (const [id, { rumour: rumor }] of this.#entries) if (id !== nodeId && rumor.state === 'alive') count += 1;
+    for (const [id, { rumor }] of this.#entries) if (id !== nodeId && rumor.state === 'alive') count += 1;
     return count;
   }
 }

@@ -2,11 +2,11 @@
  * Side effects requested by the membership state machine. The driver executes them in order. Work that depends on a
  * write waits for the `persisted` event.
  */
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { RingArc } from '../../common/domain/ring-position.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { LogFields } from '../../common/ports/log.ts';
 import type { PeerReply } from '../../rpc/protocol/message.ts';
 import type { LayoutSlot } from '../layout/chain-acceptor.ts';
@@ -25,9 +25,9 @@ export type MembershipEffect =
   /**
    * Writes, each completed by `persisted`. `adopt` also discards the given ranges, the slot and the catch-up progress.
    */
-  | { readonly kind: 'adopt'; readonly tag: number; readonly layout: Layout; readonly discards: readonly RingArc[] }
+  | { readonly kind: 'adopt'; readonly tag: number; readonly layout: Layout; readonly discards: readonly TokenRange[] }
   | { readonly kind: 'save-slot'; readonly tag: number; readonly slot: LayoutSlot }
-  | { readonly kind: 'save-bootstrap-node'; readonly tag: number; readonly founder: NodeId }
+  | { readonly kind: 'save-bootstrap-node'; readonly tag: number; readonly bootstrapNode: NodeId }
   /**
    * Abandons a single-node cluster. The driver rechecks that the store is empty, or responds with `abandon-rejected`.
    */

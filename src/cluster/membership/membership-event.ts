@@ -75,7 +75,7 @@ export type MembershipEvent =
   /** A layout attached to another message, such as a register reply from a newer epoch. */
   | { readonly kind: 'layout-seen'; readonly layout: Layout }
   /** This node has durably caught up on these ranges in this epoch. */
-  | { readonly kind: 'caught'; readonly epoch: Epoch; readonly arcEnds: readonly Position[] }
+  | { readonly kind: 'caught'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
   | ({ readonly kind: 'health' } & HealthSample)
   /**
    * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, it

@@ -3,7 +3,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { Answer } from './exchange.ts';
+import type { ExchangeResult } from './exchange.ts';
 
 /** `direct`: a ping from this node. `indirect`: a probe through another node. */
 export type ProbeKind = 'direct' | 'indirect';
@@ -13,15 +13,15 @@ export type ProbeResult = 'ack' | 'timeout' | 'error';
 export type JoinAttempt = 'ok' | 'no_ring' | 'rejected' | 'unreachable';
 
 export interface MembershipMetrics {
-  probed(kind: ProbeKind, result: ProbeResult, durationMs: number): void;
+  recordProbe(kind: ProbeKind, result: ProbeResult, durationMs: number): void;
   /** A member became suspect, through local detection or gossip. */
-  suspected(): void;
+  recordSuspicion(): void;
   /** A suspect or down member refuted that state without restarting. */
-  refuted(): void;
+  recordRefutation(): void;
   /** A member was marked down. */
-  down(): void;
+  recordDown(): void;
   /** A monitored member became unreachable, `latencyMs` after the last contact. */
-  detected(latencyMs: number): void;
+  recordDetection(latencyMs: number): void;
   joinAttempted(result: JoinAttempt): void;
 }
 
@@ -31,22 +31,22 @@ export interface PeerSuspicion {
   /** 0 if healthy, the fraction of the miss limit while pings are failing, 1 if suspect, and 2 if down. */
   readonly level: number;
   /** Null if there has been no contact since this process started. */
-  readonly heardAt: MonotonicMs | null;
+  readonly lastContactAt: MonotonicMs | null;
 }
 
 /** @param isReachable - Whether the probed member responded. */
-export function probeResult(result: Answer<'ping' | 'probe'>, isReachable: boolean): ProbeResult {
+export function toProbeResult(result: ExchangeResult<'ping' | 'probe'>, isReachable: boolean): ProbeResult {
   if (isReachable) return 'ack';
   return result.kind === 'reply' || result.failure === 'no-answer' ? 'timeout' : 'error';
 }
 
 const noop = (): void => {};
 
-export const NO_METRICS: MembershipMetrics = {
-  probed: noop,
-  suspected: noop,
-  refuted: noop,
-  down: noop,
-  detected: noop,
+export const NOOP_MEMBERSHIP_METRICS: MembershipMetrics = {
+  recordProbe: noop,
+  recordSuspicion: noop,
+  recordRefutation: noop,
+  recordDown: noop,
+  recordDetection: noop,
   joinAttempted: noop,
 };

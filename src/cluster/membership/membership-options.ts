@@ -1,5 +1,5 @@
 /** Identity, ring parameters and timing of the membership state machine. */
-import { PING_INTERVAL_MS, PING_MISSES_MAX, PING_TIMEOUT_MS } from '../../common/domain/limits.ts';
+import { PING_INTERVAL_MS, MAX_PING_MISSES, PING_TIMEOUT_MS } from '../../common/domain/limits.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
@@ -13,8 +13,8 @@ export interface DurableState {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
   /** Ends of the ranges caught up in the current epoch. */
-  readonly caught: ReadonlySet<Position>;
-  readonly promisedFounder: NodeId | null;
+  readonly caughtUp: ReadonlySet<Position>;
+  readonly promisedBootstrapNode: NodeId | null;
 }
 
 export interface MembershipOptions {
@@ -26,7 +26,7 @@ export interface MembershipOptions {
   /** Ring parameters used when bootstrapping. When joining, M must match the cluster's. */
   readonly ring: TokenAllocationOptions;
   /** Whether bootstrap requires authorization. */
-  readonly asksToFound: boolean;
+  readonly needsBootstrapAuthorization: boolean;
   readonly times: MembershipTimes;
   readonly rules: Rules;
 }
@@ -57,28 +57,28 @@ export interface MembershipTimes {
   /** Downtime before automatic removal. Null disables it. */
   readonly outAfterMs: number | null;
   /** Downtime that a node must observe directly before proposing a removal. */
-  readonly outWatchMs: number;
+  readonly minObservedDownMs: number;
   /** Timeout of recovery requests. The survivor may have to persist a layout first. */
-  readonly recoverAskMs: number;
+  readonly recoveryTimeoutMs: number;
   /** How long a node abstains from layout votes after promising a recovery. Covers both recovery phases. */
   readonly recoverFenceMs: number;
   /** Interval for polling the addresses of members removed by a recovery. */
-  readonly forkLookMs: number;
+  readonly forkPollMs: number;
   /** Retry interval for join, bootstrap and leave. */
   readonly retryMs: number;
   /** Timeout of discovery, layout and vote requests. */
-  readonly askTimeoutMs: number;
+  readonly requestTimeoutMs: number;
   /** A pending join or leave expires unless it is repeated within this time. */
-  readonly wishSilentMs: number;
+  readonly pendingChangeTtlMs: number;
   /** How long a joining node uses one contact before trying another. */
   readonly contactMs: number;
   /** Interval for repeating catch-up reports, so that a new layout leader receives them. */
   readonly reportMs: number;
   /** Delay before another voter takes over a change from the layout leader. Jitter is added. */
-  readonly stepInMs: number;
+  readonly takeoverDelayMs: number;
   /** Initial backoff after a failed voting round. Doubles up to proposalBackoffMaxMs. */
-  readonly proposalRestMs: number;
-  readonly proposalRestMaxMs: number;
+  readonly proposalBackoffMs: number;
+  readonly proposalBackoffMaxMs: number;
   /** Age at which a blocked rebalance is aborted (L6). */
   readonly abortAfterMs: number;
   /** How long a finished rebalance waits for live stragglers. */
@@ -89,7 +89,7 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   tickMs: 50,
   pingPeriodMs: PING_INTERVAL_MS,
   pingTimeoutMs: PING_TIMEOUT_MS,
-  pingMissesMax: PING_MISSES_MAX,
+  pingMissesMax: MAX_PING_MISSES,
   probeAfterMisses: 2,
   probeTimeoutMs: 350,
   watchedMax: 3,
@@ -99,18 +99,18 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   suspicionBaseMs: 4_000,
   restartGraceMs: 60_000,
   outAfterMs: 600_000,
-  outWatchMs: 10_000,
-  recoverAskMs: 4_000,
+  minObservedDownMs: 10_000,
+  recoveryTimeoutMs: 4_000,
   recoverFenceMs: 10_000,
-  forkLookMs: 10_000,
+  forkPollMs: 10_000,
   retryMs: 500,
-  askTimeoutMs: 1_000,
-  wishSilentMs: 3_000,
+  requestTimeoutMs: 1_000,
+  pendingChangeTtlMs: 3_000,
   contactMs: 5_000,
   reportMs: 1_000,
-  stepInMs: 2_000,
-  proposalRestMs: 100,
-  proposalRestMaxMs: 2_000,
+  takeoverDelayMs: 2_000,
+  proposalBackoffMs: 100,
+  proposalBackoffMaxMs: 2_000,
   abortAfterMs: 10_000,
   settleMs: 3_000,
 };

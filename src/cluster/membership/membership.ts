@@ -19,34 +19,34 @@ import { assertNever } from '../../common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { isNewer } from '../layout/adoption.ts';
-import type { DownMember, OutVerdict } from '../layout/automatic-out.ts';
+import { isNewerLayout } from '../layout/adoption.ts';
+import type { DownMember, RemovalDecision } from '../layout/automatic-removal.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, NodeRef, PeerReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../ring/cluster-view.ts';
-import { isMovingArc, memberById } from '../ring/placement.ts';
-import { successorAt } from '../ring/pointers.ts';
+import { isMovingRange, findMember } from '../ring/placement.ts';
+import { findSuccessor } from '../ring/pointers.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { ChainDriver, type ChainDriverDeps } from './chain-driver.ts';
 import { Exchange } from './exchange.ts';
-import { FailureWatch, type MemberLiveness } from './failure-watch.ts';
-import { ForkWatch, type Fork } from './fork-watch.ts';
-import { Join, namesakeOf, replacedText } from './join.ts';
-import { LayoutKeeper } from './layout-keeper.ts';
+import { FailureDetector, type MemberLiveness } from './failure-detector.ts';
+import { ForkDetector, type ClusterFork } from './fork-detector.ts';
+import { Join, findMemberWithSameName, describeReplacement } from './join.ts';
+import { LayoutState } from './layout-state.ts';
 import { Leave } from './leave.ts';
 import { MemberTable } from './member-table.ts';
 import type { MembershipEffect } from './membership-effect.ts';
 import type { MembershipEvent } from './membership-event.ts';
-import { NO_METRICS, type MembershipMetrics, type PeerSuspicion } from './membership-metrics.ts';
+import { NOOP_MEMBERSHIP_METRICS, type MembershipMetrics, type PeerSuspicion } from './membership-metrics.ts';
 import type { DurableState, MembershipOptions } from './membership-options.ts';
-import { Recover } from './recover.ts';
-import { Steward } from './steward.ts';
+import { RecoveryCoordinator } from './recovery-coordinator.ts';
+import { LayoutLeader } from './layout-leader.ts';
 
 export interface MembershipDeps {
   readonly random: Random;
   readonly durable: DurableState;
   readonly now: MonotonicMs;
-  readonly notes?: MembershipMetrics;
+  readonly metrics?: MembershipMetrics;
 }
 
 /** `idle`: waiting for a join command. `replaced`: another node took this node's name. `failed`: the join failed. */
@@ -56,12 +56,12 @@ export interface MembershipState {
   readonly detail: string;
 }
 
-export interface PendingMoves {
+export interface PendingLayoutChanges {
   /** Names of the nodes waiting for the next rebalance. */
   readonly joins: readonly string[];
   readonly leaves: readonly string[];
   /** Number of token ranges in the current rebalance. */
-  readonly arcs: number;
+  readonly ranges: number;
 }
 
 interface NewerEpochPeer {
@@ -73,12 +73,12 @@ export class Membership {
   readonly #options: MembershipOptions;
   readonly #exchange = new Exchange();
   readonly #table: MemberTable;
-  readonly #layoutState: LayoutKeeper;
-  readonly #failureDetector: FailureWatch;
+  readonly #layoutState: LayoutState;
+  readonly #failureDetector: FailureDetector;
   readonly #chain: ChainDriver;
-  readonly #leader: Steward;
-  readonly #recovery: Recover;
-  readonly #forkDetector: ForkWatch;
+  readonly #leader: LayoutLeader;
+  readonly #recovery: RecoveryCoordinator;
+  readonly #forkDetector: ForkDetector;
   readonly #bootstrap: Bootstrap;
   readonly #join: Join;
   readonly #leave: Leave;
@@ -90,17 +90,17 @@ export class Membership {
   constructor(deps: MembershipDeps, options: MembershipOptions) {
     this.#options = options;
     const { self, boot, times } = options;
-    const { random, durable, now, notes: metrics = NO_METRICS } = deps;
+    const { random, durable, now, metrics = NOOP_MEMBERSHIP_METRICS } = deps;
     const exchange = this.#exchange;
     this.#table = new MemberTable(self, times, metrics);
-    this.#layoutState = new LayoutKeeper(
+    this.#layoutState = new LayoutState(
       {
         self: self.nodeId,
         exchange,
-        mayTakeFirst: (layout, from) => this.#join.mayTakeFirst(layout, from),
-        mayTakeRecovered: (incoming, current) => this.#forkDetector.mayTake(incoming, current),
+        canAdoptFirst: (layout, from) => this.#join.canAdoptFirst(layout, from),
+        canAdoptRecovered: (incoming, current) => this.#forkDetector.canAdopt(incoming, current),
         onForked: (incoming) => {
-          this.#forkDetector.noteFork(incoming);
+          this.#forkDetector.recordFork(incoming);
         },
         onChanged: (layout, at) => {
           this.#onLayoutChanged(layout, at);
@@ -115,14 +115,14 @@ export class Membership {
     const { rules } = options;
     const shared = { self, exchange, keeper: layoutState, table, times, rules };
     // The fork labels seed the random streams, so renaming one changes every simulated run.
-    const failureDetector = new FailureWatch({ ...shared, boot, notes: metrics, random: random.fork('failure-watch') });
+    const failureDetector = new FailureDetector({ ...shared, boot, metrics, random: random.fork('failure-watch') });
     this.#failureDetector = failureDetector;
     const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
     const isFenced: ChainDriverDeps['isFenced'] = (at) => this.#recovery.isFenced(at);
     this.#chain = new ChainDriver({ ...shared, self: self.nodeId, boot, isFenced, random: random.fork('chain') });
-    this.#recovery = new Recover({ ...shared, isUp, random: random.fork('recover') });
-    this.#forkDetector = new ForkWatch(shared);
-    this.#leader = new Steward(
+    this.#recovery = new RecoveryCoordinator({ ...shared, isUp, random: random.fork('recover') });
+    this.#forkDetector = new ForkDetector(shared);
+    this.#leader = new LayoutLeader(
       {
         ...shared,
         isUp,
@@ -130,24 +130,24 @@ export class Membership {
         unreachable: () => failureDetector.unreachable,
         random: random.fork('steward'),
       },
-      durable.caught,
+      durable.caughtUp,
     );
-    this.#bootstrap = new Bootstrap({ exchange, options }, durable.promisedFounder);
+    this.#bootstrap = new Bootstrap({ exchange, options }, durable.promisedBootstrapNode);
     this.#join = new Join({
       options,
       exchange,
       keeper: layoutState,
       bootstrap: this.#bootstrap,
-      watch: failureDetector,
+      failureDetector,
       table,
-      notes: metrics,
+      metrics,
     });
-    this.#leave = new Leave({ ...shared, watch: failureDetector });
+    this.#leave = new Leave({ ...shared, failureDetector });
     if (durable.layout !== null) {
-      table.follow(durable.layout, now);
-      failureDetector.layoutChanged();
+      table.applyLayout(durable.layout, now);
+      failureDetector.onLayoutChanged();
       // A node that was removed before it stopped rejoins, unless another node has taken its name.
-      if (!this.#leave.isWanted) this.#join.layoutChanged(durable.layout, now);
+      if (!this.#leave.isRequested) this.#join.onLayoutChanged(durable.layout, now);
     }
     this.#refreshView();
   }
@@ -171,7 +171,7 @@ export class Membership {
     return (
       this.#layoutState.isAtRest &&
       this.#join.isAtRest &&
-      !this.#leave.isWanted &&
+      !this.#leave.isRequested &&
       this.#newerEpochPeers.size === 0 &&
       this.#leader.isAtRest &&
       this.#failureDetector.isAtRest
@@ -189,12 +189,12 @@ export class Membership {
   }
 
   /** Returns the highest client slowdown among the neighbors: 0 at baseline latency, 1 at twice the baseline. */
-  neighbourSlowdown(now: MonotonicMs): number {
-    return this.#failureDetector.neighbourSlowdown(now);
+  getNeighborSlowdown(now: MonotonicMs): number {
+    return this.#failureDetector.getNeighborSlowdown(now);
   }
 
   memberLiveness(nodeId: NodeId): MemberLiveness {
-    return this.#failureDetector.liveness(nodeId);
+    return this.#failureDetector.getLiveness(nodeId);
   }
 
   get incarnation(): number {
@@ -203,42 +203,42 @@ export class Membership {
 
   get state(): MembershipState {
     if (this.#leave.hasLeft) return { kind: 'left', detail: this.#leave.detail };
-    if (this.#leave.isWanted) return { kind: 'leaving', detail: this.#leave.detail };
+    if (this.#leave.isRequested) return { kind: 'leaving', detail: this.#leave.detail };
     const { layout } = this.#layoutState;
-    const ownEntry = layout === null ? undefined : memberById(layout, this.#options.self.nodeId);
+    const ownEntry = layout === null ? undefined : findMember(layout, this.#options.self.nodeId);
     if (ownEntry?.state === 'member') return { kind: 'member', detail: '' };
     if (ownEntry?.state === 'joining')
       return { kind: 'joining', detail: 'added to the layout; catching up on its token ranges' };
     if (ownEntry?.state === 'lost')
       return { kind: 'joining', detail: 'removed from the cluster while down; will rejoin once the removal completes' };
-    if (ownEntry === undefined && this.#join.isUnderWay) return { kind: 'joining', detail: this.#join.detail };
-    if (layout !== null && (ownEntry !== undefined || namesakeOf(layout, this.#options.self) !== null)) {
-      return { kind: 'replaced', detail: replacedText(layout, this.#options.self) };
+    if (ownEntry === undefined && this.#join.isInProgress) return { kind: 'joining', detail: this.#join.detail };
+    if (layout !== null && (ownEntry !== undefined || findMemberWithSameName(layout, this.#options.self) !== null)) {
+      return { kind: 'replaced', detail: describeReplacement(layout, this.#options.self) };
     }
     return this.#join.detail === ''
       ? { kind: 'idle', detail: 'waiting for a join command' }
       : { kind: 'failed', detail: this.#join.detail };
   }
 
-  get pendingMoves(): PendingMoves {
-    const ranges = this.#layoutState.layout?.arcs.filter(isMovingArc).length ?? 0;
-    return { ...this.#leader.pending, arcs: ranges };
+  get pendingMoves(): PendingLayoutChanges {
+    const ranges = this.#layoutState.layout?.ranges.filter(isMovingRange).length ?? 0;
+    return { ...this.#leader.pending, ranges };
   }
 
   /** The downtime and automatic removal decision of each down member. */
-  get downMembers(): ReadonlyMap<NodeId, DownMember & { readonly verdict: OutVerdict }> {
+  get downMembers(): ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }> {
     const { down } = this.#table;
-    const decisions = [...this.#leader.outVerdicts];
+    const decisions = [...this.#leader.removalDecisions];
     return new Map(
       decisions.flatMap(([nodeId, decision]) => {
         const member = down.get(nodeId);
-        return member === undefined ? [] : [[nodeId, { ...member, verdict: decision }]];
+        return member === undefined ? [] : [[nodeId, { ...member, decision }]];
       }),
     );
   }
 
   /** The cluster that forked from this one through a recovery, if one has been detected. */
-  get fork(): Fork | null {
+  get fork(): ClusterFork | null {
     return this.#forkDetector.fork;
   }
 
@@ -247,8 +247,8 @@ export class Membership {
     return this.#failureDetector.awareness;
   }
 
-  get newsWaiting(): number {
-    return this.#failureDetector.newsWaiting;
+  get gossipQueueLength(): number {
+    return this.#failureDetector.gossipQueueLength;
   }
 
   /** The suspicion level of every other member. */
@@ -269,35 +269,35 @@ export class Membership {
       case 'request':
         return this.#serve(event, now);
       case 'reply':
-        return this.#exchange.replied(event.tag, event.from, event.reply, now);
+        return this.#exchange.onReply(event.tag, event.from, event.reply, now);
       case 'no-reply':
-        return this.#exchange.failed(event.tag, event.failure, event.detail, now);
+        return this.#exchange.onFailure(event.tag, event.failure, event.detail, now);
       case 'persisted':
-        return this.#exchange.persisted(event.tag, now);
+        return this.#exchange.onPersisted(event.tag, now);
       case 'abandon-rejected':
-        return this.#exchange.refused(event.tag, now);
+        return this.#exchange.onWriteRejected(event.tag, now);
       case 'peer-seen':
         return this.#onPeerSeen(event, now);
       case 'layout-seen':
         return void this.#layoutState.offer(event.layout, null);
       case 'caught':
-        return this.#leader.caughtHere(event.epoch, event.arcEnds, now);
+        return this.#leader.onLocalCaughtUp(event.epoch, event.rangeEnds, now);
       case 'health':
-        return this.#failureDetector.healthSample(event, now);
+        return this.#failureDetector.recordHealthSample(event, now);
       case 'join':
         this.#join.begin(event, now);
         return this.#join.tick(now);
       case 'bootstrap-authorized':
-        return this.#bootstrap.permit();
+        return this.#bootstrap.authorize();
       case 'bootstrap-denied':
-        return this.#bootstrap.refuse(event.detail);
+        return this.#bootstrap.deny(event.detail);
       case 'bootstrap':
-        return this.#join.found(now);
+        return this.#join.bootstrapSingleNode(now);
       case 'orphans':
-        return this.#leader.orphaned(event.names, now);
+        return this.#leader.removeOrphans(event.names, now);
       case 'remove':
         this.#leader.remove(event.nodeId, now);
-        return this.#leader.look(now);
+        return this.#leader.maybePropose(now);
       case 'leave':
         this.#join.stop();
         this.#leave.begin(now);
@@ -305,7 +305,7 @@ export class Membership {
       case 'recover':
         return this.#recovery.begin(event.acceptDataLoss, event.atMs, now);
       case 'stopping':
-        return this.#failureDetector.farewell('restarting');
+        return this.#failureDetector.announceShutdown('restarting');
       default:
         assertNever(event);
     }
@@ -330,7 +330,8 @@ export class Membership {
       case 'who-are-you':
         return this.#bootstrap.serve(id, layout, now);
       case 'find-successor': {
-        const node = layout === null ? null : successorAt(layout, request.position, this.#failureDetector.unreachable);
+        const node =
+          layout === null ? null : findSuccessor(layout, request.position, this.#failureDetector.unreachable);
         if (node === null) return this.#reply(id, buildNotReadyFault('is not in a cluster'));
         const { nodeId, name, advertise } = node;
         return this.#reply(id, { kind: 'find-successor-reply', node: { nodeId, name, advertise }, hops: request.hops });
@@ -338,11 +339,11 @@ export class Membership {
       case 'join':
         if (!this.#isServing) return this.#reply(id, buildNotReadyFault('is not a member'));
         this.#reply(id, this.#leader.serveJoin(from.nodeId, request, now));
-        return this.#leader.look(now);
+        return this.#leader.maybePropose(now);
       case 'leave':
         if (!this.#isServing) return this.#reply(id, buildNotReadyFault('is not a member'));
         this.#reply(id, this.#leader.serveLeave({ nodeId: from.nodeId, epoch }, request, now));
-        return this.#leader.look(now);
+        return this.#leader.maybePropose(now);
       case 'notify':
         this.#fetchFrom(request.successor);
         return this.#reply(id, { kind: 'notify-reply' });
@@ -358,9 +359,9 @@ export class Membership {
       case 'recover-adopt':
         return this.#recovery.serveAdopt(id, from.nodeId, request, now);
       case 'caught':
-        this.#leader.serveCaught(request, now);
+        this.#leader.serveCaughtUp(request, now);
         this.#reply(id, { kind: 'caught-reply' });
-        return this.#leader.look(now);
+        return this.#leader.maybePropose(now);
       default:
         assertNever(request);
     }
@@ -374,7 +375,10 @@ export class Membership {
       // The layout was not adopted, so the sender must not count this as an acknowledgment.
       if (layout !== null && layout.epoch < incoming.epoch)
         return this.#reply(id, buildNotReadyFault('did not adopt the layout'));
-      this.#reply(id, { kind: 'layout-reply', layout: layout !== null && isNewer(layout, incoming) ? layout : null });
+      this.#reply(id, {
+        kind: 'layout-reply',
+        layout: layout !== null && isNewerLayout(layout, incoming) ? layout : null,
+      });
     }, now);
     if (!isQueued) this.#reply(id, buildNotReadyFault('has too many requests waiting for a layout change'));
   }
@@ -382,7 +386,7 @@ export class Membership {
   #onPeerSeen({ peer, clusterId, epoch }: Extract<MembershipEvent, { kind: 'peer-seen' }>, now: MonotonicMs): void {
     const { layout } = this.#layoutState;
     if (layout === null || clusterId !== layout.clusterId || peer.nodeId === this.#options.self.nodeId) return;
-    if (this.#table.sawEpoch(peer.nodeId, epoch)) this.#leader.noticed(now);
+    if (this.#table.recordEpoch(peer.nodeId, epoch)) this.#leader.requestReplan(now);
     const { nodeId, name, advertise } = peer;
     if (epoch > layout.epoch) this.#newerEpochPeers.set(nodeId, { target: { nodeId, name, advertise }, epoch });
   }
@@ -404,12 +408,17 @@ export class Membership {
   #fetchFrom(target: NodeRef, onNoReply: () => void = () => undefined): void {
     if (this.#isFetching || this.#layoutState.layout === null) return;
     this.#isFetching = true;
-    this.#exchange.ask<'layout-fetch'>(target, { kind: 'layout-fetch' }, this.#options.times.askTimeoutMs, (result) => {
-      this.#isFetching = false;
-      if (result.kind === 'none') {
-        if (result.failure !== 'wrong-node') onNoReply();
-      } else if (result.reply.layout !== null) this.#layoutState.offer(result.reply.layout, result.from);
-    });
+    this.#exchange.request<'layout-fetch'>(
+      target,
+      { kind: 'layout-fetch' },
+      this.#options.times.requestTimeoutMs,
+      (result) => {
+        this.#isFetching = false;
+        if (result.kind === 'none') {
+          if (result.failure !== 'wrong-node') onNoReply();
+        } else if (result.reply.layout !== null) this.#layoutState.offer(result.reply.layout, result.from);
+      },
+    );
   }
 
   #onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
@@ -417,7 +426,7 @@ export class Membership {
       this.#table.clear();
       this.#newerEpochPeers.clear();
     } else {
-      this.#table.follow(layout, now);
+      this.#table.applyLayout(layout, now);
       this.#exchange.emit({
         kind: 'log',
         level: 'info',
@@ -425,13 +434,13 @@ export class Membership {
         fields: { epoch: layout.epoch, phase: layout.phase, members: layout.members.length },
       });
     }
-    this.#failureDetector.layoutChanged();
-    this.#chain.layoutChanged();
-    this.#recovery.layoutChanged();
-    this.#forkDetector.layoutChanged();
-    this.#leader.layoutChanged(layout);
-    this.#leave.layoutChanged(layout, now);
-    if (!this.#leave.isWanted && !this.#leave.hasLeft) this.#join.layoutChanged(layout, now);
+    this.#failureDetector.onLayoutChanged();
+    this.#chain.onLayoutChanged();
+    this.#recovery.onLayoutChanged();
+    this.#forkDetector.onLayoutChanged();
+    this.#leader.onLayoutChanged(layout);
+    this.#leave.onLayoutChanged(layout, now);
+    if (!this.#leave.isRequested && !this.#leave.hasLeft) this.#join.onLayoutChanged(layout, now);
   }
 
   #refreshView(): void {

@@ -27,7 +27,7 @@ export class PeerOverload {
     return this.#overload;
   }
 
-  heard(nodeId: NodeId, { space, isDiskSlow }: DiskHealth, now: MonotonicMs): void {
+  record(nodeId: NodeId, { space, isDiskSlow }: DiskHealth, now: MonotonicMs): void {
     const report = { isSlow: isDiskSlow, isFull: isAtLeast(space, 'full'), at: now };
     const previous = this.#reports.get(nodeId);
     this.#reports.delete(nodeId);
@@ -35,7 +35,7 @@ export class PeerOverload {
     if (previous?.isSlow !== report.isSlow || previous.isFull !== report.isFull) this.#refresh();
   }
 
-  forgetOld(now: MonotonicMs): void {
+  expire(now: MonotonicMs): void {
     let isChanged = false;
     for (const [nodeId, { at }] of this.#reports) {
       if (elapsedMs(at, now) < REPORT_TTL_MS) break;

@@ -6,20 +6,20 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { ClusterView } from './cluster-view.ts';
-import { replicaSets } from './placement.ts';
+import { findReplicaSets } from './placement.ts';
 
 /** Returns null if no replica of the position is reachable. */
-export function ownerOf(view: ClusterView, position: Position): NodeId | null {
+export function findOwner(view: ClusterView, position: Position): NodeId | null {
   return findReachableReplica(view, position, 0);
 }
 
 /** Returns the node that takes over if the current owner fails, or null. */
-export function nextOwner(view: ClusterView, position: Position): NodeId | null {
+export function findNextOwner(view: ClusterView, position: Position): NodeId | null {
   return findReachableReplica(view, position, 1);
 }
 
 function findReachableReplica(view: ClusterView, position: Position, rank: number): NodeId | null {
-  const { old } = replicaSets(view.layout, position);
+  const { old } = findReplicaSets(view.layout, position);
   let skip = rank;
   for (const nodeId of old) {
     if (!view.unreachable.has(nodeId) && skip-- === 0) return nodeId;

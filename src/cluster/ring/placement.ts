@@ -7,7 +7,7 @@
  */
 import { must } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutArc, LayoutMember } from '../../common/domain/layout.ts';
+import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 
 /** The token range (from, end] and its replica sets. If from === end, it covers the whole ring. */
@@ -33,7 +33,7 @@ interface LayoutIndex {
 const indexCache = new WeakMap<Layout, LayoutIndex>();
 
 /** Returns the replica sets of the range that contains the position. */
-export function replicaSets(layout: Layout, position: Position): ReplicaSets {
+export function findReplicaSets(layout: Layout, position: Position): ReplicaSets {
   const { ends, sets } = getIndex(layout);
   let low = 0;
   let high = ends.length;
@@ -46,34 +46,34 @@ export function replicaSets(layout: Layout, position: Position): ReplicaSets {
 }
 
 /** Returns the replica sets of all ranges, in layout order. */
-export function allReplicaSets(layout: Layout): readonly ReplicaSets[] {
+export function getAllReplicaSets(layout: Layout): readonly ReplicaSets[] {
   return getIndex(layout).sets;
 }
 
-export function memberById(layout: Layout, nodeId: NodeId): LayoutMember | undefined {
+export function findMember(layout: Layout, nodeId: NodeId): LayoutMember | undefined {
   return getIndex(layout).members.get(nodeId);
 }
 
 /** Returns the effective replication factor, min(n, members), not counting joining members. */
-export function effectiveReplicas(layout: Layout): number {
+export function getEffectiveReplicas(layout: Layout): number {
   return Math.min(layout.replicas, layout.members.filter((member) => member.state !== 'joining').length);
 }
 
 /** Whether the two replica sets differ. */
-export function isMovingArc(range: Pick<LayoutArc, 'old' | 'new'>): boolean {
+export function isMovingRange(range: Pick<LayoutRange, 'old' | 'new'>): boolean {
   return range.old.length !== range.new.length || range.old.some((nodeId) => !range.new.includes(nodeId));
 }
 
 function getIndex(layout: Layout): LayoutIndex {
   const cached = indexCache.get(layout);
   if (cached !== undefined) return cached;
-  const { arcs: ranges } = layout;
+  const { ranges } = layout;
   const sets = ranges.map((range, i): ReplicaSets => ({
     from: must(ranges[i === 0 ? ranges.length - 1 : i - 1], 'previous range').end,
     end: range.end,
     old: range.old,
     new: range.new,
-    isMoving: isMovingArc(range),
+    isMoving: isMovingRange(range),
     all: [...range.old, ...range.new.filter((nodeId) => !range.old.includes(nodeId))],
   }));
   const index: LayoutIndex = {

@@ -11,9 +11,9 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { SUCCESSORS_MAX } from '../../common/domain/limits.ts';
+import { MAX_SUCCESSORS } from '../../common/domain/limits.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
-import { memberById } from './placement.ts';
+import { findMember } from './placement.ts';
 
 export interface Pointers {
   readonly predecessor: LayoutMember;
@@ -23,18 +23,22 @@ export interface Pointers {
 }
 
 /** Returns null if `self` is not a member. */
-export function pointers(layout: Layout, self: NodeId, unreachable: ReadonlySet<NodeId>): Pointers | null {
-  const ownEntry = memberById(layout, self);
+export function computePointers(layout: Layout, self: NodeId, unreachable: ReadonlySet<NodeId>): Pointers | null {
+  const ownEntry = findMember(layout, self);
   if (ownEntry === undefined) return null;
   const others = listReachableMembers(layout, unreachable).filter((member) => member !== ownEntry);
   const first = others.findIndex((member) => compareOnRing(member, ownEntry) > 0);
   const clockwise = first <= 0 ? others : [...others.slice(first), ...others.slice(0, first)];
-  const successors = clockwise.length === 0 ? [ownEntry] : clockwise.slice(0, SUCCESSORS_MAX);
+  const successors = clockwise.length === 0 ? [ownEntry] : clockwise.slice(0, MAX_SUCCESSORS);
   return { predecessor: clockwise.at(-1) ?? ownEntry, successor: successors[0] ?? ownEntry, successors };
 }
 
 /** Returns the first reachable node at or after the position, or null if none is reachable. */
-export function successorAt(layout: Layout, position: Position, unreachable: ReadonlySet<NodeId>): LayoutMember | null {
+export function findSuccessor(
+  layout: Layout,
+  position: Position,
+  unreachable: ReadonlySet<NodeId>,
+): LayoutMember | null {
   const ring = listReachableMembers(layout, unreachable);
   return ring.find((member) => getNodeKey(member) >= position) ?? ring[0] ?? null;
 }

@@ -12,17 +12,17 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
-import { tokenIndexAt, type TokenRing } from './token-ring.ts';
+import { findTokenIndex, type TokenRing } from './token-ring.ts';
 
 /** Returns the first min(count, members) nodes for the position. */
-export function preferenceList(ring: TokenRing, position: Position, count: number): NodeId[] {
-  return preferenceWalk(ring, tokenIndexAt(ring, position), count).list.map(
+export function buildPreferenceList(ring: TokenRing, position: Position, count: number): NodeId[] {
+  return walkPreferenceList(ring, findTokenIndex(ring, position), count).list.map(
     (memberIndex) => ring.nodeIds[memberIndex] as NodeId,
   );
 }
 
 /** Walks the ring from a token index. Returns the selected member indexes and the number of tokens visited. */
-export function preferenceWalk(
+export function walkPreferenceList(
   ring: TokenRing,
   from: number,
   count: number,

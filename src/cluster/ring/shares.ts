@@ -2,21 +2,21 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { clockwiseDistance, ringSize } from '../../common/domain/ring-position.ts';
-import { allReplicaSets, type ReplicaSets } from './placement.ts';
+import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
-export interface Share {
+export interface RingShare {
   /** Fraction for which the member is first in the preference list. Sums to 1 over all members. */
   readonly ownedShare: number;
   /** Fraction for which the member is an old or new replica. Sums to the replication factor in a stable layout. */
   readonly heldShare: number;
 }
 
-export function shares(layout: Layout): ReadonlyMap<NodeId, Share> {
+export function computeRingShares(layout: Layout): ReadonlyMap<NodeId, RingShare> {
   const sharesByNode = new Map<NodeId, { ownedShare: number; heldShare: number }>(
     layout.members.map((member) => [member.nodeId, { ownedShare: 0, heldShare: 0 }]),
   );
-  for (const sets of allReplicaSets(layout)) {
-    const share = arcShare(sets, layout.keyBits);
+  for (const sets of getAllReplicaSets(layout)) {
+    const share = getRangeShare(sets, layout.keyBits);
     const owner = sharesByNode.get(sets.old[0] as NodeId);
     if (owner !== undefined) owner.ownedShare += share;
     for (const nodeId of sets.all) {
@@ -28,6 +28,6 @@ export function shares(layout: Layout): ReadonlyMap<NodeId, Share> {
 }
 
 /** Returns the fraction of the ring that a range covers. */
-export function arcShare(sets: Pick<ReplicaSets, 'from' | 'end'>, keyBits: number): number {
+export function getRangeShare(sets: Pick<ReplicaSets, 'from' | 'end'>, keyBits: number): number {
   return sets.from === sets.end ? 1 : clockwiseDistance(sets.from, sets.end, keyBits) / ringSize(keyBits);
 }

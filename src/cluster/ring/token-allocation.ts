@@ -20,14 +20,14 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import { ringSize, type Position } from '../../common/domain/ring-position.ts';
 import { hasher, nodeKey } from '../../common/domain/hasher.ts';
-import { preferenceWalk } from './preference-list.ts';
-import { tokenIndexAt, tokenRing, type RingMember, type TokenRing } from './token-ring.ts';
+import { walkPreferenceList } from './preference-list.ts';
+import { findTokenIndex, buildTokenRing, type TokenOwner, type TokenRing } from './token-ring.ts';
 
-export interface WeightedMember extends RingMember {
+export interface WeightedMember extends TokenOwner {
   readonly weight: number;
 }
 
-export interface TokenWish {
+export interface TokenRequest {
   readonly nodeId: NodeId;
   /** `host:port`. */
   readonly name: string;
@@ -52,7 +52,7 @@ const ATTEMPTS_PER_CANDIDATE = 8;
 
 /** Returns the tokens of a joining member. tokens[0] is its key. */
 export function allocateTokens(
-  joiningNode: TokenWish,
+  joiningNode: TokenRequest,
   current: readonly WeightedMember[],
   options: TokenAllocationOptions,
 ): Position[] {
@@ -83,7 +83,7 @@ export function allocateTokens(
 
 function findBestCandidate(
   score: BalanceScore,
-  joiningNode: TokenWish,
+  joiningNode: TokenRequest,
   token: number,
   options: TokenAllocationOptions,
 ): Position | null {
@@ -120,7 +120,7 @@ class BalanceScore {
   readonly #owned: number[];
 
   constructor(members: readonly WeightedMember[], options: TokenAllocationOptions) {
-    this.#ring = tokenRing(members);
+    this.#ring = buildTokenRing(members);
     this.#replicas = Math.min(options.replicas, members.length);
     this.#size = ringSize(options.keyBits);
     const weights = new Map(members.map((member) => [member.nodeId, member.weight]));
@@ -131,7 +131,7 @@ class BalanceScore {
   }
 
   isTaken(position: Position): boolean {
-    return this.#ring.positions[tokenIndexAt(this.#ring, position)] === position;
+    return this.#ring.positions[findTokenIndex(this.#ring, position)] === position;
   }
 
   /** Returns the sum of load²/weight, which is smallest when load is proportional to weight. */
@@ -158,7 +158,7 @@ class BalanceScore {
    */
   #change(position: Position, memberIndex: number, sign: 1 | -1): void {
     const { positions, holders } = this.#ring;
-    const next = tokenIndexAt(this.#ring, position);
+    const next = findTokenIndex(this.#ring, position);
     const index = sign === -1 || (positions[next] as number) >= position ? next : positions.length;
     if (sign === 1) {
       positions.splice(index, 0, position);
@@ -182,7 +182,7 @@ class BalanceScore {
     let affected = 0;
     while (
       affected + 1 < count &&
-      preferenceWalk(this.#ring, (index - affected - 1 + count) % count, this.#replicas).steps > affected + 1
+      walkPreferenceList(this.#ring, (index - affected - 1 + count) % count, this.#replicas).steps > affected + 1
     )
       affected++;
     return affected;
@@ -194,7 +194,7 @@ class BalanceScore {
     for (let i = 0; i < rangeCount; i++) {
       const index = (from + i + total) % total;
       const length = this.#getRangeLength(index);
-      const { list } = preferenceWalk(this.#ring, index, this.#replicas);
+      const { list } = walkPreferenceList(this.#ring, index, this.#replicas);
       list.forEach((memberIndex, rank) => {
         this.#stored[memberIndex] = (this.#stored[memberIndex] as number) + sign * length;
         if (rank === 0) this.#owned[memberIndex] = (this.#owned[memberIndex] as number) + sign * length;

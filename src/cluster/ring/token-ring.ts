@@ -7,7 +7,7 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 
-export interface RingMember {
+export interface TokenOwner {
   readonly nodeId: NodeId;
   readonly tokens: readonly Position[];
   readonly zone: string;
@@ -25,7 +25,7 @@ export interface TokenRing {
   readonly holders: number[];
 }
 
-export function tokenRing(members: readonly RingMember[]): TokenRing {
+export function buildTokenRing(members: readonly TokenOwner[]): TokenRing {
   const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   const zoneIndexes = new Map<string, number>();
   const zones = sorted.map(({ zone }) => {
@@ -45,7 +45,7 @@ export function tokenRing(members: readonly RingMember[]): TokenRing {
 }
 
 /** Returns the index of the first token at or after the position, wrapping around. */
-export function tokenIndexAt(ring: TokenRing, position: Position): number {
+export function findTokenIndex(ring: TokenRing, position: Position): number {
   let low = 0;
   let high = ring.positions.length;
   while (low < high) {

@@ -7,7 +7,7 @@
  * Source: [CASPaxos] "Ballot numbers"; [HLC] "Hybrid Logical Clocks"; protocol R2.
  */
 import type { Epoch, NodeId } from './ids.ts';
-import { isIdText } from './ids.ts';
+import { isValidId } from './ids.ts';
 
 export interface Ballot {
   readonly epoch: Epoch;
@@ -25,7 +25,7 @@ export const ZERO_BALLOT: Ballot = { epoch: 0, hlc: 0, nodeId: '0'.repeat(32) as
 const MAX_NODE_ID = 'f'.repeat(32) as NodeId;
 
 /** Returns the highest ballot with this epoch and clock value. It is only a bound and is never proposed. */
-export function ceilingOf({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Ballot {
+export function toCeilingBallot({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Ballot {
   return { epoch, hlc, nodeId: MAX_NODE_ID };
 }
 
@@ -49,12 +49,12 @@ export function isZeroBallot(a: Ballot): boolean {
 }
 
 /** Returns the Unix time in milliseconds encoded in the ballot. Used as Last-Modified. */
-export function ballotWallMs(a: Ballot): number {
+export function getBallotWallMs(a: Ballot): number {
   return Math.floor(a.hlc / HLC_STEPS_PER_MS);
 }
 
 /** Formats a ballot as hex `epoch-hlc-nodeId`, as used in ETags and `x-dht-version`. */
-export function ballotText(a: Ballot): string {
+export function formatBallot(a: Ballot): string {
   return `${a.epoch.toString(16)}-${a.hlc.toString(16)}-${a.nodeId}`;
 }
 
@@ -65,6 +65,6 @@ export function parseBallot(text: string): Ballot | null {
   const epoch = parseInt(match[1] ?? '', 16);
   const hlc = parseInt(match[2] ?? '', 16);
   const nodeId = match[3] ?? '';
-  if (!Number.isSafeInteger(epoch) || !Number.isSafeInteger(hlc) || !isIdText(nodeId)) return null;
+  if (!Number.isSafeInteger(epoch) || !Number.isSafeInteger(hlc) || !isValidId(nodeId)) return null;
   return { epoch, hlc, nodeId: nodeId as NodeId };
 }

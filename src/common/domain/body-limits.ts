@@ -4,11 +4,11 @@
  */
 import { assert } from './assert.ts';
 import {
-  BODY_LAG_BYTES_MAX,
+  MAX_BODY_LAG_BYTES,
   BODY_LINGER_MS,
   BODY_PROGRESS_MS,
   CHUNK_BYTES,
-  INLINE_BODY_BYTES_MAX,
+  MAX_INLINE_BODY_BYTES,
   STAGING_TTL_MS,
 } from './limits.ts';
 
@@ -28,9 +28,9 @@ export interface BodyLimits {
 }
 
 export const BODY_LIMITS: BodyLimits = {
-  inlineBytesMax: INLINE_BODY_BYTES_MAX,
+  inlineBytesMax: MAX_INLINE_BODY_BYTES,
   chunkBytes: CHUNK_BYTES,
-  lagBytesMax: BODY_LAG_BYTES_MAX,
+  lagBytesMax: MAX_BODY_LAG_BYTES,
   progressMs: BODY_PROGRESS_MS,
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,

@@ -25,7 +25,7 @@ declare const WebAssembly: {
 };
 
 /** A received or read body of at least this size has its own backing buffer. */
-export const OWN_MEMORY_BYTES_MIN = 32 * 1024;
+export const MIN_UNSHARED_BUFFER_BYTES = 32 * 1024;
 /** Alignment of addresses, offsets and lengths for direct I/O. */
 export const PAGE_BYTES = 4096;
 /** 32 MiB, shared by coordinated uploads and chunks received as a replica. */
@@ -48,7 +48,7 @@ function allocatePool(): ArrayBuffer | null {
 }
 
 /** Allocates an uninitialized chunk. Release it with `freeBody`. */
-export function chunkMemory(bytes: number): Buffer {
+export function allocateChunk(bytes: number): Buffer {
   const chunk = bytes === CHUNK_BYTES ? freeChunks.pop() : undefined;
   if (chunk === undefined || pool === null) return Buffer.allocUnsafeSlow(bytes);
   const memory = Buffer.from(pool, chunk * CHUNK_BYTES, CHUNK_BYTES);
@@ -57,12 +57,12 @@ export function chunkMemory(bytes: number): Buffer {
   return memory;
 }
 
-export function chunksInUse(): number {
+export function countLiveChunks(): number {
   return POOL_CHUNKS - freeChunks.length;
 }
 
 /** Whether the bytes are page-aligned in both address and length. */
-export function fillsPages(bytes: Uint8Array): boolean {
+export function isPageAligned(bytes: Uint8Array): boolean {
   return bytes.buffer === pool && bytes.byteOffset % PAGE_BYTES === 0 && bytes.length % PAGE_BYTES === 0;
 }
 
@@ -76,7 +76,7 @@ export function freeBody(body: Uint8Array): void {
     chunkIndexes.delete(body);
     finalizer.unregister(body);
     freeChunks.push(chunk);
-  } else if (body.length >= OWN_MEMORY_BYTES_MIN) {
+  } else if (body.length >= MIN_UNSHARED_BUFFER_BYTES) {
     detach(body);
   }
 }

@@ -7,10 +7,10 @@
  */
 import { hash } from 'node:crypto';
 import type { NodeAddress } from './node-address.ts';
-import { KEY_BITS_MAX, alignedPosition, positionOfKey, type ObjectKey, type Position } from './ring-position.ts';
+import { MAX_KEY_BITS, alignPosition, getKeyPosition, type ObjectKey, type Position } from './ring-position.ts';
 
 /** Hex digits in the last 48 bits of the hash. */
-const POSITION_DIGITS = KEY_BITS_MAX / 4;
+const POSITION_DIGITS = MAX_KEY_BITS / 4;
 /** Hex digits of the 14 bytes of the hash in an ObjectKey. */
 const IDENTITY_DIGITS = 28;
 
@@ -20,7 +20,7 @@ export function hasher(text: string, keyBits: number): Position {
 }
 
 /** Returns the ring position of an object name. Cached equivalent of `hasher`. */
-export function positionOfName(name: string, keyBits: number): Position {
+export function getNamePosition(name: string, keyBits: number): Position {
   return lookUp(name, keyBits).position;
 }
 
@@ -46,8 +46,8 @@ function lookUp(name: string, keyBits: number): CacheEntry {
   const slot = slotHash >>> (32 - SLOT_BITS);
   const cached = cache[slot];
   if (cached?.name === name && cached.keyBits === keyBits) return cached;
-  const key = keyOfName(name, keyBits);
-  return (cache[slot] = { name, keyBits, key, position: positionOfKey(key, keyBits) });
+  const key = computeObjectKey(name, keyBits);
+  return (cache[slot] = { name, keyBits, key, position: getKeyPosition(key, keyBits) });
 }
 
 /** Returns the key under which replicas store the object. */
@@ -56,12 +56,12 @@ export function objectKey(name: string, keyBits: number): ObjectKey {
 }
 
 /** Computes an ObjectKey without the cache. Use it for bulk work. */
-export function keyOfName(name: string, keyBits: number): ObjectKey {
+export function computeObjectKey(name: string, keyBits: number): ObjectKey {
   const digest = hash('sha256', name, 'hex');
   const prefix =
-    keyBits === KEY_BITS_MAX
+    keyBits === MAX_KEY_BITS
       ? digest.slice(-POSITION_DIGITS)
-      : alignedPosition(digestToPosition(digest, keyBits), keyBits).toString(16).padStart(POSITION_DIGITS, '0');
+      : alignPosition(digestToPosition(digest, keyBits), keyBits).toString(16).padStart(POSITION_DIGITS, '0');
   return (prefix + digest.slice(0, IDENTITY_DIGITS)) as ObjectKey;
 }
 

@@ -26,16 +26,16 @@ const OPERATION_DIGITS = 24;
 const ID_PATTERN = /^[0-9a-f]{32}$/;
 
 /** Whether the text is 32 lowercase hex digits. */
-export function isIdText(text: string): boolean {
+export function isValidId(text: string): boolean {
   return ID_PATTERN.test(text);
 }
 
 /** Returns the operation part of an OpId, without the request fingerprint. */
-export function operationOf(opId: OpId): string {
+export function getOperationPrefix(opId: OpId): string {
   return opId.slice(0, OPERATION_DIGITS);
 }
 
 /** Replaces the fingerprint of an OpId. `fingerprint` must have at least 8 hex digits. */
 export function withFingerprint(opId: OpId, fingerprint: string): OpId {
-  return (operationOf(opId) + fingerprint.slice(0, ID_HEX_LENGTH - OPERATION_DIGITS)) as OpId;
+  return (getOperationPrefix(opId) + fingerprint.slice(0, ID_HEX_LENGTH - OPERATION_DIGITS)) as OpId;
 }

@@ -29,7 +29,7 @@ export interface LayoutMember {
   readonly state: MemberState;
 }
 
-export interface LayoutArc {
+export interface LayoutRange {
   /** Inclusive end of the range. */
   readonly end: Position;
   /** The replica set until the rebalance completes. */
@@ -73,7 +73,7 @@ export interface Layout {
   /** Sorted by nodeId. There is 1 voter for 1-2 members, 3 for 3-6, and 5 for 7 or more. */
   readonly voters: readonly NodeId[];
   readonly phase: 'stable' | 'moving';
-  readonly arcs: readonly LayoutArc[];
+  readonly ranges: readonly LayoutRange[];
   /** Oldest first. Usually empty. */
   readonly recoveries: readonly RecoveryRecord[];
 }

@@ -3,8 +3,8 @@
  * next page starts after that name or prefix regardless of concurrent writes, so no name is repeated and no
  * continuously existing name is skipped.
  */
-import { behindPrefix } from './name-order.ts';
-import { NAME_BYTES_MAX } from './limits.ts';
+import { getPrefixUpperBound } from './name-order.ts';
+import { MAX_NAME_BYTES } from './limits.ts';
 
 /** The last entry that a listing returned. */
 export type ListPoint =
@@ -13,14 +13,14 @@ export type ListPoint =
   | { readonly kind: 'prefix'; readonly text: string };
 
 /** The lower bound of the next page, or null if no name can follow. */
-export type ListFrom = { readonly name: string; readonly isInclusive: boolean } | null;
+export type ListLowerBound = { readonly name: string; readonly isInclusive: boolean } | null;
 
 const VERSION = 1;
 const KINDS = ['name', 'prefix'] as const;
 /** Rejects cursors that contain invalid UTF-8. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-export function cursorText(point: ListPoint): string {
+export function encodeCursor(point: ListPoint): string {
   return Buffer.concat([Buffer.from([VERSION, KINDS.indexOf(point.kind)]), Buffer.from(point.text)]).toString(
     'base64url',
   );
@@ -33,7 +33,7 @@ export function parseCursor(cursor: string): ListPoint | null {
   if (
     bytes[0] !== VERSION ||
     kind === undefined ||
-    bytes.length > 2 + NAME_BYTES_MAX ||
+    bytes.length > 2 + MAX_NAME_BYTES ||
     bytes.toString('base64url') !== cursor
   )
     return null;
@@ -45,18 +45,18 @@ export function parseCursor(cursor: string): ListPoint | null {
 }
 
 /** Returns the lower bound for resuming a listing after `point`. */
-export function behind(point: ListPoint): ListFrom {
+export function getResumeBound(point: ListPoint): ListLowerBound {
   if (point.kind === 'name') return { name: point.text, isInclusive: false };
-  const next = behindPrefix(point.text);
+  const next = getPrefixUpperBound(point.text);
   if (next === null) return null;
   // A prefix of the maximum name length matches only itself.
-  return Buffer.byteLength(next) > NAME_BYTES_MAX
+  return Buffer.byteLength(next) > MAX_NAME_BYTES
     ? { name: point.text, isInclusive: false }
     : { name: next, isInclusive: true };
 }
 
 /** Returns the common prefix that the name rolls up into, or null if it is listed individually. */
-export function commonPrefix(name: string, prefix: string, delimiter: string | null): string | null {
+export function findCommonPrefix(name: string, prefix: string, delimiter: string | null): string | null {
   const index = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
   return index < 0 || delimiter === null ? null : name.slice(0, index + delimiter.length);
 }

@@ -20,7 +20,7 @@ export function compareNames(a: string, b: string): number {
  * Returns the smallest string that sorts after every name with this prefix, or null if there is none. The result is at
  * most one byte longer than the prefix.
  */
-export function behindPrefix(prefix: string): string | null {
+export function getPrefixUpperBound(prefix: string): string | null {
   const characters = Array.from(prefix);
   for (let last = characters.pop(); last !== undefined; last = characters.pop()) {
     const next = (last.codePointAt(0) as number) + 1;

@@ -9,7 +9,7 @@ export interface NodeAddress {
 }
 
 /** Formats an address as `host:port`, with brackets around IPv6 hosts. */
-export function addressText(address: NodeAddress): string {
+export function formatAddress(address: NodeAddress): string {
   return address.host.includes(':') ? `[${address.host}]:${address.port}` : `${address.host}:${address.port}`;
 }
 
@@ -32,5 +32,5 @@ function normalizeAddress(text: string): string {
   const address = parseAddress(text);
   if (address === null) return text;
   const host = address.host.toLowerCase().replace(/\.$/, '');
-  return addressText({ host: host === '127.0.0.1' ? 'localhost' : host, port: address.port });
+  return formatAddress({ host: host === '127.0.0.1' ? 'localhost' : host, port: address.port });
 }

@@ -3,7 +3,7 @@
  * `not-applied` (definitely had no effect) or `unknown` (may have been applied).
  */
 import type { Ballot } from './ballot.ts';
-import type { ErrorCode } from './error-catalogue.ts';
+import type { ErrorCode } from './error-catalog.ts';
 import type { OpId } from './ids.ts';
 import type { LiveRecord, ObjectRecord } from './stored-object.ts';
 
@@ -70,7 +70,8 @@ export interface PutRequest extends WriteIdentity {
 }
 
 /** Replaces an object's metadata and keeps its body. Has no effect if the record is no longer `current`. */
-export interface AmendRequest extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isAwaited'> {
+export interface UpdateMetadataRequest
+  extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isAwaited'> {
   /** The record that the caller read. */
   readonly current: LiveRecord;
 }
@@ -94,7 +95,7 @@ export interface PutStreamRequest extends Omit<PutRequest, 'body' | 'sha256'> {
    */
   readonly verify: (sha256: () => string) => { readonly code: ErrorCode; readonly detail: string } | null;
   /** Returns metadata derived from the body, such as a checksum. Called after `verify`. */
-  readonly metaOfBody?: () => Meta;
+  readonly deriveMeta?: () => Meta;
 }
 
 /** A pull-based sequential reader of a stored body. */
@@ -163,7 +164,7 @@ export interface GetRequest {
 }
 
 /** Describes a committed write and its replication state at the time of the response. */
-export interface Receipt {
+export interface WriteReceipt {
   readonly name: string;
   /** Position on the ring. */
   readonly key: number;
@@ -191,7 +192,7 @@ export type WriteFailure =
     };
 
 export type PutOutcome =
-  { readonly kind: 'stored'; readonly isCreated: boolean; readonly receipt: Receipt } | WriteFailure;
+  { readonly kind: 'stored'; readonly isCreated: boolean; readonly receipt: WriteReceipt } | WriteFailure;
 export type DeleteOutcome = { readonly kind: 'deleted'; readonly wasPresent: boolean } | WriteFailure;
 export type GetOutcome =
   | {
@@ -213,7 +214,7 @@ export interface ObjectService {
   /** Stores a body of any size. Delegates to `put` if the body turns out to be small. */
   putStream(request: PutStreamRequest): Promise<PutOutcome>;
   /** Replaces the metadata and keeps the body. */
-  amend(request: AmendRequest): Promise<PutOutcome>;
+  updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome>;
   /** Lists names across the whole cluster. */
   list(request: ListRequest): Promise<ListOutcome>;
   get(request: GetRequest): Promise<GetOutcome>;

@@ -20,7 +20,7 @@ const TIME_DIGITS = 12;
 const RANDOM_BYTES = 10;
 const UUID_V7_PATTERN = /^"?([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}"?$/i;
 
-export function operationKey(startedAt: WallMs, random: HexSource): string {
+export function createIdempotencyKey(startedAt: WallMs, random: HexSource): string {
   const time = Math.floor(startedAt).toString(16).padStart(TIME_DIGITS, '0');
   const digits = random.hex(RANDOM_BYTES);
   const variant = (0b1000 | (Number.parseInt(digits.slice(3, 4), 16) & 0b11)).toString(16);
@@ -34,13 +34,13 @@ export function operationKey(startedAt: WallMs, random: HexSource): string {
 }
 
 /** Returns the timestamp of an optionally quoted UUIDv7, or null for any other key. */
-export function beganAt(key: string): WallMs | null {
+export function parseKeyTimestamp(key: string): WallMs | null {
   const time = UUID_V7_PATTERN.exec(key);
   return time === null ? null : (Number.parseInt(`${time[1]}${time[2]}`, 16) as WallMs);
 }
 
 /** Generates idempotency keys for one client. */
-export class OperationKeys {
+export class IdempotencyKeyGenerator {
   readonly #clock: WallClock;
   readonly #random: HexSource;
   /** Offset in milliseconds from the local clock. */
@@ -52,11 +52,11 @@ export class OperationKeys {
   }
 
   next(): string {
-    return operationKey((this.#clock.wallNow() + this.#clockOffsetMs) as WallMs, this.#random);
+    return createIdempotencyKey((this.#clock.wallNow() + this.#clockOffsetMs) as WallMs, this.#random);
   }
 
   /** Syncs future keys to a response's Date header. Returns false if the header is missing or invalid. */
-  follow(date: string | undefined): boolean {
+  syncClock(date: string | undefined): boolean {
     const nodeNow = Date.parse(date ?? '');
     if (Number.isNaN(nodeNow)) return false;
     this.#clockOffsetMs = nodeNow - this.#clock.wallNow();

@@ -7,11 +7,11 @@ import type { Brand } from './ids.ts';
 
 export type Position = Brand<number, 'Position'>;
 
-export const KEY_BITS_MIN = 8;
-export const KEY_BITS_MAX = 48;
+export const MIN_KEY_BITS = 8;
+export const MAX_KEY_BITS = 48;
 
 /** Precomputed because `**` calls into the C library and these are on the request path. */
-const POWERS_OF_TWO = Array.from({ length: KEY_BITS_MAX + 1 }, (_, bits) => 2 ** bits);
+const POWERS_OF_TWO = Array.from({ length: MAX_KEY_BITS + 1 }, (_, bits) => 2 ** bits);
 
 /** N = 2^M. */
 export function ringSize(keyBits: number): number {
@@ -19,13 +19,13 @@ export function ringSize(keyBits: number): number {
 }
 
 /** Whether `x` lies in the clockwise range (from, to]. If from === to, the range is the whole ring. */
-export function isInArc(x: number, from: number, to: number): boolean {
+export function isInTokenRange(x: number, from: number, to: number): boolean {
   if (from < to) return x > from && x <= to;
   return x > from || x <= to;
 }
 
 /** The range (from, to]. If from === to, it covers the whole ring. */
-export interface RingArc {
+export interface TokenRange {
   readonly from: Position;
   readonly to: Position;
 }
@@ -43,17 +43,17 @@ export function clockwiseDistance(from: number, to: number, keyBits: number): nu
 export type ObjectKey = Brand<string, 'ObjectKey'>;
 
 /** Left-aligns a position in 48 bits, which gives the ObjectKey prefix. */
-export function alignedPosition(position: number, keyBits: number): number {
-  return position * 2 ** (KEY_BITS_MAX - keyBits);
+export function alignPosition(position: number, keyBits: number): number {
+  return position * 2 ** (MAX_KEY_BITS - keyBits);
 }
 
 /** Extracts the ring position from an ObjectKey. */
-export function positionOfKey(key: ObjectKey, keyBits: number): Position {
-  return Math.floor(hexNumber(key, 0, 12) / ringSize(KEY_BITS_MAX - keyBits)) as Position;
+export function getKeyPosition(key: ObjectKey, keyBits: number): Position {
+  return Math.floor(parseHexDigits(key, 0, 12) / ringSize(MAX_KEY_BITS - keyBits)) as Position;
 }
 
 /** Parses the lowercase hex digits text[from, to). At most 13 digits. */
-export function hexNumber(text: string, from: number, to: number): number {
+export function parseHexDigits(text: string, from: number, to: number): number {
   let value = 0;
   for (let i = from; i < to; i++) {
     const code = text.charCodeAt(i);

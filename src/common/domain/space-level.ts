@@ -23,7 +23,7 @@ export type VolumeResource = 'bytes' | 'inodes';
 interface Watermark {
   readonly level: SpaceLevel;
   /** The level applies below this fraction of free space. */
-  readonly freePart: number;
+  readonly freeFraction: number;
   /** Absolute cap on the free-space threshold. */
   readonly freeMax: Readonly<Record<VolumeResource, number>>;
 }
@@ -31,28 +31,28 @@ interface Watermark {
 const GIB = 2 ** 30;
 /** In order of increasing usage. */
 const WATERMARKS = [
-  { level: 'low', freePart: 0.15, freeMax: { bytes: 200 * GIB, inodes: 1_000_000 } },
-  { level: 'full', freePart: 0.08, freeMax: { bytes: 100 * GIB, inodes: 100_000 } },
-  { level: 'read-only', freePart: 0.03, freeMax: { bytes: 40 * GIB, inodes: 10_000 } },
+  { level: 'low', freeFraction: 0.15, freeMax: { bytes: 200 * GIB, inodes: 1_000_000 } },
+  { level: 'full', freeFraction: 0.08, freeMax: { bytes: 100 * GIB, inodes: 100_000 } },
+  { level: 'read-only', freeFraction: 0.03, freeMax: { bytes: 40 * GIB, inodes: 10_000 } },
 ] as const satisfies readonly Watermark[];
 /** Multiple of a level's threshold that must be free to leave the level. */
 const HYSTERESIS_FACTOR = 8 / 7;
 
 /** Returns the free bytes below which a volume of this size rejects client uploads. */
-export function fullAtFreeBytes(total: number): number {
-  const { freePart, freeMax } = WATERMARKS[1];
-  return Math.min(freePart * total, freeMax.bytes);
+export function getFullThresholdBytes(total: number): number {
+  const { freeFraction, freeMax } = WATERMARKS[1];
+  return Math.min(freeFraction * total, freeMax.bytes);
 }
 
 /** Returns the level for the given usage. A `total` of 0 means unlimited. */
-export function spaceLevel(
+export function computeSpaceLevel(
   resource: VolumeResource,
   { total, free }: { readonly total: number; readonly free: number },
   previous: SpaceLevel,
 ): SpaceLevel {
   let level: SpaceLevel = 'ample';
   for (const watermark of WATERMARKS) {
-    const threshold = Math.min(watermark.freePart * total, watermark.freeMax[resource]);
+    const threshold = Math.min(watermark.freeFraction * total, watermark.freeMax[resource]);
     const wasReached = isAtLeast(previous, watermark.level);
     if (free < threshold * (wasReached ? HYSTERESIS_FACTOR : 1)) level = watermark.level;
   }
@@ -63,11 +63,11 @@ export function spaceLevel(
  * Whether repair traffic is accepted. It continues after client uploads stop, because redundancy matters more than the
  * remaining space. Otherwise a nearly full node would accept new objects while never repairing the writes it missed.
  */
-export function takesCopies(level: SpaceLevel): boolean {
+export function acceptsRepairs(level: SpaceLevel): boolean {
   return level !== 'read-only';
 }
 
-export function fullest(levels: readonly SpaceLevel[]): SpaceLevel {
+export function maxSpaceLevel(levels: readonly SpaceLevel[]): SpaceLevel {
   return SPACE_LEVELS.findLast((level) => levels.includes(level)) ?? 'ample';
 }
 

@@ -15,7 +15,7 @@ export interface OpResult {
 }
 
 /** Whether the body is stored in the log with its record, or in its own file. */
-export type BodyPlace = 'inline' | 'file';
+export type BodyStorage = 'inline' | 'file';
 
 export interface RecordBody {
   readonly bodyId: BodyId;
@@ -23,7 +23,7 @@ export interface RecordBody {
   readonly size: number;
   /** Lowercase hex digest of the whole body. */
   readonly sha256: string;
-  readonly where: BodyPlace;
+  readonly where: BodyStorage;
   /** CRC32 of each 256 KiB chunk. Empty for inline bodies, which the log record's checksum covers. */
   readonly chunkCrcs: readonly number[];
 }
@@ -54,7 +54,7 @@ export interface TombstoneRecord extends RecordBase {
 export type ObjectRecord = LiveRecord | TombstoneRecord;
 
 /** Operations kept in a record's history (protocol#retries). */
-export const OPS_KEPT_MAX = 8;
+export const MAX_OP_HISTORY = 8;
 
 /** One replica's state for a key. `accepted` is null if it has no value. */
 export interface RegisterState {

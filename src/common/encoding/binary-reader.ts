@@ -4,9 +4,9 @@
  */
 import { HLC_STEPS_PER_MS, type Ballot } from '../domain/ballot.ts';
 import type { Epoch } from '../domain/ids.ts';
-import { EPOCH_MAX } from '../domain/limits.ts';
+import { MAX_EPOCH } from '../domain/limits.ts';
 import { getU32, getU64 } from './bytes.ts';
-import { NODE_ID_BYTES, nodeIdAt } from './node-id-cache.ts';
+import { NODE_ID_BYTES, internNodeId } from './node-id-cache.ts';
 
 /** The input is malformed. */
 export class DecodeError extends Error {
@@ -102,12 +102,12 @@ export class BinaryReader {
     const epoch = this.epoch();
     const hlc = this.u64();
     if (hlc / HLC_STEPS_PER_MS > 8.64e15) throw new DecodeError('clock out of range');
-    return { epoch, hlc, nodeId: nodeIdAt(this.#buffer, this.#advance(NODE_ID_BYTES)) };
+    return { epoch, hlc, nodeId: internNodeId(this.#buffer, this.#advance(NODE_ID_BYTES)) };
   }
 
   epoch(): Epoch {
     const epoch = this.u64();
-    if (epoch > EPOCH_MAX) throw new DecodeError(`epoch ${epoch} is out of range`);
+    if (epoch > MAX_EPOCH) throw new DecodeError(`epoch ${epoch} is out of range`);
     return epoch;
   }
 

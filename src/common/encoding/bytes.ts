@@ -50,7 +50,7 @@ export function setHex(bytes: Uint8Array, offset: number, hex: string, byteCount
 }
 
 /** Copies bytes. Small copies come from Node's shared buffer pool. */
-export function pooledCopy(bytes: Uint8Array): Buffer {
+export function copyToPooledBuffer(bytes: Uint8Array): Buffer {
   const copy = Buffer.allocUnsafe(bytes.length);
   copy.set(bytes);
   return copy;

@@ -28,7 +28,7 @@ export function checksum(bytes: Uint8Array): number {
 }
 
 /** Returns the CRC32 of `head` followed by `body`. */
-export function joinedChecksum(head: Uint8Array, body: Uint8Array): number {
+export function combineChecksum(head: Uint8Array, body: Uint8Array): number {
   const headCrc = crc32(head);
   if (body.length < MIN_CACHED_BYTES) return body.length === 0 ? headCrc : crc32(body, headCrc);
   if (body.length !== lastLength) {

@@ -139,7 +139,7 @@ function makeTables(algorithm: CrcAlgorithm): Tables {
 type Halves = readonly [high: number, low: number];
 
 /** Returns the checksum of the concatenated parts. `length` is in bytes. */
-export function joinCrcs(
+export function combineCrcs(
   algorithm: CrcAlgorithm,
   parts: readonly { readonly sum: Buffer; readonly length: number }[],
 ): Buffer {

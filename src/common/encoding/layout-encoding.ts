@@ -3,9 +3,9 @@
  * tokens each take about 20 KB.
  */
 import type { ClusterId, NodeId } from '../domain/ids.ts';
-import type { Layout, LayoutArc, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
-import { MEMBERS_MAX, RECOVERIES_MAX } from '../domain/limits.ts';
-import { KEY_BITS_MAX, KEY_BITS_MIN, type Position } from '../domain/ring-position.ts';
+import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
+import { MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
+import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/ring-position.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 
@@ -43,7 +43,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     w.u8(MEMBER_STATES.indexOf(m.state));
   });
   writer.list(layout.voters, writeIndex);
-  writer.list(layout.arcs, (w, range) => {
+  writer.list(layout.ranges, (w, range) => {
     w.u64(range.end);
     w.list(range.old, writeIndex);
     w.list(range.new, writeIndex);
@@ -71,7 +71,7 @@ export function readLayout(reader: BinaryReader): Layout {
   const clusterId = reader.hex(16) as ClusterId;
   const epoch = reader.epoch();
   const keyBits = reader.u8();
-  if (keyBits < KEY_BITS_MIN || keyBits > KEY_BITS_MAX) throw new DecodeError(`invalid M = ${keyBits}`);
+  if (keyBits < MIN_KEY_BITS || keyBits > MAX_KEY_BITS) throw new DecodeError(`invalid M = ${keyBits}`);
   const replicas = reader.u16();
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
@@ -82,7 +82,7 @@ export function readLayout(reader: BinaryReader): Layout {
     if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} is out of range for M = ${keyBits}`);
     return position as Position;
   };
-  const members = reader.list(MEMBERS_MAX, 40, (r): LayoutMember => {
+  const members = reader.list(MAX_MEMBERS, 40, (r): LayoutMember => {
     const nodeId = r.hex(16) as NodeId;
     const name = r.text();
     const advertise = r.text();
@@ -99,22 +99,22 @@ export function readLayout(reader: BinaryReader): Layout {
     if (member === undefined) throw new DecodeError('invalid member index');
     return member.nodeId;
   };
-  const voters = reader.list(MEMBERS_MAX, 2, readMember);
-  const ranges = reader.list(MAX_LIST_LENGTH, 20, (r): LayoutArc => ({
+  const voters = reader.list(MAX_MEMBERS, 2, readMember);
+  const ranges = reader.list(MAX_LIST_LENGTH, 20, (r): LayoutRange => ({
     end: readPosition(r),
-    old: r.list(MEMBERS_MAX, 2, readMember),
-    new: r.list(MEMBERS_MAX, 2, readMember),
-    since: new Map(r.list(MEMBERS_MAX, 10, (v) => [readMember(v), v.u64()] as const)),
+    old: r.list(MAX_MEMBERS, 2, readMember),
+    new: r.list(MAX_MEMBERS, 2, readMember),
+    since: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
   }));
   const recoveries =
     (phase & HAS_RECOVERIES) === 0
       ? []
-      : reader.list(RECOVERIES_MAX, 30, (r): RecoveryRecord => ({
+      : reader.list(MAX_RECOVERIES, 30, (r): RecoveryRecord => ({
           epoch: r.u64(),
           fromEpoch: r.u64(),
           atMs: r.u64(),
           by: r.text(),
-          lost: r.list(MEMBERS_MAX, 2, (v) => v.text()),
+          lost: r.list(MAX_MEMBERS, 2, (v) => v.text()),
         }));
   return {
     clusterId,
@@ -126,7 +126,7 @@ export function readLayout(reader: BinaryReader): Layout {
     members,
     voters,
     phase: (phase & PHASE_MOVING) === 0 ? 'stable' : 'moving',
-    arcs: ranges,
+    ranges,
     recoveries,
   };
 }

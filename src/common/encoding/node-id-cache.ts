@@ -8,7 +8,7 @@ const SLOTS = 256;
 const cachedBytes = Buffer.alloc(SLOTS * NODE_ID_BYTES);
 const cachedIds = new Array<string>(SLOTS).fill('00'.repeat(NODE_ID_BYTES));
 
-export function nodeIdAt(bytes: Buffer, offset: number): NodeId {
+export function internNodeId(bytes: Buffer, offset: number): NodeId {
   const slot = bytes[offset] as number;
   const cacheOffset = slot * NODE_ID_BYTES;
   let matchedBytes = 0;

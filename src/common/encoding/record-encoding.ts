@@ -2,9 +2,9 @@
  * Binary encoding of an object record. The wire and the log use the same format, so catch-up transfers exactly what was
  * stored. The first byte is the format version.
  */
-import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX, OBJECT_BYTES_MAX } from '../domain/limits.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_OBJECT_BYTES } from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
-import { OPS_KEPT_MAX, type ObjectRecord, type OpResult, type RecordBody } from '../domain/stored-object.ts';
+import { MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../domain/stored-object.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 
@@ -44,19 +44,19 @@ export function readRecord(reader: BinaryReader): ObjectRecord {
   if (kind !== 1 && kind !== 2) throw new DecodeError(`invalid record kind ${kind}`);
   const version = reader.ballot();
   const historyWatermark = reader.ballot();
-  const ops = reader.list(OPS_KEPT_MAX, OP_BYTES, readOp);
+  const ops = reader.list(MAX_OP_HISTORY, OP_BYTES, readOp);
   if (kind === 2) return { kind: 'tombstone', version, historyWatermark, ops };
   const bodyId = reader.hex(16) as BodyId;
   const size = reader.u64();
-  if (size > OBJECT_BYTES_MAX) throw new DecodeError(`invalid body size ${size}`);
+  if (size > MAX_OBJECT_BYTES) throw new DecodeError(`invalid body size ${size}`);
   const sha256 = reader.hex(32);
   const location = reader.u8();
   if (location > 1) throw new DecodeError(`invalid body location ${location}`);
   const chunkCrcs = reader.list(MAX_CHUNK_CRCS, 4, (r) => r.u32());
   const body: RecordBody = { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
   // Allow twice the limit: older versions counted characters of up to two bytes, and such records remain in logs.
-  const contentType = reader.text(2 * CONTENT_TYPE_BYTES_MAX);
-  const meta = reader.list(META_BYTES_MAX, 4, (r) => [r.text(META_BYTES_MAX), r.text(META_BYTES_MAX)] as const);
+  const contentType = reader.text(2 * MAX_CONTENT_TYPE_BYTES);
+  const meta = reader.list(MAX_META_BYTES, 4, (r) => [r.text(MAX_META_BYTES), r.text(MAX_META_BYTES)] as const);
   const createdMs = reader.u64();
   return { kind: 'object', version, historyWatermark, ops, body, contentType, meta, createdMs };
 }

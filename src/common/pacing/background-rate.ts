@@ -5,8 +5,8 @@
  * Source: protocol#repair.
  */
 import { BytePacer, type BytePacerOptions } from './byte-pacer.ts';
-import { LatencyWatch, type LatencyWatchOptions } from './latency-watch.ts';
-import type { Pauses } from './pauses.ts';
+import { LatencyMonitor, type LatencyMonitorOptions } from './latency-monitor.ts';
+import type { Sleeper } from './sleeper.ts';
 import { RateLimit } from './rate-limit.ts';
 
 export type ClientOperation = 'read' | 'write';
@@ -17,22 +17,22 @@ export interface BackgroundRateOptions {
     /** Maximum delay per chunk. Must be well below the timeout of the call that waits for it. */
     readonly waitMsMax: number;
   };
-  readonly clientLatency: LatencyWatchOptions;
+  readonly clientLatency: LatencyMonitorOptions;
 }
 
 export class BackgroundRate {
   readonly #receiving: RateLimit;
   readonly #sending: RateLimit;
   /** Tracked separately, because a combined median would jump when the read/write mix changes. */
-  readonly #latencyMonitors: Readonly<Record<ClientOperation, LatencyWatch>>;
+  readonly #latencyMonitors: Readonly<Record<ClientOperation, LatencyMonitor>>;
   #slowdown = 0;
 
-  constructor(sleeper: Pauses, { pacing, clientLatency }: BackgroundRateOptions) {
+  constructor(sleeper: Sleeper, { pacing, clientLatency }: BackgroundRateOptions) {
     const createLimit = (): RateLimit =>
       new RateLimit(new BytePacer(pacing, sleeper.clock.monotonicNow()), sleeper, pacing.waitMsMax);
     this.#receiving = createLimit();
     this.#sending = createLimit();
-    this.#latencyMonitors = { read: new LatencyWatch(clientLatency), write: new LatencyWatch(clientLatency) };
+    this.#latencyMonitors = { read: new LatencyMonitor(clientLatency), write: new LatencyMonitor(clientLatency) };
   }
 
   /** The current receive rate limit. */
@@ -41,13 +41,13 @@ export class BackgroundRate {
   }
 
   /** Call after receiving a chunk. Resolves when the next one may be requested. */
-  readonly mayReceive = (bytes: number): Promise<void> => this.#receiving.spend(bytes);
+  readonly throttleReceive = (bytes: number): Promise<void> => this.#receiving.spend(bytes);
 
   /** Call before sending a chunk. Resolves when it may be sent. */
-  readonly maySend = (bytes: number): Promise<void> => this.#sending.spend(bytes);
+  readonly throttleSend = (bytes: number): Promise<void> => this.#sending.spend(bytes);
 
   /** Records the latency of a client operation. */
-  clientWaited(operation: ClientOperation, durationMs: number): void {
+  recordClientLatency(operation: ClientOperation, durationMs: number): void {
     this.#latencyMonitors[operation].add(durationMs);
   }
 
@@ -63,8 +63,8 @@ export class BackgroundRate {
     // Hold the rates while there are too few samples.
     const isKnown = slowdown > 0 || !slowdowns.includes(null);
     if (isKnown) this.#slowdown = slowdown;
-    if (isKnown) this.#sending.follow(slowdown);
-    if (isKnown || neighborSlowdown > 0) this.#receiving.follow(Math.max(slowdown, neighborSlowdown));
+    if (isKnown) this.#sending.adjust(slowdown);
+    if (isKnown || neighborSlowdown > 0) this.#receiving.adjust(Math.max(slowdown, neighborSlowdown));
     return this.#slowdown;
   }
 }

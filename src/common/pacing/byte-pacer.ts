@@ -1,6 +1,6 @@
 /**
  * An adaptive token bucket for background transfers. The rate is adjusted to hold the client slowdown
- * (latency-watch.ts) at TARGET_SLOWDOWN. Above the target, it drops in proportion to the excess, starting from the
+ * (latency-monitor.ts) at TARGET_SLOWDOWN. Above the target, it drops in proportion to the excess, starting from the
  * measured throughput. Below the target, it grows more slowly as it gets closer. With no slowdown it doubles every
  * second. It never falls below `rateMin`, because stalled repair risks data loss on the next failure.
  *
@@ -63,7 +63,7 @@ export class BytePacer {
   }
 
   /** Adjusts the rate. Call once per second. */
-  follow(slowdown: number, now: MonotonicMs): void {
+  adjust(slowdown: number, now: MonotonicMs): void {
     this.#refill(now);
     this.#stepsWithoutSlowdown = slowdown === 0 ? this.#stepsWithoutSlowdown + 1 : 0;
     if (slowdown > TARGET_SLOWDOWN) {

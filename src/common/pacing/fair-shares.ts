@@ -15,29 +15,29 @@ export class FairShares {
     this.#capacity = capacity;
   }
 
-  get taken(): number {
+  get used(): number {
     return this.#used;
   }
 
   /** Whether the client may acquire a free slot. */
-  hasRoomFor(client: string): boolean {
+  canAcquire(client: string): boolean {
     return (this.#held.get(client) ?? 0) < SHARE_FACTOR * (this.#capacity - this.#used);
   }
 
   /** Whether the client may evict another: no slot is free and it holds less than an equal share. */
-  mayReplace(client: string): boolean {
+  canEvict(client: string): boolean {
     const held = this.#held.get(client) ?? 0;
     const clients = this.#held.size + (held === 0 ? 1 : 0);
     return this.#used >= this.#capacity && held * clients < this.#capacity;
   }
 
   /** Acquires a slot without checking the client's share. */
-  take(client: string): void {
+  acquire(client: string): void {
     this.#held.set(client, (this.#held.get(client) ?? 0) + 1);
     this.#used++;
   }
 
-  give(client: string): void {
+  release(client: string): void {
     const remaining = (this.#held.get(client) ?? 0) - 1;
     if (remaining > 0) this.#held.set(client, remaining);
     else this.#held.delete(client);
@@ -51,7 +51,7 @@ export class FairShares {
  *
  * @param address - The socket's remote address, which is undefined after it closes.
  */
-export function clientAt(address: string | undefined): string {
+export function getClientKey(address: string | undefined): string {
   if (address === undefined) return '';
   const mapped = /^::ffff:([\d.]+)$/i.exec(address);
   if (mapped?.[1] !== undefined) return mapped[1];

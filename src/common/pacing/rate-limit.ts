@@ -1,14 +1,14 @@
 /** Rate limiter for background work. Call `spend` after each chunk; it resolves when the next one may start. */
 import type { BytePacer } from './byte-pacer.ts';
-import type { Pauses } from './pauses.ts';
+import type { Sleeper } from './sleeper.ts';
 
 export class RateLimit {
   readonly #pacer: BytePacer;
-  readonly #sleeper: Pauses;
+  readonly #sleeper: Sleeper;
   readonly #maxWaitMs: number;
 
   /** @param maxWaitMs - Caps a single wait. The remaining debt carries over to the next chunk. */
-  constructor(pacer: BytePacer, sleeper: Pauses, maxWaitMs: number) {
+  constructor(pacer: BytePacer, sleeper: Sleeper, maxWaitMs: number) {
     this.#pacer = pacer;
     this.#sleeper = sleeper;
     this.#maxWaitMs = maxWaitMs;
@@ -19,9 +19,9 @@ export class RateLimit {
     return this.#pacer.rate;
   }
 
-  /** Adjusts the rate to the client slowdown (latency-watch.ts). Call once per second. */
-  follow(slowdown: number): void {
-    this.#pacer.follow(slowdown, this.#sleeper.clock.monotonicNow());
+  /** Adjusts the rate to the client slowdown (latency-monitor.ts). Call once per second. */
+  adjust(slowdown: number): void {
+    this.#pacer.adjust(slowdown, this.#sleeper.clock.monotonicNow());
   }
 
   async spend(bytes: number): Promise<void> {

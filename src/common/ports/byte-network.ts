@@ -2,7 +2,7 @@
  * Network port for authenticated byte streams. TLS is handled by the implementation. The simulator substitutes it at
  * the byte level, so framing, pooling, timeouts and backpressure are all exercised.
  */
-import type { DhtError } from '../domain/error-catalogue.ts';
+import type { DhtError } from '../domain/error-catalog.ts';
 import type { NodeAddress } from '../domain/node-address.ts';
 
 export interface ByteStreamHandlers {
@@ -44,7 +44,7 @@ export interface Listener {
 }
 
 /** An inbound connection that failed authentication. */
-export interface RefusedStream {
+export interface RejectedConnection {
   /** For logging only. */
   readonly remote: string;
   readonly error: DhtError;
@@ -61,6 +61,6 @@ export interface ByteNetwork {
     host: string,
     port: number,
     onStream: (stream: ByteStream) => void,
-    onRejected?: (connection: RefusedStream) => void,
+    onRejected?: (connection: RejectedConnection) => void,
   ): Promise<Listener>;
 }

@@ -8,13 +8,13 @@ export interface ChildProcessOptions {
 }
 
 /** Describes how a process exited, such as "exit code 1" or "SIGKILL". */
-export type ChildEnd = string;
+export type ChildExitStatus = string;
 
 export interface ChildProcess {
   /** Null if the spawn failed. */
   readonly pid: number | null;
   /** Resolves when the process exits or fails to spawn. */
-  readonly ended: Promise<ChildEnd>;
+  readonly exited: Promise<ChildExitStatus>;
   signal(name: 'SIGTERM' | 'SIGKILL'): void;
 }
 

@@ -32,13 +32,13 @@ export interface ClusterRecord {
 }
 
 /** Value of `tokens` that disables gateway authentication. */
-export const EVERYBODY = 'anonymous';
+export const ANONYMOUS_ACCESS = 'anonymous';
 
 export type ClusterRecordOutcome =
   | { readonly kind: 'record'; readonly record: ClusterRecord; readonly version: string }
   | { readonly kind: 'unknown'; readonly detail: string };
 
-export type FillOutcome =
+export type RecordUpdateOutcome =
   | { readonly kind: 'filled' }
   /** The record was modified concurrently. Read it again. */
   | { readonly kind: 'conflict' }
@@ -50,7 +50,8 @@ export type RetainedClaims =
   | { readonly kind: 'unknown'; readonly detail: string };
 
 /** Whether a node may bootstrap its installation's cluster. */
-export type FoundingPermit = { readonly kind: 'permitted' } | { readonly kind: 'refused'; readonly detail: string };
+export type BootstrapAuthorization =
+  { readonly kind: 'permitted' } | { readonly kind: 'refused'; readonly detail: string };
 
 /** Methods never reject and always complete within a bounded time. */
 export interface ClusterInfo {
@@ -58,5 +59,5 @@ export interface ClusterInfo {
   retainedClaims(): Promise<RetainedClaims>;
   record(): Promise<ClusterRecordOutcome>;
   /** Writes the entries if the record is still at `version`. */
-  fill(entries: Partial<ClusterRecord>, version: string): Promise<FillOutcome>;
+  fill(entries: Partial<ClusterRecord>, version: string): Promise<RecordUpdateOutcome>;
 }

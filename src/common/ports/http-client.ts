@@ -34,7 +34,7 @@ export interface HttpDownload extends HttpHead {
 }
 
 /** No complete response was received. The message is suitable for users. */
-export class NoAnswer extends Error {
+export class NoResponseError extends Error {
   /** False only if the server cannot have received any part of the request. */
   readonly mayHaveArrived: boolean;
 

@@ -2,7 +2,7 @@
 import type { BodySource } from '../domain/object-operation.ts';
 
 /** The file was modified while being read, so the data is inconsistent. */
-export class FileChanged extends Error {
+export class FileChangedError extends Error {
   constructor(path: string) {
     super(`${path} changed while it was being read; upload a copy of it instead`);
   }
@@ -31,10 +31,10 @@ export interface SkippedFile {
 }
 
 /** The target of a download. */
-export interface FilePlace {
+export interface FileTarget {
   readonly path: string;
   /** Returns the tag of a partial file from an earlier attempt, if any. */
-  unfinished(): Promise<string | null>;
+  findPartialTag(): Promise<string | null>;
   /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
   begin(tag: string): Promise<PartFile>;
 }
@@ -44,7 +44,7 @@ export interface PartFile {
   /** Bytes already present when the file was opened. */
   readonly size: number;
   /** Opens the already present bytes for reading. */
-  kept(): Promise<OpenFile>;
+  openExisting(): Promise<OpenFile>;
   append(bytes: Uint8Array): Promise<void>;
   /** Moves the data to the target. An existing target keeps its owner, permissions and hard links. */
   finish(): Promise<void>;
@@ -60,7 +60,7 @@ export interface OutputStream {
 
 /** What an output path resolves to. */
 export type Destination =
-  | { readonly kind: 'file'; readonly place: FilePlace }
+  | { readonly kind: 'file'; readonly target: FileTarget }
   /** For a pipe, `open` blocks until there is a reader. */
   | { readonly kind: 'stream'; open(): Promise<OutputStream> }
   | { readonly kind: 'standard-output' };
@@ -82,7 +82,7 @@ export interface LocalFiles {
    * escapes that directory. The returned path is relative. If two targets resolve to the same file, only one can
    * finish.
    */
-  placeBelow(segments: readonly string[]): Promise<FilePlace>;
+  resolveTarget(segments: readonly string[]): Promise<FileTarget>;
   /** Creates the directory and any missing parents. */
   makeDirectory(path: string): Promise<void>;
   /** Creates a file readable only by its owner. An existing file is left unchanged. */

@@ -3,7 +3,7 @@ export interface Terminal {
   /** Writes to stdout. */
   print(content: string): void;
   /** Writes a chunk to stdout and resolves when it can accept more. */
-  pour(bytes: Uint8Array): Promise<void>;
+  writeChunk(bytes: Uint8Array): Promise<void>;
   /** Writes messages and progress to stderr. */
   note(text: string): void;
   /** Whether stderr is a TTY and can show live progress. */

@@ -8,37 +8,37 @@
  * Memory: at most `aheadBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so many slow
  * readers cannot exhaust memory. Source: protocol#reads, R8.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 /** Read-ahead memory budget, in bytes, shared by a group of streams. */
-export class AheadBudget {
+export class ReadAheadBudget {
   #availableBytes: number;
 
   constructor(maxBytes: number) {
     this.#availableBytes = maxBytes;
   }
 
-  take(bytes: number): boolean {
+  tryAcquire(bytes: number): boolean {
     if (bytes > this.#availableBytes) return false;
     this.#availableBytes -= bytes;
     return true;
   }
 
-  giveBack(bytes: number): void {
+  release(bytes: number): void {
     this.#availableBytes += bytes;
   }
 }
 
 export interface RemoteBodyReaderDeps {
   readonly caller: PeerCaller;
-  readonly pauses: Pauses;
-  readonly readAheadBudget: AheadBudget;
+  readonly pauses: Sleeper;
+  readonly readAheadBudget: ReadAheadBudget;
 }
 
 export interface RemoteBodyReaderOptions {
@@ -142,7 +142,7 @@ export class RemoteBodyReader implements BodyReader {
 
   #releaseBudget(chunk: PendingChunk): void {
     this.#aheadBytes -= chunk.budgetBytes;
-    this.#deps.readAheadBudget.giveBack(chunk.budgetBytes);
+    this.#deps.readAheadBudget.release(chunk.budgetBytes);
   }
 
   /** Fetches ahead within the budget. Beyond it, fetches only the chunk that the reader is waiting for. */
@@ -150,7 +150,7 @@ export class RemoteBodyReader implements BodyReader {
     const { chunkBytes, fetchBytes, aheadBytes } = this.#options;
     while (!this.#isCanceled && this.#offset < this.#end) {
       const bytes = this.#nextFetchLength(fetchBytes);
-      const isAhead = this.#aheadBytes + bytes <= aheadBytes && this.#deps.readAheadBudget.take(bytes);
+      const isAhead = this.#aheadBytes + bytes <= aheadBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
       if (isAhead) this.#aheadBytes += bytes;
       else if (!isReaderWaiting || this.#window.length > 0) return;
       const length = isAhead ? bytes : this.#nextFetchLength(chunkBytes);

@@ -42,7 +42,7 @@ export class DownloadProgress {
   }
 
   /** Returns whether all of these nodes have reported the body missing and made no progress since. */
-  isLackedBy(nodeIds: readonly NodeId[]): boolean {
+  isMissingOnAll(nodeIds: readonly NodeId[]): boolean {
     return nodeIds.every((id) => this.#nodesMissingBody.has(id));
   }
 }

@@ -11,18 +11,18 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { memberById } from '../../cluster/ring/placement.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
 import type { BodyWriter, RegisterStore } from '../../storage/register-store.ts';
-import { AheadBudget, RemoteBodyReader, type RemoteBodyReaderOptions } from './body-reader.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
+import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderOptions } from './body-reader.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 export interface BodyDownloadDeps {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
   readonly views: ViewSource;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
-  readonly pace: (bytes: number) => Promise<void>;
+  readonly throttle: (bytes: number) => Promise<void>;
   /** Reports received bytes, for metrics and progress. */
   readonly onBytes: (bytes: number) => void;
 }
@@ -48,13 +48,13 @@ export interface BodyDownloadTask {
  * `held`: the body is durable locally. `failed`: no replica supplied it, the disk is full, or another writer has it
  * open. The caller should retry later.
  */
-export type BodyDownloadEnd = 'held' | 'failed';
+export type BodyDownloadResult = 'held' | 'failed';
 
 interface Download {
   holders: readonly NodeId[];
   bytes: number;
   isBackground: boolean;
-  readonly end: Promise<BodyDownloadEnd>;
+  readonly end: Promise<BodyDownloadResult>;
 }
 
 /** Maximum disk writes in flight per download. */
@@ -65,13 +65,13 @@ export class BodyDownloads {
   readonly #options: BodyDownloadOptions;
   readonly #downloads = new Map<BodyId, Download>();
   readonly #slotWaiters: (() => void)[] = [];
-  readonly #readAheadBudget: AheadBudget;
+  readonly #readAheadBudget: ReadAheadBudget;
   #activeCount = 0;
 
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#readAheadBudget = new AheadBudget(options.downloadsMax * options.aheadBytes);
+    this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * options.aheadBytes);
   }
 
   /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */
@@ -80,9 +80,9 @@ export class BodyDownloads {
   }
 
   /** Downloads the body, or joins a download in progress. Never rejects. */
-  download(task: BodyDownloadTask): Promise<BodyDownloadEnd> {
+  download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
     const { bodyId } = task.body;
-    if (this.#deps.store.holdsBody(task.key, bodyId)) return Promise.resolve('held');
+    if (this.#deps.store.hasBody(task.key, bodyId)) return Promise.resolve('held');
     const existing = this.#downloads.get(bodyId);
     if (existing !== undefined) {
       existing.holders = [...new Set([...task.holders, ...existing.holders])];
@@ -124,7 +124,7 @@ export class BodyDownloads {
     });
   }
 
-  async #run({ key, name, body }: BodyDownloadTask, download: Download): Promise<BodyDownloadEnd> {
+  async #run({ key, name, body }: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
     const { store, caller, pauses } = this.#deps;
     if (pauses.isStopped) return 'failed';
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
@@ -161,7 +161,7 @@ export class BodyDownloads {
         write.catch(() => undefined);
         writes.push(write);
         if (writes.length >= MAX_CONCURRENT_WRITES) await writes.shift();
-        if (download.isBackground) await this.#deps.pace(length);
+        if (download.isBackground) await this.#deps.throttle(length);
       }
       await Promise.all(writes);
       return true;
@@ -184,7 +184,7 @@ export class BodyDownloads {
     if (view === null) return [];
     const targets: PeerTarget[] = [];
     for (const nodeId of holders) {
-      const member = memberById(view.layout, nodeId);
+      const member = findMember(view.layout, nodeId);
       if (member !== undefined && nodeId !== view.self) targets.push({ nodeId, advertise: member.advertise });
     }
     return targets;

@@ -8,25 +8,25 @@
  * protocol#large-bodies, R6.
  */
 import { compareBallots } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { AcceptRequest } from '../../rpc/protocol/message.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloads } from './download.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { UploadSessions } from './upload-sessions.ts';
 
 export interface PendingDownloadsDeps {
   readonly store: RegisterStore;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   /** Re-evaluates the ACCEPT. The reply is discarded. */
   readonly acceptAgain: (request: AcceptRequest) => Promise<unknown>;
   /** Called when the download fails, to queue the key for repair. */
-  readonly onLacking: (name: string) => void;
+  readonly onMissingBody: (name: string) => void;
 }
 
 export interface PendingDownloadsOptions {
@@ -37,7 +37,7 @@ export interface PendingDownloadsOptions {
 
 interface Task {
   request: AcceptRequest;
-  readonly arrived: Promise<boolean>;
+  readonly completion: Promise<boolean>;
 }
 
 export class PendingDownloads {
@@ -55,7 +55,7 @@ export class PendingDownloads {
    *
    * @returns The bytes received so far, or null if the download has completed or failed.
    */
-  async await(
+  async waitForBody(
     key: ObjectKey,
     request: AcceptRequest,
     body: RecordBody,
@@ -67,29 +67,30 @@ export class PendingDownloads {
     let task = this.#tasks.get(bodyId);
     if (task === undefined) {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
-      task = { request, arrived: this.#download(key, request.name, body, holders) };
+      task = { request, completion: this.#download(key, request.name, body, holders) };
       this.#tasks.set(bodyId, task);
       void this.#finish(bodyId, task);
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {
       task.request = request;
     }
-    const result = await pauses.within(task.arrived, Math.min(this.#options.waitMs, deadlineMs / 2));
+    const result = await pauses.withTimeout(task.completion, Math.min(this.#options.waitMs, deadlineMs / 2));
     return result === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
   }
 
   async #download(key: ObjectKey, name: string, body: RecordBody, holders: readonly NodeId[]): Promise<boolean> {
     const { store, staging, downloads } = this.#deps;
-    for (let upload = staging.ended(body.bodyId); upload !== null; upload = staging.ended(body.bodyId)) await upload;
-    if (store.holdsBody(key, body.bodyId)) return true;
+    for (let upload = staging.waitForClose(body.bodyId); upload !== null; upload = staging.waitForClose(body.bodyId))
+      await upload;
+    if (store.hasBody(key, body.bodyId)) return true;
     return (await downloads.download({ key, name, body, holders, isBackground: false })) === 'held';
   }
 
   async #finish(bodyId: BodyId, task: Task): Promise<void> {
     try {
-      const isStored = await task.arrived;
+      const isStored = await task.completion;
       this.#tasks.delete(bodyId);
       if (isStored) await this.#deps.acceptAgain(task.request);
-      else if (!this.#deps.pauses.isStopped) this.#deps.onLacking(task.request.name);
+      else if (!this.#deps.pauses.isStopped) this.#deps.onMissingBody(task.request.name);
     } catch (error) {
       // A store failure terminates the node, so there is nothing more to do here.
       this.#tasks.delete(bodyId);

@@ -1,5 +1,5 @@
 /**
- * Fetches a small body by ID from any replica that has it, using hedged requests (hedged-asking.ts). Length and SHA-256
+ * Fetches a small body by ID from any replica that has it, using hedged requests (hedged-request.ts). Length and SHA-256
  * must match the record, so a corrupt replica is skipped like a missing one. Source: protocol R6, R8.
  */
 import { hash } from 'node:crypto';
@@ -9,8 +9,8 @@ import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { memberById } from '../../cluster/ring/placement.ts';
-import { askHedged } from './hedged-asking.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
+import { requestHedged } from './hedged-request.ts';
 
 export interface BodySourceDeps {
   readonly caller: PeerCaller;
@@ -20,7 +20,7 @@ export interface BodySourceDeps {
 }
 
 /** Returns whether the bytes match the record's size and SHA-256. */
-export function isBodyOf(body: RecordBody, bytes: Buffer): boolean {
+export function matchesBody(body: RecordBody, bytes: Buffer): boolean {
   return bytes.length === body.size && hash('sha256', bytes, 'hex') === body.sha256;
 }
 
@@ -34,8 +34,8 @@ export function fetchBody(
   callTimeoutMs: number,
 ): Promise<Buffer | null> {
   if (body.size > CHUNK_BYTES) return Promise.resolve(null);
-  return askHedged(clock, holders, graceMs, async (nodeId) => {
-    const member = memberById(layout, nodeId);
+  return requestHedged(clock, holders, graceMs, async (nodeId) => {
+    const member = findMember(layout, nodeId);
     if (member === undefined) return null;
     const outcome = await caller.call<'body-fetch'>(
       { advertise: member.advertise, nodeId },
@@ -44,6 +44,6 @@ export function fetchBody(
     );
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || !outcome.reply.isHeld) return null;
     const bytes = outcome.reply.body ?? Buffer.alloc(0);
-    return isBodyOf(body, bytes) ? bytes : null;
+    return matchesBody(body, bytes) ? bytes : null;
   });
 }

@@ -3,9 +3,9 @@
  * delays that are canceled on shutdown.
  */
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import { FRAME_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
-import { Pauses } from '../../common/pacing/pauses.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Counter, Meter } from '../../common/ports/meter.ts';
@@ -31,7 +31,7 @@ export interface TransfersOptions extends BackgroundRateOptions {
 
 export class Transfers {
   readonly #bytes: Counter;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   readonly rate: BackgroundRate;
   readonly downloads: BodyDownloads;
   /** Options for streaming large bodies from other nodes. */
@@ -47,27 +47,27 @@ export class Transfers {
       labelNames: ['direction'],
       initial: ['in', 'out'].map((direction) => ({ direction })),
     });
-    this.pauses = new Pauses(clock);
+    this.pauses = new Sleeper(clock);
     this.rate = new BackgroundRate(this.pauses, options);
     this.streams = {
       chunkBytes: bodies.chunkBytes,
-      fetchBytes: Math.min(4 * bodies.chunkBytes, FRAME_BODY_BYTES_MAX),
+      fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
       aheadBytes: 8 * bodies.chunkBytes,
       callTimeoutMs: options.copyTimeoutMs,
       progressMs: bodies.progressMs,
     };
     this.downloads = new BodyDownloads(
-      { caller, store, views, pauses: this.pauses, onBytes: this.received, pace: this.rate.mayReceive },
+      { caller, store, views, pauses: this.pauses, onBytes: this.recordReceived, throttle: this.rate.throttleReceive },
       // The store writes one chunk at a time.
       { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
     );
   }
 
-  readonly received = (bytes: number): void => {
+  readonly recordReceived = (bytes: number): void => {
     this.#bytes.add(bytes, { direction: 'in' });
   };
 
-  readonly sent = (bytes: number): void => {
+  readonly recordSent = (bytes: number): void => {
     this.#bytes.add(bytes, { direction: 'out' });
   };
 }

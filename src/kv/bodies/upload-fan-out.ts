@@ -22,15 +22,15 @@ import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { memberById, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
+import { findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { UploadSender, type UploadSenderOptions } from './upload-sender.ts';
-import { ChunkCutter } from './chunk-cutter.ts';
-import { noRoomAt, type Refusal } from './refusal.ts';
+import { ChunkSplitter } from './chunk-splitter.ts';
+import { buildOutOfSpaceRejection, type WriteRejection } from './rejection.ts';
 
 export interface UploadFanOutDeps {
   readonly caller: PeerCaller;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
 }
 
 export interface UploadFanOutOptions extends UploadSenderOptions {
@@ -41,11 +41,11 @@ export interface UploadFanOutOptions extends UploadSenderOptions {
   readonly lagBytes: number;
 }
 
-export type FanOutEnd =
+export type FanOutResult =
   /** `holders` grows as slower replicas finish. */
   | { readonly kind: 'staged'; readonly body: RecordBody; readonly holders: readonly NodeId[] }
   /** Nothing was proposed, and the upload was aborted on all replicas. */
-  | ({ readonly kind: 'refused' } & Refusal);
+  | ({ readonly kind: 'refused' } & WriteRejection);
 
 /** Initial time budget for waiting on lagging replicas, and also the longest single wait without progress. */
 const BASE_GRACE_MS = 250;
@@ -59,7 +59,7 @@ interface Replica {
 }
 
 export class UploadFanOut {
-  readonly #pauses: Pauses;
+  readonly #pauses: Sleeper;
   readonly #options: UploadFanOutOptions;
   readonly #sets: ReplicaSets;
   readonly #bodyId: BodyId;
@@ -89,7 +89,7 @@ export class UploadFanOut {
       this.#onChange();
     };
     this.#replicas = sets.all.map((nodeId) => {
-      const member = memberById(view.layout, nodeId);
+      const member = findMember(view.layout, nodeId);
       const target = { nodeId, advertise: member?.advertise ?? '' };
       return {
         nodeId,
@@ -104,9 +104,12 @@ export class UploadFanOut {
    *
    * @param check - Validates size and SHA-256 after the last byte; returns null if they are valid.
    */
-  async run(source: BodySource, check: (size: number, sha256: () => string) => Refusal | null): Promise<FanOutEnd> {
+  async run(
+    source: BodySource,
+    check: (size: number, sha256: () => string) => WriteRejection | null,
+  ): Promise<FanOutResult> {
     const { chunkBytes } = this.#options;
-    const splitter = new ChunkCutter(chunkBytes);
+    const splitter = new ChunkSplitter(chunkBytes);
     const digest = createHash('sha256');
     const push = (chunk: Buffer): void => {
       digest.update(chunk);
@@ -120,13 +123,13 @@ export class UploadFanOut {
       if (buffer === 'aborted')
         return this.#reject({ code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' });
       if (buffer === null) break;
-      for (const chunk of splitter.cut(buffer)) {
+      for (const chunk of splitter.split(buffer)) {
         push(chunk);
         if (!(await this.#waitForWindow())) return this.#rejectWithoutQuorum();
       }
       source.free?.(buffer);
     }
-    const rest = splitter.rest();
+    const rest = splitter.flush();
     if (rest !== null) push(rest);
     const size = this.#readBytes;
     const sha256 = digest.digest('hex');
@@ -146,13 +149,13 @@ export class UploadFanOut {
     for (const { sender } of this.#replicas) sender.abort();
   }
 
-  #rejectWithoutQuorum(): FanOutEnd {
+  #rejectWithoutQuorum(): FanOutResult {
     for (const { name, sender } of this.#replicas)
-      if (sender.noRoom !== null) return this.#reject(noRoomAt(name, sender.noRoom));
+      if (sender.outOfSpace !== null) return this.#reject(buildOutOfSpaceRejection(name, sender.outOfSpace));
     return this.#reject({ code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas accepted the object data' });
   }
 
-  #reject({ code, detail }: Refusal): FanOutEnd {
+  #reject({ code, detail }: WriteRejection): FanOutResult {
     this.abort();
     return { kind: 'refused', code, detail };
   }
@@ -174,9 +177,9 @@ export class UploadFanOut {
         BASE_GRACE_MS,
         BASE_GRACE_MS + GRACE_SHARE * elapsedMs(this.#startedAt, now) - this.#waitedMs,
       );
-      const change = graceMs <= 0 ? null : await this.#pauses.within(this.#waitForChange(), graceMs);
+      const change = graceMs <= 0 ? null : await this.#pauses.withTimeout(this.#waitForChange(), graceMs);
       this.#waitedMs += elapsedMs(now, clock.monotonicNow());
-      if (change === null) for (const { sender } of laggards) sender.cut();
+      if (change === null) for (const { sender } of laggards) sender.drop();
     }
   }
 

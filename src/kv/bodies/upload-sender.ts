@@ -13,12 +13,12 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { StageReply } from '../../rpc/protocol/message.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
-import { noRoomIn, type Refusal } from './refusal.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
 
 export interface UploadSenderDeps {
   readonly caller: PeerCaller;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   /** Called when the replica acknowledges more bytes or the sender reaches a final state. */
   readonly onChange: () => void;
 }
@@ -27,7 +27,7 @@ export interface UploadSenderOptions {
   /** Timeout per RPC. Must allow for a full window of earlier chunks to be written first. */
   readonly callTimeoutMs: number;
   /** The replica is dropped after failing for this long without progress. */
-  readonly giveUpMs: number;
+  readonly retryTimeoutMs: number;
   /** Delay between attempts. */
   readonly retryMs: number;
 }
@@ -57,7 +57,7 @@ export class UploadSender {
   #trailer: Trailer | null = null;
   /** Start of the current run of failures, or null while healthy. */
   #failingSince: MonotonicMs | null = null;
-  #outOfSpace: Refusal | null = null;
+  #outOfSpace: WriteRejection | null = null;
   /** If true, chunks may have been sent twice and may still be queued on a connection. */
   #hasFailed = false;
 
@@ -74,7 +74,7 @@ export class UploadSender {
   }
 
   /** The rejection, if the replica was dropped for lack of space. */
-  get noRoom(): Refusal | null {
+  get outOfSpace(): WriteRejection | null {
     return this.#outOfSpace;
   }
 
@@ -102,7 +102,7 @@ export class UploadSender {
   }
 
   /** Drops the replica from the upload. It keeps its partial data, from which a later download can resume. */
-  cut(): void {
+  drop(): void {
     if (this.#state !== 'sending') return;
     this.#state = 'dropped';
     this.#hasFailed = true;
@@ -112,7 +112,7 @@ export class UploadSender {
 
   /** Aborts the upload. The replica discards its partial data. */
   abort(): void {
-    this.cut();
+    this.drop();
     const { caller } = this.#deps;
     void caller.call<'stage-abort'>(
       this.target,
@@ -134,14 +134,14 @@ export class UploadSender {
 
   /** Drops a replica that is out of space, because retrying cannot help. Returns whether it was dropped. */
   #dropIfOutOfSpace(outcome: CallOutcome<'stage' | 'stage-end'>): boolean {
-    this.#outOfSpace = noRoomIn(outcome.kind === 'reply' ? outcome.reply : null);
-    if (this.#outOfSpace !== null) this.cut();
+    this.#outOfSpace = parseOutOfSpace(outcome.kind === 'reply' ? outcome.reply : null);
+    if (this.#outOfSpace !== null) this.drop();
     return this.#outOfSpace !== null;
   }
 
   #handleReply(reply: StageReply | null): void {
     if (reply?.state === 'refused') {
-      this.cut();
+      this.drop();
       return;
     }
     const isAcknowledged = reply !== null && this.#acknowledge(reply.length);
@@ -162,7 +162,7 @@ export class UploadSender {
   #acknowledge(length: number): boolean {
     if (length <= this.#ackedBytes) {
       // The replica restarted and lost bytes that are no longer buffered here.
-      if (length < this.#ackedBytes && this.#flow === 'probing') this.cut();
+      if (length < this.#ackedBytes && this.#flow === 'probing') this.drop();
       return false;
     }
     let count = 0;
@@ -190,7 +190,7 @@ export class UploadSender {
         this.#unackedChunks = [];
         this.#deps.onChange();
       } else if (reply?.state === 'mismatch') {
-        this.cut();
+        this.drop();
       } else {
         this.#fail();
       }
@@ -209,8 +209,8 @@ export class UploadSender {
     const { pauses } = this.#deps;
     const now = pauses.clock.monotonicNow();
     this.#failingSince ??= now;
-    if (pauses.isStopped || elapsedMs(this.#failingSince, now) >= this.#options.giveUpMs) {
-      this.cut();
+    if (pauses.isStopped || elapsedMs(this.#failingSince, now) >= this.#options.retryTimeoutMs) {
+      this.drop();
       return;
     }
     void pauses.wait(this.#options.retryMs).then(() => {

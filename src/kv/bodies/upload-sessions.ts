@@ -10,7 +10,7 @@
  * Invariants: at most `sessionsMax` open writers; every session eventually closes. Source: protocol#large-bodies,
  * protocol#connections, R3, R6.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -27,13 +27,13 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyWriter, RegisterStore } from '../../storage/register-store.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
-import { faultOf } from './refusal.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { toFaultReply } from './rejection.ts';
 
 export interface UploadSessionsDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
 }
 
 export interface UploadSessionsOptions {
@@ -46,7 +46,7 @@ export interface UploadSessionsOptions {
   /**
    * Shorter idle timeout that applies once a download is waiting, since the sender has probably dropped this replica.
    */
-  readonly wantedSilenceMs: number;
+  readonly awaitedIdleMs: number;
 }
 
 /** Interval between checks for idle sessions. */
@@ -60,10 +60,10 @@ interface Session {
   /** Tail of the promise chain that orders the session's steps. */
   tail: Promise<void>;
   /** Number of queued or running messages. */
-  open: number;
-  lastAt: MonotonicMs;
-  isWanted: boolean;
-  isOver: boolean;
+  pendingCount: number;
+  lastActiveAt: MonotonicMs;
+  isAwaited: boolean;
+  isClosed: boolean;
   readonly ended: Promise<void>;
   readonly resolveEnded: () => void;
 }
@@ -86,7 +86,7 @@ export class UploadSessions {
     return this.#enqueue(name, bodyId, rejection, 'overlap', async (session) => {
       const { writer } = session;
       if (writer === 'held') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
-      if (writer instanceof DhtError) return faultOf(writer);
+      if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || body.length > chunkBytes || session.length % chunkBytes !== 0) return rejection;
       if (offset !== session.length) return { kind: 'stage-reply', state: 'out-of-order', length: session.length };
       const append = writer.append(body);
@@ -112,7 +112,7 @@ export class UploadSessions {
         await this.#deps.store.settled(session.key);
         return { kind: 'stage-end-reply', state: 'held' };
       }
-      if (writer instanceof DhtError) return faultOf(writer);
+      if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || session.length !== size) return rejection;
       session.writer = 'busy';
       const state = await writer.finish({ size, sha256 });
@@ -137,10 +137,10 @@ export class UploadSessions {
    * Returns a promise that resolves when the body's session closes, or null if it has none. Also switches the session
    * to the shorter idle timeout.
    */
-  ended(bodyId: BodyId): Promise<void> | null {
+  waitForClose(bodyId: BodyId): Promise<void> | null {
     const session = this.#sessions.get(bodyId);
     if (session === undefined) return null;
-    session.isWanted = true;
+    session.isAwaited = true;
     return session.ended;
   }
 
@@ -168,8 +168,8 @@ export class UploadSessions {
     if (layout === undefined || this.#deps.pauses.isStopped) return Promise.resolve(rejection);
     const session = this.#sessions.get(bodyId) ?? this.#begin(objectKey(name, layout.keyBits), bodyId);
     if (session === null) return Promise.resolve(rejection);
-    session.open++;
-    const started = session.tail.then(() => ({ end: session.isOver ? Promise.resolve(rejection) : step(session) }));
+    session.pendingCount++;
+    const started = session.tail.then(() => ({ end: session.isClosed ? Promise.resolve(rejection) : step(session) }));
     session.tail = started
       .then(({ end }) => (mode === 'overlap' ? undefined : end))
       .then(
@@ -179,8 +179,8 @@ export class UploadSessions {
     return started
       .then(({ end }) => end)
       .finally(() => {
-        session.open--;
-        session.lastAt = this.#deps.pauses.clock.monotonicNow();
+        session.pendingCount--;
+        session.lastActiveAt = this.#deps.pauses.clock.monotonicNow();
       });
   }
 
@@ -193,10 +193,10 @@ export class UploadSessions {
       writer: 'busy',
       length: 0,
       tail: Promise.resolve(),
-      open: 0,
-      lastAt: pauses.clock.monotonicNow(),
-      isWanted: false,
-      isOver: false,
+      pendingCount: 0,
+      lastActiveAt: pauses.clock.monotonicNow(),
+      isAwaited: false,
+      isClosed: false,
       ended,
       resolveEnded,
     };
@@ -209,10 +209,10 @@ export class UploadSessions {
   }
 
   async #open(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
-    if (store.holdsBody(session.key, bodyId)) session.writer = 'held';
+    if (store.hasBody(session.key, bodyId)) session.writer = 'held';
     else
       session.writer =
-        store.noRoom(session.key, 'client') ??
+        store.checkCapacity(session.key, 'client') ??
         (await store.openBody(session.key, bodyId, 'size').catch(requireDhtError));
     if (isOpen(session.writer)) session.length = session.writer.length;
   }
@@ -221,8 +221,8 @@ export class UploadSessions {
   #close(bodyId: BodyId, session: Session, disposition: 'keep' | 'drop'): void {
     session.tail = session.tail
       .then(async () => {
-        if (session.isOver) return;
-        session.isOver = true;
+        if (session.isClosed) return;
+        session.isClosed = true;
         if (isOpen(session.writer)) await session.writer.abort(disposition);
         this.#end(bodyId, session);
       })
@@ -232,19 +232,19 @@ export class UploadSessions {
   }
 
   #end(bodyId: BodyId, session: Session): void {
-    session.isOver = true;
+    session.isClosed = true;
     this.#sessions.delete(bodyId);
     session.resolveEnded();
   }
 
   #closeIdleSessions(): void {
     const { clock } = this.#deps.pauses;
-    const { progressMs, wantedSilenceMs } = this.#options;
+    const { progressMs, awaitedIdleMs } = this.#options;
     const now = clock.monotonicNow();
     for (const [bodyId, session] of this.#sessions) {
-      const idleMs = session.open > 0 ? 0 : elapsedMs(session.lastAt, now);
-      const limitMs = !isOpen(session.writer) ? 0 : session.isWanted ? wantedSilenceMs : progressMs;
-      if (session.open === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
+      const idleMs = session.pendingCount > 0 ? 0 : elapsedMs(session.lastActiveAt, now);
+      const limitMs = !isOpen(session.writer) ? 0 : session.isAwaited ? awaitedIdleMs : progressMs;
+      if (session.pendingCount === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
     }
     this.#idleTimer =
       this.#sessions.size === 0

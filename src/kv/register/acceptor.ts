@@ -47,6 +47,6 @@ export function decideAccept(state: AcceptorState, ballot: Ballot, isBodyHeld: b
  * watermark. Otherwise the proposer would retry below the watermark until its clock caught up, which can take hours if
  * the purged tombstone came from a badly skewed clock.
  */
-export function ballotToOutbid(state: AcceptorState): Ballot {
+export function getBallotToExceed(state: AcceptorState): Ballot {
   return isZeroBallot(state.accepted) ? maxBallot(state.promised, state.watermark) : state.promised;
 }

@@ -1,13 +1,13 @@
 /**
  * Hybrid logical clock that supplies the timestamp of a node's ballots. It follows wall time, never repeats a value,
- * and advances past any ballot that caused a rejection. A ballot more than HLC_SKEW_MAX_MS ahead is exceeded for that
+ * and advances past any ballot that caused a rejection. A ballot more than MAX_HLC_SKEW_MS ahead is exceeded for that
  * key only, without advancing the clock, so a skewed clock costs one retry per key and does not spread.
  *
  * The clock is not persisted: the strict comparison in PREPARE makes a reused ballot harmless (see acceptor.ts).
  * Source: [HLC] "Hybrid Logical Clocks"; protocol R2.
  */
 import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
-import { HLC_SKEW_MAX_MS } from '../../common/domain/limits.ts';
+import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 
 export class HybridClock {
   #last = 0;
@@ -15,7 +15,7 @@ export class HybridClock {
   /** Returns a timestamp above all previous ones and above `conflictingHlc` (0 if there was no conflict). */
   next(wallMs: number, conflictingHlc: number): number {
     const now = Math.floor(wallMs) * HLC_STEPS_PER_MS;
-    if (conflictingHlc <= now + HLC_SKEW_MAX_MS * HLC_STEPS_PER_MS) {
+    if (conflictingHlc <= now + MAX_HLC_SKEW_MS * HLC_STEPS_PER_MS) {
       this.#last = Math.max(now, this.#last + 1, conflictingHlc + 1);
       return this.#last;
     }

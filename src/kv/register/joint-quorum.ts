@@ -15,18 +15,18 @@ export interface ReplicaSets {
   readonly isMoving: boolean;
 }
 
-export function majorityOf(count: number): number {
+export function majoritySize(count: number): number {
   return Math.floor(count / 2) + 1;
 }
 
 /** Returns old ∪ new: the old replicas first, each set in preference order. */
-export function replicasOf(sets: ReplicaSets): readonly NodeId[] {
+export function listAllReplicas(sets: ReplicaSets): readonly NodeId[] {
   if (!sets.isMoving) return sets.old;
   return [...sets.old, ...sets.new.filter((id) => !sets.old.includes(id))];
 }
 
 /** Returns the sets that vote. Only tests change them, by disabling a rule so that one set decides alone. */
-export function votingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
+export function getVotingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
   if ((rules.jointQuorum && rules.newSetCounts) || !sets.isMoving) return sets;
   return { old: rules.jointQuorum ? sets.old : sets.new, new: sets.new, isMoving: false };
 }
@@ -58,8 +58,8 @@ export class JointQuorum {
   get isMet(): boolean {
     const { old, new: next, isMoving } = this.#sets;
     return (
-      this.#countVotes(old) >= majorityOf(old.length) &&
-      (!isMoving || this.#countVotes(next) >= majorityOf(next.length))
+      this.#countVotes(old) >= majoritySize(old.length) &&
+      (!isMoving || this.#countVotes(next) >= majoritySize(next.length))
     );
   }
 
@@ -68,8 +68,8 @@ export class JointQuorum {
     if (this.#failedNodes.length === 0 && suspected === null) return false;
     const { old, new: next, isMoving } = this.#sets;
     return (
-      this.#countPossibleVotes(old, suspected) < majorityOf(old.length) ||
-      (isMoving && this.#countPossibleVotes(next, suspected) < majorityOf(next.length))
+      this.#countPossibleVotes(old, suspected) < majoritySize(old.length) ||
+      (isMoving && this.#countPossibleVotes(next, suspected) < majoritySize(next.length))
     );
   }
 

@@ -1,5 +1,5 @@
 /**
- * Operation history: the most recent operations on one key, oldest first and without gaps. A record keeps OPS_KEPT_MAX
+ * Operation history: the most recent operations on one key, oldest first and without gaps. A record keeps MAX_OP_HISTORY
  * of them, which covers less than a second on a hot key. A replica builds a longer history by joining the overlapping
  * histories of successive records.
  */
@@ -28,7 +28,7 @@ export function appendOperations(history: OpResult[], ops: readonly OpResult[]):
 }
 
 /** Extends `ops` backward with whichever of `others` reaches furthest. */
-export function longestHistory(
+export function findLongestHistory(
   ops: readonly OpResult[],
   others: readonly (readonly OpResult[])[],
 ): readonly OpResult[] {

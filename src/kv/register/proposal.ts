@@ -2,16 +2,21 @@
  * The change function of a CASPaxos round. Given the highest accepted value, it evaluates the write's precondition and
  * builds the new record.
  *
- * Invariants: `version` is the ballot of the round that proposes the record. `ops` keeps the last OPS_KEPT_MAX
+ * Invariants: `version` is the ballot of the round that proposes the record. `ops` keeps the last MAX_OP_HISTORY
  * operations, even across deletes. `historyWatermark` is set when an absent key is created and is inherited by later
  * records, so that a retry can detect purged history (R9). Source: [CASPaxos] "Change functions"; protocol#registers,
  * protocol#retries.
  */
 import { hash } from 'node:crypto';
-import { ballotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import type { OpId } from '../../common/domain/ids.ts';
-import { OPS_KEPT_MAX, type ObjectRecord, type OpResult, type RecordBody } from '../../common/domain/stored-object.ts';
+import {
+  MAX_OP_HISTORY,
+  type ObjectRecord,
+  type OpResult,
+  type RecordBody,
+} from '../../common/domain/stored-object.ts';
 import type { OnReplace, WriteCondition } from '../../common/domain/object-operation.ts';
 
 export interface PutIntent {
@@ -48,7 +53,7 @@ type OpIds = 'opId' | 'opIdInVersion1' | 'onReplace';
 type PutWrite = Omit<PutIntent, OpIds | 'body'> & { readonly body: Pick<RecordBody, 'sha256'> };
 
 /** Returns a hex digest of a write's content and precondition. */
-export function fingerprintOf(write: PutWrite | Omit<DeleteIntent, OpIds>): string {
+export function computeWriteFingerprint(write: PutWrite | Omit<DeleteIntent, OpIds>): string {
   const stored = write.kind === 'put' ? [write.body.sha256, write.contentType, write.meta] : [];
   return hash('sha256', JSON.stringify([write.kind, write.condition, ...stored]), 'hex');
 }
@@ -91,7 +96,7 @@ export function buildRecord(
   const live = base?.kind === 'object' ? base : null;
   const kind = intent.kind === 'delete' ? 'deleted' : live === null ? 'created' : 'replaced';
   const op: OpResult = { opId: intent.opId, version: ballot, kind };
-  const ops = base === null ? [op] : [...base.ops.slice(1 - OPS_KEPT_MAX), op];
+  const ops = base === null ? [op] : [...base.ops.slice(1 - MAX_OP_HISTORY), op];
   const historyWatermark = base === null ? watermark : base.historyWatermark;
   if (intent.kind === 'delete') return { kind: 'tombstone', version: ballot, ops, historyWatermark };
   return {
@@ -102,6 +107,6 @@ export function buildRecord(
     body: intent.body,
     contentType: intent.contentType,
     meta: intent.meta,
-    createdMs: live === null ? ballotWallMs(ballot) : live.createdMs,
+    createdMs: live === null ? getBallotWallMs(ballot) : live.createdMs,
   };
 }

@@ -9,7 +9,7 @@ import { compareBallots, equalBallots, ZERO_BALLOT, type Ballot } from '../../co
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
-import { JointQuorum, votingSets, type ReplicaSets } from './joint-quorum.ts';
+import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
 
 export interface AcceptedValue {
   readonly ballot: Ballot;
@@ -27,7 +27,7 @@ export class ReadTally {
   #highest: AcceptedValue | null = null;
 
   constructor(sets: ReplicaSets, rules: Rules) {
-    this.#sets = votingSets(sets, rules);
+    this.#sets = getVotingSets(sets, rules);
     this.#rules = rules;
     this.#responders = new JointQuorum(this.#sets);
     this.#highestValueQuorum = new JointQuorum(this.#sets);
@@ -72,6 +72,6 @@ export class ReadTally {
 }
 
 /** Returns the record's body ID, or null for a tombstone or an absent key. */
-export function bodyIdOf(record: ObjectRecord | null | undefined): BodyId | null {
+export function getBodyId(record: ObjectRecord | null | undefined): BodyId | null {
   return record?.kind === 'object' ? record.body.bodyId : null;
 }

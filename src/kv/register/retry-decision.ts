@@ -12,7 +12,7 @@
 import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { OpId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { OPS_KEPT_MAX, type ObjectRecord, type OpResult } from '../../common/domain/stored-object.ts';
+import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../common/domain/stored-object.ts';
 
 /** The ballot of the operation's first ACCEPT, and the version on which its latest proposal was based. */
 export interface SentProposal {
@@ -53,7 +53,7 @@ export function decideRetry(
 
 /** Returns whether the history is at capacity, in which case older operations may have been evicted. */
 export function isHistoryFull(ops: readonly OpResult[]): boolean {
-  return ops.length >= OPS_KEPT_MAX;
+  return ops.length >= MAX_OP_HISTORY;
 }
 
 /** Returns whether `ops` contains every operation since `ballot`. */
@@ -69,7 +69,7 @@ function isCompleteSince(ops: readonly OpResult[], ballot: Ballot): boolean {
  * @returns `dropped` if it may have been evicted from the history, `erased` if it may have been purged with a
  *   tombstone, and otherwise `none`.
  */
-export function earlierTry(
+export function checkEarlierAttempt(
   ops: readonly OpResult[],
   historyWatermark: Ballot,
   sinceHlc: number,

@@ -14,10 +14,10 @@
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { operationOf, type NodeId } from '../../common/domain/ids.ts';
+import { getOperationPrefix, type NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord, OpResult } from '../../common/domain/stored-object.ts';
-import { JointQuorum, votingSets, type ReplicaSets } from './joint-quorum.ts';
+import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
 import {
   buildRecord,
   findOp,
@@ -26,9 +26,9 @@ import {
   type PutIntent,
   type WriteIntent,
 } from './proposal.ts';
-import { bodyIdOf, type AcceptedValue } from './read-decision.ts';
-import { longestHistory } from './operation-history.ts';
-import { decideRetry, earlierTry, isHistoryFull, type SentProposal } from './retry-decision.ts';
+import { getBodyId, type AcceptedValue } from './read-decision.ts';
+import { findLongestHistory } from './operation-history.ts';
+import { decideRetry, checkEarlierAttempt, isHistoryFull, type SentProposal } from './retry-decision.ts';
 
 /** A replica's reply to PREPARE. */
 export interface PromiseReport {
@@ -58,7 +58,7 @@ export type WriteStep =
   /** The record's history is too short. Fetch the replicas' longer histories, then call `onHistories`. */
   | { readonly kind: 'fetch-history' }
   /** The round failed. Start another with a ballot above `conflictingBallot`. */
-  | { readonly kind: 'retry'; readonly refused: Ballot }
+  | { readonly kind: 'retry'; readonly conflictingBallot: Ballot }
   | { readonly kind: 'finished'; readonly result: WriteResult };
 
 const WAIT: WriteStep = { kind: 'wait' };
@@ -124,7 +124,7 @@ export class WriteOperation {
     this.#suspected = suspected;
     this.#firstSent = firstSent;
     this.#histories = null;
-    this.#sets = votingSets(sets, this.#rules);
+    this.#sets = getVotingSets(sets, this.#rules);
     this.#promises = new JointQuorum(this.#sets);
     this.#accepts = new JointQuorum(this.#sets);
     this.#highestValueQuorum = new JointQuorum(this.#sets);
@@ -182,7 +182,7 @@ export class WriteOperation {
     const isPreempted = compareBallots(this.#conflictingBallot, this.#ballot) >= 0;
     if (!quorum.isImpossible(isPreempted ? this.#suspected : null)) return WAIT;
     this.#phase = 'idle';
-    return { kind: 'retry', refused: this.#conflictingBallot };
+    return { kind: 'retry', conflictingBallot: this.#conflictingBallot };
   }
 
   #finish(result: WriteResult): WriteStep {
@@ -205,7 +205,7 @@ export class WriteOperation {
   }
 
   #decideChange(intent: PutIntent | DeleteIntent, current: ObjectRecord | null): WriteStep {
-    const ops = longestHistory(current?.ops ?? [], this.#histories ?? []);
+    const ops = findLongestHistory(current?.ops ?? [], this.#histories ?? []);
     if (this.#rules.idempotentRetry) {
       const existingOp = ops.find((op) => op.opId === intent.opId || op.opId === intent.opIdInVersion1);
       if (existingOp !== undefined) {
@@ -236,12 +236,12 @@ export class WriteOperation {
     // costs one round, whereas a rejected ACCEPT could make the outcome unknown (R9).
     if (this.#highest === null && compareBallots(this.#watermark, this.#ballot) >= 0) {
       this.#phase = 'idle';
-      return { kind: 'retry', refused: this.#watermark };
+      return { kind: 'retry', conflictingBallot: this.#watermark };
     }
     // Keep the timestamps of a key's versions increasing, even when a higher epoch already orders the ballots.
     if (current !== null && current.version.hlc >= this.#ballot.hlc) {
       this.#phase = 'idle';
-      return { kind: 'retry', refused: current.version };
+      return { kind: 'retry', conflictingBallot: current.version };
     }
     const live = current?.kind === 'object' ? current : null;
     if (intent.onReplace?.(live) === false)
@@ -253,8 +253,8 @@ export class WriteOperation {
     };
     const op = findOp(record, intent.opId);
     if (op === null) return this.#finish({ kind: 'unknown' });
-    const bodyId = bodyIdOf(record);
-    const hasBody = ({ isStaged, accepted }: Holder): boolean => isStaged || bodyIdOf(accepted?.record) === bodyId;
+    const bodyId = getBodyId(record);
+    const hasBody = ({ isStaged, accepted }: Holder): boolean => isStaged || getBodyId(accepted?.record) === bodyId;
     const holders = bodyId === null ? [] : this.#holders.filter(hasBody).map((h) => h.nodeId);
     return this.#propose(record, holders, { kind: 'applied', op });
   }
@@ -266,12 +266,12 @@ export class WriteOperation {
     current: ObjectRecord | null,
     ops: readonly OpResult[],
   ): WriteStep | null {
-    if (ops.some(({ opId }) => operationOf(opId) === operationOf(intent.opId)))
+    if (ops.some(({ opId }) => getOperationPrefix(opId) === getOperationPrefix(intent.opId)))
       return this.#finish({ kind: 'key-reused' });
     // An unconditional delete of an absent key is a no-op, regardless of which request deleted it.
     const isNoOp = intent.kind === 'delete' && intent.condition.kind === 'none' && current?.kind !== 'object';
     if (isNoOp || !this.#rules.retryAsksSinceSent) return null;
-    const state = earlierTry(ops, current?.historyWatermark ?? this.#watermark, hlc, this.#rules);
+    const state = checkEarlierAttempt(ops, current?.historyWatermark ?? this.#watermark, hlc, this.#rules);
     if (this.#histories === null && (state === 'dropped' || (!isCertain && isHistoryFull(ops)))) {
       this.#phase = 'fetching-history';
       return { kind: 'fetch-history' };
@@ -288,9 +288,9 @@ export class WriteOperation {
     if (highest === null) return this.#finish(this.#sentProposal === null ? result : { kind: 'unknown' });
     const isSettled = this.#highestValueQuorum.isMet && (this.#sentProposal === null || result.kind === 'applied');
     if (isSettled && !forceWriteBack) return this.#finish(result);
-    const bodyId = bodyIdOf(highest.record);
+    const bodyId = getBodyId(highest.record);
     const holders =
-      bodyId === null ? [] : this.#holders.filter((h) => bodyIdOf(h.accepted?.record) === bodyId).map((h) => h.nodeId);
+      bodyId === null ? [] : this.#holders.filter((h) => getBodyId(h.accepted?.record) === bodyId).map((h) => h.nodeId);
     const chosen = { ballot: this.#ballot, record: highest.record };
     return this.#propose(
       highest.record,

@@ -13,24 +13,24 @@
  * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
  * bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { RingArc } from '../../common/domain/ring-position.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { DIGEST_PAGES_MAX } from '../../rpc/protocol/repair-messages.ts';
-import { arcsSharedBy } from '../../cluster/ring/held-arcs.ts';
-import { memberById } from '../../cluster/ring/placement.ts';
+import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
+import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
 import { PAGE_BUCKETS } from '../../storage/index/hash-tree.ts';
-import { ArcCopy, type ArcCopyDeps, type ArcCopyOptions, type CopyOutcome } from './arc-copy.ts';
-import { arcsOfBuckets } from './bucket-arcs.ts';
-import { differing, rootOf } from './digest-source.ts';
+import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
+import { mapBucketsToRanges } from './bucket-ranges.ts';
+import { findDifferingDigests, computeRootDigest } from './digest-source.ts';
 
-export interface AntiEntropyDeps extends ArcCopyDeps {
+export interface AntiEntropyDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -42,14 +42,14 @@ export interface AntiEntropyDeps extends ArcCopyDeps {
   readonly onPass: () => void;
 }
 
-export interface AntiEntropyOptions extends ArcCopyOptions {
+export interface AntiEntropyOptions extends RangeSyncOptions {
   /** Interval between passes, plus up to 25% jitter. Higher values reduce traffic but delay repair. */
   readonly intervalMs: number;
   /** Initial backoff after a failed comparison. Doubles up to `retryMaxMs`. */
   readonly retryMs: number;
   readonly retryMaxMs: number;
   /** Number of differing key ranges repaired concurrently. */
-  readonly arcsAtOnce: number;
+  readonly rangeConcurrency: number;
 }
 
 export class AntiEntropy {
@@ -89,7 +89,7 @@ export class AntiEntropy {
   }
 
   /** Starts a pass immediately, because the node may have missed writes while down, partitioned or paused. */
-  returned(): void {
+  startAfterOutage(): void {
     if (this.#isStopped) return;
     this.#cancel();
     this.#startPass(true);
@@ -120,7 +120,7 @@ export class AntiEntropy {
     this.#retryMs = this.#options.retryMs;
     this.#pendingPeers.clear();
     for (const { nodeId } of view?.layout.members ?? []) {
-      if (nodeId !== view?.self && view !== null && arcsSharedBy(view.layout, view.self, nodeId).length > 0)
+      if (nodeId !== view?.self && view !== null && findSharedRanges(view.layout, view.self, nodeId).length > 0)
         this.#pendingPeers.add(nodeId);
     }
     this.#comparePendingPeers(this.#generation).catch((error: unknown) => {
@@ -161,29 +161,29 @@ export class AntiEntropy {
   }
 
   /** Pulls the records that are newer on `peer`. The comparison is valid only within the current epoch. */
-  async #compare(peer: NodeId): Promise<CopyOutcome> {
+  async #compare(peer: NodeId): Promise<SyncOutcome> {
     const { views, store } = this.#deps;
     const view = views.current();
     if (view === null || views.gate() !== null || !this.#deps.mayCopy()) return 'failed';
     const { layout, self } = view;
-    const member = memberById(layout, peer);
-    const ranges = arcsSharedBy(layout, self, peer);
+    const member = findMember(layout, peer);
+    const ranges = findSharedRanges(layout, self, peer);
     if (member === undefined || ranges.length === 0) return 'done';
     const target = { nodeId: peer, advertise: member.advertise };
     const localDigests = store.digests(ranges, null);
-    const reply = await this.#fetchDigests(target, layout.epoch, rootOf(localDigests), null);
+    const reply = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), null);
     if (reply === 'equal') return 'done';
-    const pages = reply === null ? null : differing([localDigests], reply);
+    const pages = reply === null ? null : findDifferingDigests([localDigests], reply);
     if (pages === null) return this.#isCurrent(layout.epoch) ? 'failed' : 'superseded';
     const buckets: number[] = [];
-    for (let offset = 0; offset < pages.length; offset += DIGEST_PAGES_MAX) {
-      const pageBatch = pages.slice(offset, offset + DIGEST_PAGES_MAX);
-      const remoteDigests = await this.#fetchDigests(target, layout.epoch, rootOf(localDigests), pageBatch);
+    for (let offset = 0; offset < pages.length; offset += MAX_DIGEST_PAGES) {
+      const pageBatch = pages.slice(offset, offset + MAX_DIGEST_PAGES);
+      const remoteDigests = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), pageBatch);
       if (!this.#isCurrent(layout.epoch)) return 'superseded';
       const differingChildren =
         remoteDigests === null || remoteDigests === 'equal'
           ? null
-          : differing(
+          : findDifferingDigests(
               pageBatch.map((page) => store.digests(ranges, page)),
               remoteDigests,
             );
@@ -191,7 +191,7 @@ export class AntiEntropy {
       for (const child of differingChildren)
         buckets.push((pageBatch[Math.floor(child / PAGE_BUCKETS)] ?? 0) * PAGE_BUCKETS + (child % PAGE_BUCKETS));
     }
-    return this.#syncRanges(target, layout.epoch, arcsOfBuckets(buckets, ranges, layout.keyBits));
+    return this.#syncRanges(target, layout.epoch, mapBucketsToRanges(buckets, ranges, layout.keyBits));
   }
 
   async #fetchDigests(
@@ -213,23 +213,23 @@ export class AntiEntropy {
     return reply.isEqual ? 'equal' : reply.body;
   }
 
-  async #syncRanges(source: PeerTarget, epoch: Epoch, ranges: readonly RingArc[]): Promise<CopyOutcome> {
+  async #syncRanges(source: PeerTarget, epoch: Epoch, ranges: readonly TokenRange[]): Promise<SyncOutcome> {
     const queue = [...ranges];
-    const outcomes: CopyOutcome[] = [];
+    const outcomes: SyncOutcome[] = [];
     const worker = async (): Promise<void> => {
       for (let range = queue.shift(); range !== undefined; range = queue.shift()) {
-        const outcome = await new ArcCopy(this.#deps, this.#options, {
+        const outcome = await new RangeSync(this.#deps, this.#options, {
           epoch,
           isMoving: false,
-          arc: range,
+          range,
           sources: [source],
-          needed: 1,
+          requiredReplies: 1,
         }).run();
         outcomes.push(outcome);
         if (outcome === 'failed' || outcome === 'superseded') return;
       }
     };
-    await Promise.all(Array.from({ length: Math.min(this.#options.arcsAtOnce, queue.length) }, worker));
+    await Promise.all(Array.from({ length: Math.min(this.#options.rangeConcurrency, queue.length) }, worker));
     return (['superseded', 'failed', 'partial'] as const).find((outcome) => outcomes.includes(outcome)) ?? 'done';
   }
 

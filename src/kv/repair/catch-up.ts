@@ -11,32 +11,32 @@
  * Failed ranges are retried after `retryMs`, and a new layout restarts planning. Writes missed during an outage are
  * repaired by anti-entropy instead. Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { Position, RingArc } from '../../common/domain/ring-position.ts';
+import type { Position, TokenRange } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
-import { allReplicaSets } from '../../cluster/ring/placement.ts';
-import { ArcCopy, type ArcCopyDeps, type ArcCopyOptions } from './arc-copy.ts';
-import { linearArcs } from './linear-arcs.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { RangeSync, type RangeSyncDeps, type RangeSyncOptions } from './range-sync.ts';
+import { splitWrappingRange } from './split-wrapping-range.ts';
 
-export interface CatchUpDeps extends ArcCopyDeps {
+export interface CatchUpDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly state: NodeStateStore;
   /** Called when a range transfer ends, unless a newer layout superseded it. */
   readonly onTransfer: (result: 'ok' | 'failed') => void;
   /** Reports to the layout leader all ranges, identified by end token, that this node has completed in the epoch. */
-  readonly onCaught: (epoch: Epoch, arcEnds: readonly Position[]) => void;
+  readonly onCaughtUp: (epoch: Epoch, arcEnds: readonly Position[]) => void;
 }
 
-export interface CatchUpOptions extends ArcCopyOptions {
+export interface CatchUpOptions extends RangeSyncOptions {
   /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
-  readonly arcsAtOnce: number;
+  readonly rangeConcurrency: number;
   /** Delay before failed ranges are retried. */
   readonly retryMs: number;
 }
@@ -45,7 +45,7 @@ export interface CatchUpOptions extends ArcCopyOptions {
 const MIN_THROUGHPUT_SAMPLE_BYTES = 8 * 2 ** 20;
 
 export interface CatchUpProgress {
-  readonly arcsLeft: number;
+  readonly rangesLeft: number;
   /** Remaining body bytes, extrapolated from the completed ranges. 0 until the first completes. */
   readonly bytesLeft: number;
   /** Remaining time, extrapolated from the completed ranges. Null until the first completes. */
@@ -54,9 +54,9 @@ export interface CatchUpProgress {
 
 interface RangeTask {
   readonly end: Position;
-  readonly pieces: readonly RingArc[];
+  readonly subranges: readonly TokenRange[];
   readonly sources: readonly PeerTarget[];
-  readonly needed: number;
+  readonly requiredReplies: number;
   readonly isMoved: boolean;
   readonly isLayoutMoving: boolean;
 }
@@ -101,7 +101,7 @@ export class CatchUp {
   }
 
   /** Throughput of the last measurable catch-up in bytes per second, or null if there was none. */
-  get pace(): number | null {
+  get throughput(): number | null {
     return this.#throughput;
   }
 
@@ -110,9 +110,9 @@ export class CatchUp {
     if (this.#pendingRanges.size === 0 || this.#startedAt === null) return null;
     const runningMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
     const rangesLeft = this.#pendingRanges.size;
-    if (this.#rangesDone === 0) return { arcsLeft: rangesLeft, bytesLeft: 0, estimatedSeconds: null };
+    if (this.#rangesDone === 0) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
     const bytesLeft = Math.round(((this.#bytesCopied - this.#bytesBefore) / this.#rangesDone) * rangesLeft);
-    return { arcsLeft: rangesLeft, bytesLeft, estimatedSeconds: ((runningMs / this.#rangesDone) * rangesLeft) / 1000 };
+    return { rangesLeft, bytesLeft, estimatedSeconds: ((runningMs / this.#rangesDone) * rangesLeft) / 1000 };
   }
 
   /** Called once a newer layout is durable and in effect. Replans any unfinished work. */
@@ -137,7 +137,7 @@ export class CatchUp {
     if (view === null) return;
     const { layout, self } = view;
     const completedRanges =
-      layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caught() : new Set<Position>();
+      layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caughtUpRanges() : new Set<Position>();
     const addresses = new Map(layout.members.map((m) => [m.nodeId, m.advertise]));
     const toTargets = (ids: readonly NodeId[]): PeerTarget[] =>
       ids
@@ -146,16 +146,16 @@ export class CatchUp {
         .map((nodeId) => ({ nodeId, advertise: addresses.get(nodeId) ?? '' }));
     this.#pendingRanges = new Map();
     if (!this.#deps.rules.retainedCatchUp) this.#markRetainedCaughtUp(layout, self);
-    for (const range of allReplicaSets(layout)) {
+    for (const range of getAllReplicaSets(layout)) {
       const isMoved =
         range.isMoving && range.new.includes(self) && (this.#deps.rules.retainedCatchUp || !range.old.includes(self));
       const isUnfinished = this.#isBehind && range.old.includes(self);
       if (!(isMoved && !completedRanges.has(range.end)) && !isUnfinished) continue;
       this.#pendingRanges.set(range.end, {
         end: range.end,
-        pieces: linearArcs({ from: range.from, to: range.end }, layout.keyBits),
+        subranges: splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits),
         sources: toTargets(range.old),
-        needed: Math.floor(range.old.length / 2) + 1 - (range.old.includes(self) ? 1 : 0),
+        requiredReplies: Math.floor(range.old.length / 2) + 1 - (range.old.includes(self) ? 1 : 0),
         isMoved,
         isLayoutMoving: layout.phase === 'moving',
       });
@@ -166,12 +166,15 @@ export class CatchUp {
 
   /** Test only: with R11 disabled, retained replicas report completion without streaming anything. */
   #markRetainedCaughtUp(layout: Layout, self: NodeId): void {
-    const retained = allReplicaSets(layout).filter(
+    const retained = getAllReplicaSets(layout).filter(
       (range) => range.isMoving && range.old.includes(self) && range.new.includes(self),
     );
     const { state } = this.#deps;
     if (retained.length > 0)
-      void state.saveCaught(layout.epoch, new Set([...state.caught(), ...retained.map((range) => range.end)]));
+      void state.saveCaughtUpRanges(
+        layout.epoch,
+        new Set([...state.caughtUpRanges(), ...retained.map((range) => range.end)]),
+      );
   }
 
   #begin(): void {
@@ -208,7 +211,7 @@ export class CatchUp {
       for (let task = queue.shift(); task !== undefined && generation === this.#generation; task = queue.shift())
         await this.#syncRange(task, generation);
     };
-    await Promise.all(Array.from({ length: Math.min(this.#options.arcsAtOnce, queue.length) }, worker));
+    await Promise.all(Array.from({ length: Math.min(this.#options.rangeConcurrency, queue.length) }, worker));
     if (generation !== this.#generation) return;
     if (this.#pendingRanges.size === 0) {
       this.#isBehind = false;
@@ -221,7 +224,7 @@ export class CatchUp {
     }
     this.#deps.log.debug('Catch-up incomplete; retry scheduled', {
       epoch: this.#epoch,
-      arcsLeft: this.#pendingRanges.size,
+      rangesLeft: this.#pendingRanges.size,
     });
     this.#scheduleRetry();
   }
@@ -233,15 +236,15 @@ export class CatchUp {
   }
 
   async #syncRange(task: RangeTask, generation: number): Promise<void> {
-    const { sources, needed } = task;
+    const { sources, requiredReplies } = task;
     let isComplete = true;
-    for (const range of task.pieces) {
-      const outcome = await new ArcCopy(this.#deps, this.#options, {
+    for (const range of task.subranges) {
+      const outcome = await new RangeSync(this.#deps, this.#options, {
         epoch: this.#epoch,
         isMoving: task.isLayoutMoving,
-        arc: range,
+        range,
         sources,
-        needed,
+        requiredReplies,
       }).run();
       if (generation !== this.#generation) return;
       if (outcome === 'superseded') return;
@@ -255,8 +258,8 @@ export class CatchUp {
     this.#pendingRanges.delete(task.end);
     this.#rangesDone += 1;
     if (task.isMoved) {
-      const completedRanges = new Set(this.#deps.state.caught()).add(task.end);
-      await this.#deps.state.saveCaught(this.#epoch, completedRanges);
+      const completedRanges = new Set(this.#deps.state.caughtUpRanges()).add(task.end);
+      await this.#deps.state.saveCaughtUpRanges(this.#epoch, completedRanges);
       if (generation === this.#generation) this.#report();
     }
     this.#deps.onTransfer('ok');
@@ -265,6 +268,6 @@ export class CatchUp {
   #report(): void {
     const layout = this.#deps.views.current()?.layout;
     if (layout?.epoch !== this.#epoch || layout.phase !== 'moving') return;
-    this.#deps.onCaught(this.#epoch, [...this.#deps.state.caught()]);
+    this.#deps.onCaughtUp(this.#epoch, [...this.#deps.state.caughtUpRanges()]);
   }
 }

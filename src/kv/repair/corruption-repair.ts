@@ -10,7 +10,7 @@
  * still corrupt. The queue is bounded; the scrub rediscovers anything that it drops. Source: protocol#corruption, R5,
  * R6, R8, R16; [Amnesia17].
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -19,9 +19,9 @@ export interface CorruptionRepairDeps {
   readonly clock: Clock;
   readonly log: Log;
   /** Resolves to the object name, or null if the register no longer exists locally. */
-  readonly nameOf: (key: ObjectKey) => Promise<string | null>;
+  readonly findName: (key: ObjectKey) => Promise<string | null>;
   readonly isIntact: (key: ObjectKey) => Promise<boolean>;
-  readonly reaccept: (name: string) => Promise<boolean>;
+  readonly writeBack: (name: string) => Promise<boolean>;
   readonly onRepaired: () => void;
   /** Called when the queue becomes empty. */
   readonly onAllIntact: () => void;
@@ -83,12 +83,12 @@ export class CorruptionRepair {
 
   /** Resolves to true if no further attempt is needed. Never rejects: the store reports fatal errors itself. */
   async #attempt(key: ObjectKey): Promise<boolean> {
-    const { nameOf, isIntact, reaccept, log, onRepaired } = this.#deps;
+    const { findName, isIntact, writeBack, log, onRepaired } = this.#deps;
     try {
       if (await isIntact(key)) return true;
-      const name = await nameOf(key);
+      const name = await findName(key);
       if (name === null || this.#isStopped) return true;
-      await reaccept(name);
+      await writeBack(name);
       if (this.#isStopped || !(await isIntact(key))) return false;
       log.info('Repaired corrupt object', { key });
       onRepaired();

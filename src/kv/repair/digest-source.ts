@@ -8,13 +8,13 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { DIGEST_PAGES_MAX } from '../../rpc/protocol/repair-messages.ts';
+import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
 import type { DigestsReply, DigestsRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { arcsSharedBy } from '../../cluster/ring/held-arcs.ts';
+import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DIGEST_WORDS } from '../../storage/index/hash-tree.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import { epochMismatch } from './epoch-mismatch.ts';
+import { checkEpochFence } from './epoch-mismatch.ts';
 
 export interface DigestSourceDeps {
   readonly store: RegisterStore;
@@ -33,21 +33,21 @@ export class DigestSource {
     const { store, views, rules } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
     const view = views.current();
-    const stale = epochMismatch(views, epoch, rules);
+    const stale = checkEpochFence(views, epoch, rules);
     if (stale !== null || view === null) return stale ?? { kind: 'stale-epoch', epoch: 0, layout: null };
-    const ranges = arcsSharedBy(view.layout, view.self, from);
+    const ranges = findSharedRanges(view.layout, view.self, from);
     const digests =
       pages === null
         ? [store.digests(ranges, null)]
-        : pages.slice(0, DIGEST_PAGES_MAX).map((page) => store.digests(ranges, page));
-    const isEqual = pages === null && digests.every((part) => rootOf(part) === root);
+        : pages.slice(0, MAX_DIGEST_PAGES).map((page) => store.digests(ranges, page));
+    const isEqual = pages === null && digests.every((part) => computeRootDigest(part) === root);
     await store.flushed();
     return { kind: 'digests-reply', epoch, isEqual, body: isEqual ? null : encodeDigests(digests) };
   }
 }
 
 /** Returns the root digest, the XOR of all given digests, in hex. */
-export function rootOf(digests: Uint32Array): string {
+export function computeRootDigest(digests: Uint32Array): string {
   let [high, low] = [0, 0];
   for (let offset = 0; offset < digests.length; offset += DIGEST_WORDS) {
     high ^= digests[offset] ?? 0;
@@ -64,7 +64,7 @@ function encodeDigests(parts: readonly Uint32Array[]): Buffer {
 }
 
 /** Returns the indexes of the digests in `body` that differ from the local ones, or null if the lengths differ. */
-export function differing(localDigests: readonly Uint32Array[], body: Buffer): readonly number[] | null {
+export function findDifferingDigests(localDigests: readonly Uint32Array[], body: Buffer): readonly number[] | null {
   if (body.length !== localDigests.reduce((sum, part) => sum + part.byteLength, 0)) return null;
   const indexes: number[] = [];
   let child = 0;

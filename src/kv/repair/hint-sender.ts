@@ -8,24 +8,24 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
-import { MISSED_MAX } from '../../rpc/protocol/repair-messages.ts';
+import { MAX_HINTS_PER_MESSAGE } from '../../rpc/protocol/repair-messages.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { memberById } from '../../cluster/ring/placement.ts';
-import type { HintBook, HintCause } from './hint-book.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
+import type { HintStore, HintCause } from './hint-store.ts';
 
 export interface HintSenderDeps {
   readonly clock: Clock;
   readonly caller: PeerCaller;
   readonly views: ViewSource;
-  readonly book: HintBook;
+  readonly hintStore: HintStore;
   /** Reports the number of hints delivered. */
   readonly onDelivered: (count: number) => void;
 }
 
 export interface HintSenderOptions {
   /** Interval between delivery attempts. Higher values send fewer RPCs but delay repair. */
-  readonly lookMs: number;
+  readonly intervalMs: number;
   readonly callTimeoutMs: number;
 }
 
@@ -42,11 +42,11 @@ export class HintSender {
   }
 
   /** Stores a hint that the node missed the write with this ballot. */
-  missed(nodeId: NodeId, name: string, acceptedCount: Ballot, cause: HintCause): void {
-    const { views, book, clock } = this.#deps;
+  addHint(nodeId: NodeId, name: string, acceptedCount: Ballot, cause: HintCause): void {
+    const { views, hintStore, clock } = this.#deps;
     const layout = views.current()?.layout;
     if (this.#isStopped || layout === undefined) return;
-    book.add(nodeId, objectKey(name, layout.keyBits), acceptedCount, cause, clock.wallNow());
+    hintStore.add(nodeId, objectKey(name, layout.keyBits), acceptedCount, cause, clock.wallNow());
     this.#scheduleDelivery();
   }
 
@@ -58,31 +58,31 @@ export class HintSender {
 
   #scheduleDelivery(): void {
     if (this.#isStopped) return;
-    this.#timer ??= this.#deps.clock.after(this.#options.lookMs, () => {
+    this.#timer ??= this.#deps.clock.after(this.#options.intervalMs, () => {
       this.#timer = null;
       this.#deliverAll();
-      if (this.#deps.book.count > 0) this.#scheduleDelivery();
+      if (this.#deps.hintStore.count > 0) this.#scheduleDelivery();
     });
   }
 
   #deliverAll(): void {
-    const { views, book, clock } = this.#deps;
+    const { views, hintStore, clock } = this.#deps;
     const view = views.current();
     if (view === null) return;
-    book.tidy((nodeId) => memberById(view.layout, nodeId) !== undefined, clock.wallNow());
-    for (const nodeId of book.nodes()) {
+    hintStore.prune((nodeId) => findMember(view.layout, nodeId) !== undefined, clock.wallNow());
+    for (const nodeId of hintStore.nodes()) {
       if (!view.unreachable.has(nodeId) && !this.#nodesInFlight.has(nodeId))
-        void this.#deliver(nodeId, memberById(view.layout, nodeId)?.advertise ?? '');
+        void this.#deliver(nodeId, findMember(view.layout, nodeId)?.advertise ?? '');
     }
   }
 
   async #deliver(nodeId: NodeId, advertise: string): Promise<void> {
-    const { caller, book, onDelivered } = this.#deps;
+    const { caller, hintStore, onDelivered } = this.#deps;
     this.#nodesInFlight.add(nodeId);
     for (
-      let batch = book.oldest(nodeId, MISSED_MAX);
+      let batch = hintStore.peekOldest(nodeId, MAX_HINTS_PER_MESSAGE);
       batch !== null && !this.#isStopped;
-      batch = book.oldest(nodeId, MISSED_MAX)
+      batch = hintStore.peekOldest(nodeId, MAX_HINTS_PER_MESSAGE)
     ) {
       const { cause, entries } = batch;
       const outcome = await caller.call<'missed'>(
@@ -92,9 +92,9 @@ export class HintSender {
       );
       const acceptedCount =
         outcome.kind === 'reply' && outcome.reply.kind === 'missed-reply'
-          ? Math.min(outcome.reply.taken, entries.length)
+          ? Math.min(outcome.reply.queued, entries.length)
           : 0;
-      book.delivered(nodeId, entries.slice(0, acceptedCount));
+      hintStore.markDelivered(nodeId, entries.slice(0, acceptedCount));
       onDelivered(acceptedCount);
       if (acceptedCount < entries.length) break;
     }

@@ -14,39 +14,39 @@
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
-  positionOfKey,
+  getKeyPosition,
   ringSize,
   type ObjectKey,
   type Position,
-  type RingArc,
+  type TokenRange,
 } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { MissedReply, MissedRequest } from '../../rpc/protocol/message.ts';
-import { majorityOf } from '../register/joint-quorum.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { memberById, replicaSets } from '../../cluster/ring/placement.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
-import { ArcCopy, type ArcCopyDeps, type ArcCopyOptions, type CopyOutcome } from './arc-copy.ts';
-import { linearArcs } from './linear-arcs.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
+import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export type RepairCause = 'body' | 'write' | 'read';
 export const REPAIR_CAUSES: readonly RepairCause[] = ['body', 'write', 'read'];
 
-export interface KeyRepairDeps extends ArcCopyDeps {
+export interface KeyRepairDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly random: Random;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   /** Returns false while the disk is too full to store repaired data. Keys then stay queued. */
   readonly mayCopy: () => boolean;
   /** Called after each attempt. Failed attempts are retried. */
   readonly onAttempt: (cause: RepairCause, result: 'ok' | 'failed') => void;
 }
 
-export interface KeyRepairOptions extends ArcCopyOptions {
+export interface KeyRepairOptions extends RangeSyncOptions {
   /** Maximum queued keys, at about 300 bytes each. Overflow is left to anti-entropy. */
   readonly pendingMax: number;
   /** Number of keys repaired concurrently. Higher values finish sooner but compete with client requests. */
@@ -65,7 +65,7 @@ interface QueuedKey {
   dueAt: MonotonicMs;
 }
 
-const WHOLE_RING: RingArc = { from: 0 as Position, to: 0 as Position };
+const WHOLE_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 /** Number of checks for due retries per `delayMinMs`. */
 const POLLS_PER_MIN_DELAY = 4;
 
@@ -97,19 +97,19 @@ export class KeyRepair {
   }
 
   /** Queues a key whose newest record could not be accepted because its body is missing. */
-  addLacking(name: string): void {
+  addMissingBody(name: string): void {
     const layout = this.#deps.views.current()?.layout;
     if (layout !== undefined) this.#add(objectKey(name, layout.keyBits), 'body', this.#options.delayMinMs);
   }
 
   /** Queues hinted keys until the queue is full, and replies with the number consumed. */
-  missed({ cause, entries }: MissedRequest): MissedReply {
+  handleHints({ cause, entries }: MissedRequest): MissedReply {
     let consumedCount = 0;
     for (const { key, accepted } of entries) {
       if (this.#isStale(key, accepted) && !this.#add(key, cause, 0)) break;
       consumedCount++;
     }
-    return { kind: 'missed-reply', taken: consumedCount };
+    return { kind: 'missed-reply', queued: consumedCount };
   }
 
   /** Queues every accepted record whose body is missing locally. */
@@ -120,7 +120,7 @@ export class KeyRepair {
     for (let after: ObjectKey | null = null, isLast = false; !isLast && !this.#isStopped;) {
       const page = store.scan(WHOLE_RING, after, this.#options.scanEntries);
       for (const { key, kind, bodyId } of page.entries) {
-        if (kind === 'object' && bodyId !== null && !store.holdsBody(key, bodyId)) this.#add(key, 'body', 0);
+        if (kind === 'object' && bodyId !== null && !store.hasBody(key, bodyId)) this.#add(key, 'body', 0);
       }
       after = page.entries.at(-1)?.key ?? after;
       isLast = page.isLast;
@@ -140,7 +140,7 @@ export class KeyRepair {
     const { views, store } = this.#deps;
     const view = views.current();
     if (view === null || compareBallots(store.head(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
-    return replicaSets(view.layout, positionOfKey(key, view.layout.keyBits)).all.includes(view.self);
+    return findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
   }
 
   /** Returns false if the queue is full or stopped. */
@@ -183,7 +183,7 @@ export class KeyRepair {
     }
   }
 
-  #finishAttempt(key: ObjectKey, outcome: CopyOutcome): void {
+  #finishAttempt(key: ObjectKey, outcome: SyncOutcome): void {
     const entry = this.#queue.get(key);
     if (entry === undefined) return;
     this.#deps.onAttempt(entry.cause, outcome === 'done' ? 'ok' : 'failed');
@@ -198,7 +198,7 @@ export class KeyRepair {
   }
 
   /** Treats store errors, such as corruption or a full disk, as retryable. Any other exception is a bug. */
-  async #tryRepair(key: ObjectKey): Promise<CopyOutcome> {
+  async #tryRepair(key: ObjectKey): Promise<SyncOutcome> {
     try {
       return await this.#repair(key);
     } catch (error) {
@@ -207,26 +207,26 @@ export class KeyRepair {
     }
   }
 
-  async #repair(key: ObjectKey): Promise<CopyOutcome> {
+  async #repair(key: ObjectKey): Promise<SyncOutcome> {
     const view = this.#deps.views.current();
     if (view === null || !this.#deps.mayCopy()) return 'failed';
     const { layout, self } = view;
-    const position = positionOfKey(key, layout.keyBits);
-    const { old, all } = replicaSets(layout, position);
+    const position = getKeyPosition(key, layout.keyBits);
+    const { old, all } = findReplicaSets(layout, position);
     if (!all.includes(self)) return 'done';
     const sources = old
       .filter((id) => id !== self)
       .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
-      .map((nodeId) => ({ nodeId, advertise: memberById(layout, nodeId)?.advertise ?? '' }));
-    const requiredReplies = majorityOf(old.length) - (old.includes(self) ? 1 : 0);
+      .map((nodeId) => ({ nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' }));
+    const requiredReplies = majoritySize(old.length) - (old.includes(self) ? 1 : 0);
     const previousPosition = (position === 0 ? ringSize(layout.keyBits) - 1 : position - 1) as Position;
-    for (const range of linearArcs({ from: previousPosition, to: position }, layout.keyBits)) {
-      const outcome = await new ArcCopy(this.#deps, this.#options, {
+    for (const range of splitWrappingRange({ from: previousPosition, to: position }, layout.keyBits)) {
+      const outcome = await new RangeSync(this.#deps, this.#options, {
         epoch: layout.epoch,
         isMoving: layout.phase === 'moving',
-        arc: range,
+        range,
         sources,
-        needed: requiredReplies,
+        requiredReplies,
       }).run();
       if (outcome !== 'done') return outcome;
     }
@@ -234,15 +234,15 @@ export class KeyRepair {
   }
 
   /** Downloads the body of the locally accepted record from any replica, if it is missing. */
-  async #downloadBody(key: ObjectKey): Promise<CopyOutcome> {
+  async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
     const { store, downloads, views } = this.#deps;
     const head = store.head(key);
     const layout = views.current()?.layout;
-    if (head?.kind !== 'object' || head.bodyId === null || layout === undefined || store.holdsBody(key, head.bodyId))
+    if (head?.kind !== 'object' || head.bodyId === null || layout === undefined || store.hasBody(key, head.bodyId))
       return 'done';
     const loaded = await store.load(key, head);
     if (loaded?.record.kind !== 'object') return 'failed';
-    const holders = replicaSets(layout, positionOfKey(key, layout.keyBits)).all;
+    const holders = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
     return (await downloads.download({
       key,
       name: loaded.name,

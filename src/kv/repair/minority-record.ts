@@ -25,17 +25,17 @@ import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
  * `settled`: the current replicas now hold a newer ballot; request acknowledgments again. `droppable` and `kept`: see
  * above. `failed`: retry later.
  */
-export type MinorityRecordEnd = 'settled' | 'droppable' | 'kept' | 'failed';
+export type MinorityRecordResult = 'settled' | 'droppable' | 'kept' | 'failed';
 
 /** Writes back the quorum's current value in the given epoch. Resolves to `absent` if there is none. Never rejects. */
-export type Settle = (name: string, epoch: number) => Promise<'chosen' | 'absent' | 'failed'>;
+export type SettleKeyFn = (name: string, epoch: number) => Promise<'chosen' | 'absent' | 'failed'>;
 
 export async function settleMinorityRecord(
   store: RegisterStore,
-  settle: Settle,
+  settle: SettleKeyFn,
   layout: Layout,
   { key, ...head }: ScanEntry,
-): Promise<MinorityRecordEnd> {
+): Promise<MinorityRecordResult> {
   const loaded = await store.load(key, head);
   if (loaded === null) return 'failed';
   const result = await settle(loaded.name, layout.epoch);

@@ -1,6 +1,6 @@
 /** Prometheus metrics for catch-up, hinted handoff, anti-entropy, key repair, corruption repair and tombstone GC. */
 import type { Counter, Histogram, Meter } from '../../common/ports/meter.ts';
-import { HINT_DROPS, type HintDrop } from './hint-book.ts';
+import { HINT_DROP_REASONS, type HintDropReason } from './hint-store.ts';
 import { REPAIR_CAUSES, type RepairCause } from './key-repair.ts';
 
 const RESULTS = ['ok', 'failed'] as const;
@@ -30,7 +30,7 @@ export class RepairMetrics {
       name: 'dht_hints_dropped_total',
       help: 'Hints dropped before delivery. Anti-entropy repairs the affected keys.',
       labelNames: ['reason'],
-      initial: HINT_DROPS.map((reason) => ({ reason })),
+      initial: HINT_DROP_REASONS.map((reason) => ({ reason })),
     });
     this.#readRepairs = meter.counter({
       name: 'dht_read_repairs_total',
@@ -82,45 +82,45 @@ export class RepairMetrics {
     });
   }
 
-  readonly deliveredHints = (count: number): void => {
+  readonly recordHintsDelivered = (count: number): void => {
     this.#hintsDelivered.add(count);
   };
 
-  readonly droppedHints = (reason: HintDrop, count: number): void => {
+  readonly recordHintsDropped = (reason: HintDropReason, count: number): void => {
     this.#hintsDropped.add(count, { reason });
   };
 
-  readonly readRepaired = (isOk: boolean): void => {
+  readonly recordReadRepair = (isOk: boolean): void => {
     this.#readRepairs.add(1, { result: isOk ? 'ok' : 'failed' });
   };
 
-  readonly attempted = (cause: RepairCause, result: Result): void => {
+  readonly recordKeyRepair = (cause: RepairCause, result: Result): void => {
     this.#attempts.add(1, { cause, result });
-    if (cause === 'read') this.readRepaired(result === 'ok');
+    if (cause === 'read') this.recordReadRepair(result === 'ok');
   };
 
-  readonly compared = (result: Result, seconds: number): void => {
+  readonly recordComparison = (result: Result, seconds: number): void => {
     this.#runs.add(1, { result });
     this.#runSeconds.observe(seconds);
   };
 
-  readonly repaired = (count: number): void => {
+  readonly recordObjectsRepaired = (count: number): void => {
     this.#objectsRepaired.add(count);
   };
 
-  readonly passed = (nowMs: number): void => {
+  readonly recordPass = (nowMs: number): void => {
     this.#lastPassSeconds = nowMs / 1000;
   };
 
-  readonly transferred = (result: Result): void => {
+  readonly recordTransfer = (result: Result): void => {
     this.#transfers.add(1, { result });
   };
 
-  readonly repairedCorrupt = (): void => {
+  readonly recordCorruptionRepaired = (): void => {
     this.#corruptionsRepaired.add(1);
   };
 
-  readonly erased = (count: number): void => {
+  readonly recordTombstonesPurged = (count: number): void => {
     this.#tombstonesPurged.add(count);
   };
 }

@@ -2,7 +2,7 @@
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
-import { CopySource, type CopySourceDeps, type CopySourceOptions } from './copy-source.ts';
+import { SyncSource, type SyncSourceDeps, type SyncSourceOptions } from './sync-source.ts';
 import { DigestSource } from './digest-source.ts';
 import { TombstoneSource, type TombstoneSourceDeps, type TombstoneSourceOptions } from './tombstone-source.ts';
 
@@ -10,17 +10,17 @@ export type SourceRequest = RequestOf<'page' | 'records' | 'receipts' | 'digests
 
 /** Routes repair requests from other replicas to their handlers. */
 export class RepairSource {
-  readonly #syncSource: CopySource;
+  readonly #syncSource: SyncSource;
   readonly #digestSource: DigestSource;
   readonly #tombstoneSource: TombstoneSource;
 
-  constructor(deps: CopySourceDeps & TombstoneSourceDeps, options: CopySourceOptions & TombstoneSourceOptions) {
-    this.#syncSource = new CopySource(deps, options);
+  constructor(deps: SyncSourceDeps & TombstoneSourceDeps, options: SyncSourceOptions & TombstoneSourceOptions) {
+    this.#syncSource = new SyncSource(deps, options);
     this.#digestSource = new DigestSource(deps);
     this.#tombstoneSource = new TombstoneSource(deps, options);
   }
 
-  answer(from: NodeId, request: SourceRequest): PeerReply | Promise<PeerReply> {
+  handle(from: NodeId, request: SourceRequest): PeerReply | Promise<PeerReply> {
     switch (request.kind) {
       case 'page':
         return this.#syncSource.page(request);
@@ -31,9 +31,9 @@ export class RepairSource {
       case 'digests':
         return this.#digestSource.digests(from, request);
       case 'tombstones':
-        return this.#tombstoneSource.tombstones(request);
+        return this.#tombstoneSource.compare(request);
       case 'erase':
-        return this.#tombstoneSource.erase(request);
+        return this.#tombstoneSource.purge(request);
       default:
         return assertNever(request);
     }

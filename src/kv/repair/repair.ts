@@ -12,7 +12,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { takesCopies, type SpaceLevel } from '../../common/domain/space-level.ts';
+import { acceptsRepairs, type SpaceLevel } from '../../common/domain/space-level.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -21,29 +21,29 @@ import type { Random } from '../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
-import type { Verified } from '../../storage/scrub.ts';
+import type { VerifyResult } from '../../storage/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
-import type { ArcCopyDeps, ArcCopyOptions } from './arc-copy.ts';
+import type { RangeSyncDeps, RangeSyncOptions } from './range-sync.ts';
 import { CatchUp } from './catch-up.ts';
 import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
-import { HintBook, type HintBookOptions, type HintCause } from './hint-book.ts';
+import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
 import { HintSender, type HintSenderOptions } from './hint-sender.ts';
 import { KeyRepair, type KeyRepairOptions } from './key-repair.ts';
-import type { Settle } from './minority-record.ts';
-import { Release } from './release.ts';
+import type { SettleKeyFn } from './minority-record.ts';
+import { ReplicaCleanup } from './replica-cleanup.ts';
 import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
-import { TombstoneEraser, type TombstoneEraserOptions } from './tombstone-eraser.ts';
+import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 
 /** The register store, plus the operations needed to handle corruption and full disks. */
 export interface RepairStore extends RegisterStore, NodeStateStore {
   spaceView(): { readonly level: SpaceLevel };
   /** Returns the object name of an accepted register, even if its record is unreadable. */
-  nameOf(key: ObjectKey): Promise<string | null>;
+  findName(key: ObjectKey): Promise<string | null>;
   /** Verifies the register's record and body on disk. */
-  verify(key: ObjectKey, pause: () => Promise<void>): Promise<Verified>;
+  verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
   /** Requests a checkpoint, so that recovery no longer depends on corrupt log records. */
-  checkpointSoon(): void;
+  requestCheckpoint(): void;
 }
 
 export interface RepairDeps {
@@ -60,13 +60,13 @@ export interface RepairDeps {
     /**
      * Writes back the key's current value with a ballot above `above` and all promises. Resolves to true on success.
      */
-    reaccept(name: string, above: Ballot): Promise<boolean>;
-    settle: Settle;
+    writeBack(name: string, above: Ballot): Promise<boolean>;
+    settle: SettleKeyFn;
   };
   /** Reports all ranges, identified by end token, that this node has caught up on in the epoch. */
-  readonly onCaught: (epoch: Epoch, arcEnds: readonly Position[]) => void;
+  readonly onCaughtUp: (epoch: Epoch, arcEnds: readonly Position[]) => void;
   /** Called when nothing is left to clean up. */
-  readonly onReleased: () => void;
+  readonly onCleanupDone: () => void;
 }
 
 export interface RepairOptions {
@@ -75,73 +75,84 @@ export interface RepairOptions {
   /** Maximum keys per `records` request. */
   readonly recordKeysMax: number;
   /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
-  readonly arcsAtOnce: number;
+  readonly rangeConcurrency: number;
   /** Timeout for one repair RPC. */
   readonly copyTimeoutMs: number;
   /** Delay before failed ranges and missing acknowledgments are retried. */
   readonly repairRetryMs: number;
   /** Maximum minority records resolved per cleanup pass. They are rare; the limit prevents a burst of write-backs. */
   readonly minorityRecordsMax: number;
-  readonly keyRepair: Omit<KeyRepairOptions, keyof ArcCopyOptions>;
+  readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
-  readonly hints: HintBookOptions & Pick<HintSenderOptions, 'lookMs'>;
+  readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
   readonly corruptions: CorruptionRepairOptions;
-  readonly erasure: Omit<TombstoneEraserOptions, 'callTimeoutMs'>;
+  readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
 }
 
 export type RepairRequest = RequestOf<'missed'> | SourceRequest;
 
 export class Repair {
-  readonly hints: HintBook;
+  readonly hints: HintStore;
   readonly keys: KeyRepair;
   readonly catchUp: CatchUp;
   readonly antiEntropy: AntiEntropy;
-  readonly release: Release;
+  readonly release: ReplicaCleanup;
   readonly corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
   readonly #hintSender: HintSender;
-  readonly #tombstoneGc: TombstoneEraser;
+  readonly #tombstoneGc: TombstoneGc;
   readonly #source: RepairSource;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
     const { clock, log, random, caller, store, views, transfers } = deps;
     const metrics = new RepairMetrics(deps.meter, clock.wallNow());
-    const { copyTimeoutMs: callTimeoutMs, repairRetryMs: retryMs, arcsAtOnce, pageEntriesMax, recordKeysMax } = options;
+    const {
+      copyTimeoutMs: callTimeoutMs,
+      repairRetryMs: retryMs,
+      rangeConcurrency,
+      pageEntriesMax,
+      recordKeysMax,
+    } = options;
     const pageOptions = { pageEntriesMax, recordKeysMax, callTimeoutMs };
     const syncDeps = buildSyncDeps(deps);
-    const mayCopy = (): boolean => takesCopies(store.spaceView().level);
+    const mayCopy = (): boolean => acceptsRepairs(store.spaceView().level);
     this.#metrics = metrics;
-    this.hints = new HintBook(metrics.droppedHints, options.hints);
+    this.hints = new HintStore(metrics.recordHintsDropped, options.hints);
     this.#hintSender = new HintSender(
-      { clock, caller, views, book: this.hints, onDelivered: metrics.deliveredHints },
-      { lookMs: options.hints.lookMs, callTimeoutMs },
+      { clock, caller, views, hintStore: this.hints, onDelivered: metrics.recordHintsDelivered },
+      { intervalMs: options.hints.intervalMs, callTimeoutMs },
     );
     this.keys = new KeyRepair(
-      { ...syncDeps, mayCopy, random: random.fork('key repair'), onAttempt: metrics.attempted },
+      { ...syncDeps, mayCopy, random: random.fork('key repair'), onAttempt: metrics.recordKeyRepair },
       { ...pageOptions, ...options.keyRepair },
     );
     this.catchUp = new CatchUp(
-      { ...syncDeps, log, state: store, onTransfer: metrics.transferred, onCaught: deps.onCaught },
-      { ...pageOptions, retryMs, arcsAtOnce },
+      { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp: deps.onCaughtUp },
+      { ...pageOptions, retryMs, rangeConcurrency },
     );
     const onPass = (): void => {
-      metrics.passed(clock.wallNow());
+      metrics.recordPass(clock.wallNow());
       void this.keys.scanBodies();
     };
-    const antiEntropyCallbacks = { onCopied: metrics.repaired, onRun: metrics.compared, onPass };
+    const antiEntropyCallbacks = { onCopied: metrics.recordObjectsRepaired, onRun: metrics.recordComparison, onPass };
     this.antiEntropy = new AntiEntropy(
       { ...syncDeps, ...antiEntropyCallbacks, mayCopy, log, random: random.fork('anti-entropy') },
-      { ...pageOptions, ...options.antiEntropy, arcsAtOnce },
+      { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
-    this.release = new Release(
-      { ...syncDeps, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onReleased },
+    this.release = new ReplicaCleanup(
+      { ...syncDeps, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onCleanupDone },
       { ...pageOptions, retryMs, minorityRecordsMax: options.minorityRecordsMax },
     );
-    this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.repairedCorrupt);
-    this.#tombstoneGc = new TombstoneEraser(syncDeps, { ...options.erasure, callTimeoutMs });
+    this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
+    this.#tombstoneGc = new TombstoneGc(syncDeps, { ...options.tombstoneGc, callTimeoutMs });
     this.#source = new RepairSource(
-      { ...syncDeps, pace: transfers.rate.maySend, onSent: transfers.sent, onErased: metrics.erased },
-      { ...pageOptions, ...options.erasure },
+      {
+        ...syncDeps,
+        throttle: transfers.rate.throttleSend,
+        onSent: transfers.recordSent,
+        onPurged: metrics.recordTombstonesPurged,
+      },
+      { ...pageOptions, ...options.tombstoneGc },
     );
   }
 
@@ -153,7 +164,7 @@ export class Repair {
   resume(layout: Layout): void {
     this.catchUp.onLayout(layout);
     this.antiEntropy.onLayout(layout);
-    this.antiEntropy.returned();
+    this.antiEntropy.startAfterOutage();
     this.release.onLayout(layout);
     void this.keys.scanBodies();
   }
@@ -165,27 +176,27 @@ export class Repair {
   }
 
   /** Stores a hint for a replica that missed a chosen write. */
-  readonly missed = (nodeId: NodeId, name: string, accepted: Ballot, cause: HintCause): void => {
-    this.#hintSender.missed(nodeId, name, accepted, cause);
+  readonly onMissedWrite = (nodeId: NodeId, name: string, accepted: Ballot, cause: HintCause): void => {
+    this.#hintSender.addHint(nodeId, name, accepted, cause);
   };
 
   /** Records the result of a write-back triggered by a read. */
-  readonly readRepaired = (isOk: boolean): void => {
-    this.#metrics.readRepaired(isOk);
+  readonly onReadRepair = (isOk: boolean): void => {
+    this.#metrics.recordReadRepair(isOk);
   };
 
   /** Queues a key whose newest record this replica could not accept for lack of its body. */
-  readonly lacking = (name: string): void => {
-    this.keys.addLacking(name);
+  readonly onMissingBody = (name: string): void => {
+    this.keys.addMissingBody(name);
   };
 
   /** Queues a corrupt register for repair. */
-  readonly corrupt = (key: ObjectKey): void => {
+  readonly onCorruption = (key: ObjectKey): void => {
     this.corruptions.add(key);
   };
 
-  answer(from: NodeId, request: RepairRequest): PeerReply | Promise<PeerReply> {
-    return request.kind === 'missed' ? this.keys.missed(request) : this.#source.answer(from, request);
+  handle(from: NodeId, request: RepairRequest): PeerReply | Promise<PeerReply> {
+    return request.kind === 'missed' ? this.keys.handleHints(request) : this.#source.handle(from, request);
   }
 
   /** Stops scheduling work. Tombstone GC stops separately, when `transfers.pauses` is stopped. */
@@ -208,7 +219,7 @@ function buildSyncDeps({
   rules,
   transfers,
   coordinator,
-}: RepairDeps): ArcCopyDeps & Pick<RepairDeps, 'clock'> & { readonly pauses: Transfers['pauses'] } {
+}: RepairDeps): RangeSyncDeps & Pick<RepairDeps, 'clock'> & { readonly pauses: Transfers['pauses'] } {
   return {
     caller,
     clock,
@@ -217,10 +228,10 @@ function buildSyncDeps({
     rules,
     downloads: transfers.downloads,
     pauses: transfers.pauses,
-    pace: transfers.rate.mayReceive,
-    onBytes: transfers.received,
+    throttle: transfers.rate.throttleReceive,
+    onBytes: transfers.recordReceived,
     onCopied: () => undefined,
-    reaccept: (name, above) => coordinator.reaccept(name, rules.antiEntropyRaisesBallot ? above : ZERO_BALLOT),
+    writeBack: (name, above) => coordinator.writeBack(name, rules.antiEntropyRaisesBallot ? above : ZERO_BALLOT),
   };
 }
 
@@ -233,12 +244,12 @@ function createCorruptionRepair(
     {
       clock,
       log,
-      nameOf: (key) => store.nameOf(key),
+      findName: (key) => store.findName(key),
       isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isIntact,
-      reaccept: (name) => coordinator.reaccept(name, ZERO_BALLOT),
+      writeBack: (name) => coordinator.writeBack(name, ZERO_BALLOT),
       onRepaired,
       onAllIntact: () => {
-        store.checkpointSoon();
+        store.requestCheckpoint();
       },
     },
     options,

@@ -4,26 +4,26 @@
  *
  * A tombstone must also have reached half the minimum age by this node's clock, which tolerates normal skew. A single
  * fast clock therefore cannot purge a delete while clients still retry, or set a future watermark that would block
- * timestamped writes. Source: protocol R13; register/erasure.ts.
+ * timestamped writes. Source: protocol R13; register/tombstone-purge.ts.
  */
-import { ballotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { positionOfKey, ringSize, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+import { getKeyPosition, ringSize, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type {
-  EraseReply,
-  EraseRequest,
+  PurgeReply,
+  PurgeRequest,
   StaleEpochReply,
   TombstonesReply,
   TombstonesRequest,
 } from '../../rpc/protocol/message.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { AcceptorState } from '../register/acceptor.ts';
-import { decideErase, viewTombstone } from '../register/erasure.ts';
+import { decidePurge, compareTombstone } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { replicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import { epochMismatch } from './epoch-mismatch.ts';
-import type { TombstoneEraserOptions } from './tombstone-eraser.ts';
+import { checkEpochFence } from './epoch-mismatch.ts';
+import type { TombstoneGcOptions } from './tombstone-gc.ts';
 
 export interface TombstoneSourceDeps {
   readonly store: RegisterStore;
@@ -31,13 +31,13 @@ export interface TombstoneSourceDeps {
   readonly rules: Rules;
   readonly clock: Clock;
   /** Reports the number of tombstones purged locally. */
-  readonly onErased: (count: number) => void;
+  readonly onPurged: (count: number) => void;
 }
 
 /** Fraction of the minimum ages that must have elapsed by this node's clock. */
 const MIN_AGE_FRACTION = 0.5;
 
-export type TombstoneSourceOptions = Pick<TombstoneEraserOptions, 'ageMs' | 'settledMs'>;
+export type TombstoneSourceOptions = Pick<TombstoneGcOptions, 'ageMs' | 'settledMs'>;
 
 export class TombstoneSource {
   readonly #deps: TombstoneSourceDeps;
@@ -48,46 +48,47 @@ export class TombstoneSource {
     this.#minAges = minAges;
   }
 
-  async tombstones({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
+  async compare({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
-    const stale = epochMismatch(views, epoch, rules);
+    const stale = checkEpochFence(views, epoch, rules);
     if (stale !== null) return stale;
     // The clocks disagree. Another replica will retry later.
     if (!entries.every(({ key, ballot }) => this.#isOldEnough(key, ballot)))
       return { kind: 'tombstones-reply', epoch, isEqual: [] };
     const isEqual = entries.map(
-      ({ key, ballot }) => this.#isStableReplica(key) && viewTombstone(this.#getAcceptorState(key), ballot) === 'equal',
+      ({ key, ballot }) =>
+        this.#isStableReplica(key) && compareTombstone(this.#getAcceptorState(key), ballot) === 'equal',
     );
     await store.flushed();
     return { kind: 'tombstones-reply', epoch, isEqual };
   }
 
-  async erase({ epoch, entries }: EraseRequest): Promise<EraseReply | StaleEpochReply> {
-    const { store, views, rules, onErased } = this.#deps;
+  async purge({ epoch, entries }: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
+    const { store, views, rules, onPurged } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
-    const stale = epochMismatch(views, epoch, rules);
+    const stale = checkEpochFence(views, epoch, rules);
     if (stale !== null) return stale;
     const purgeable = entries.filter(
       ({ key, ballot }) =>
         this.#isStableReplica(key) &&
         this.#isOldEnough(key, ballot) &&
-        (!rules.eraseChecksAgain || decideErase(this.#getAcceptorState(key), ballot) === 'erase'),
+        (!rules.eraseChecksAgain || decidePurge(this.#getAcceptorState(key), ballot) === 'erase'),
     );
     if (!rules.eraseChecksAgain) await this.#purgeUnchecked(purgeable);
     if (!rules.eraseRaisesWatermark)
       await store.release(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
-    const erased = await store.erase(purgeable);
-    if (erased > 0) onErased(erased);
+    const erased = await store.purgeTombstones(purgeable);
+    if (erased > 0) onPurged(erased);
     return { kind: 'erase-reply', epoch, erased };
   }
 
   /** Test only: purges without rechecking the register, in violation of R13. */
-  async #purgeUnchecked(entries: EraseRequest['entries']): Promise<void> {
+  async #purgeUnchecked(entries: PurgeRequest['entries']): Promise<void> {
     const { store, views } = this.#deps;
     const keyBits = views.current()?.layout.keyBits ?? 0;
     for (const { key, ballot } of entries) {
-      const to = positionOfKey(key, keyBits);
+      const to = getKeyPosition(key, keyBits);
       const from = ((to + ringSize(keyBits) - 1) % ringSize(keyBits)) as Position;
       await store.raiseWatermark({ from, to }, ballot);
       await store.release([{ key, accepted: this.#getAcceptorState(key).accepted }]);
@@ -100,8 +101,8 @@ export class TombstoneSource {
     const { ageMs, settledMs } = this.#minAges;
     return (
       head?.kind !== 'tombstone' ||
-      (now - ballotWallMs(head.version) >= MIN_AGE_FRACTION * ageMs &&
-        now - ballotWallMs(ballot) >= MIN_AGE_FRACTION * settledMs)
+      (now - getBallotWallMs(head.version) >= MIN_AGE_FRACTION * ageMs &&
+        now - getBallotWallMs(ballot) >= MIN_AGE_FRACTION * settledMs)
     );
   }
 
@@ -109,7 +110,7 @@ export class TombstoneSource {
   #isStableReplica(key: ObjectKey): boolean {
     const view = this.#deps.views.current();
     if (view?.layout.phase !== 'stable') return false;
-    return replicaSets(view.layout, positionOfKey(key, view.layout.keyBits)).old.includes(view.self);
+    return findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).old.includes(view.self);
   }
 
   #getAcceptorState(key: ObjectKey): AcceptorState {

@@ -9,7 +9,7 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { BALLOT_KEYS_MAX } from '../../rpc/protocol/register-messages.ts';
+import { MAX_BALLOT_KEYS } from '../../rpc/protocol/register-messages.ts';
 
 interface BallotQuery {
   readonly key: ObjectKey;
@@ -20,7 +20,7 @@ interface BallotQuery {
 interface QueryBatch {
   readonly target: PeerTarget;
   readonly epoch: Epoch;
-  readonly questions: BallotQuery[];
+  readonly queries: BallotQuery[];
 }
 
 /** How long to stop querying a node that is unreachable or does not support this RPC. */
@@ -41,32 +41,32 @@ export class AcceptedBallots {
   }
 
   /** Returns false if the caller should send a full READ instead. */
-  mayAsk(nodeId: NodeId): boolean {
+  canQuery(nodeId: NodeId): boolean {
     const failedAt = this.#failedAt.size === 0 ? undefined : this.#failedAt.get(nodeId);
     return failedAt === undefined || elapsedMs(failedAt, this.#clock.monotonicNow()) >= COOLDOWN_MS;
   }
 
   /** Calls `done` once, asynchronously, with the ballot or with null if the node did not report one. */
-  ask(target: PeerTarget, epoch: Epoch, key: ObjectKey, done: BallotQuery['done']): void {
+  query(target: PeerTarget, epoch: Epoch, key: ObjectKey, done: BallotQuery['done']): void {
     if (this.#batches.length === 0) this.#clock.after(0, () => this.#send());
     let batch = this.#batches.find(
       (other) =>
-        other.target.nodeId === target.nodeId && other.epoch === epoch && other.questions.length < BALLOT_KEYS_MAX,
+        other.target.nodeId === target.nodeId && other.epoch === epoch && other.queries.length < MAX_BALLOT_KEYS,
     );
-    if (batch === undefined) this.#batches.push((batch = { target, epoch, questions: [] }));
-    batch.questions.push({ key, done });
+    if (batch === undefined) this.#batches.push((batch = { target, epoch, queries: [] }));
+    batch.queries.push({ key, done });
   }
 
   #send(): void {
     const batches = this.#batches;
     this.#batches = [];
-    for (const { target, epoch, questions } of batches) {
-      const request = { kind: 'ballots', epoch, keys: questions.map(({ key }) => key) } as const;
+    for (const { target, epoch, queries } of batches) {
+      const request = { kind: 'ballots', epoch, keys: queries.map(({ key }) => key) } as const;
       void this.#caller.call<'ballots'>(target, request, this.#timeoutMs).then((outcome) => {
         if (outcome.kind === 'not-sent') this.#failedAt.set(target.nodeId, this.#clock.monotonicNow());
         else if (this.#failedAt.size > 0) this.#failedAt.delete(target.nodeId);
         const reply = outcome.kind === 'reply' && outcome.reply.kind === 'ballots-reply' ? outcome.reply : null;
-        questions.forEach(({ done }, i) => {
+        queries.forEach(({ done }, i) => {
           done(reply?.accepted[i] ?? null);
         });
       });

@@ -4,11 +4,11 @@
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { PutStreamRequest } from '../../common/domain/object-operation.ts';
-import { positionOfName } from '../../common/domain/hasher.ts';
-import { replicaSets } from '../../cluster/ring/placement.ts';
-import { UploadFanOut, type FanOutEnd } from '../bodies/upload-fan-out.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { UploadFanOut, type FanOutResult } from '../bodies/upload-fan-out.ts';
 import type { OperationContext } from './operation-context.ts';
-import type { Refusal } from '../bodies/refusal.ts';
+import type { WriteRejection } from '../bodies/rejection.ts';
 
 export interface BodyStagerOptions {
   /** Maximum concurrent uploads. Further ones are rejected with DHT_ERR_OVERLOADED. */
@@ -16,7 +16,7 @@ export interface BodyStagerOptions {
   /** Total bytes buffered for lagging replicas across all uploads. Each upload gets at most `lagBytesMax`. */
   readonly fanOutBytesMax: number;
   /** A replica is dropped from an upload after failing for this long without progress. */
-  readonly senderGiveUpMs: number;
+  readonly senderRetryTimeoutMs: number;
   /** Delay between attempts to resume sending to a replica. */
   readonly senderRetryMs: number;
 }
@@ -32,7 +32,7 @@ export class BodyStager {
   }
 
   /** Stages the body on a quorum of the key's replicas, or resolves to a rejection. */
-  async stage(request: PutStreamRequest): Promise<FanOutEnd> {
+  async stage(request: PutStreamRequest): Promise<FanOutResult> {
     const { name, source } = request;
     const {
       views,
@@ -41,7 +41,7 @@ export class BodyStager {
       random,
       options: { bodies },
     } = this.#context;
-    const { fanOutsMax, fanOutBytesMax, senderGiveUpMs, senderRetryMs } = this.#options;
+    const { fanOutsMax, fanOutBytesMax, senderRetryTimeoutMs, senderRetryMs } = this.#options;
     const view = views.current();
     if (view === null)
       return { kind: 'refused', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
@@ -59,26 +59,26 @@ export class BodyStager {
         lagBytes,
         windowBytes: Math.max(bodies.chunkBytes, lagBytes / 2),
         callTimeoutMs: bodies.progressMs,
-        giveUpMs: senderGiveUpMs,
+        retryTimeoutMs: senderRetryTimeoutMs,
         retryMs: senderRetryMs,
       },
       view,
-      replicaSets(view.layout, positionOfName(name, view.layout.keyBits)),
+      findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits)),
       name,
       random.hex(16) as BodyId,
     );
-    const result = await fanOut.run(source, (size, sha256) => refusalOf(request, size, sha256));
+    const result = await fanOut.run(source, (size, sha256) => validateBody(request, size, sha256));
     this.#inFlight--;
     return result;
   }
 }
 
 /** Validates the size and checksums of a complete body before it is committed. Returns null if they are valid. */
-export function refusalOf(
+export function validateBody(
   { expectedSize, verify }: PutStreamRequest,
   size: number,
   sha256: () => string,
-): Refusal | null {
+): WriteRejection | null {
   if (expectedSize === null || expectedSize === size) return verify(sha256);
   return { code: 'DHT_ERR_REQUEST_INVALID', detail: `expected ${expectedSize} bytes but received ${size}` };
 }

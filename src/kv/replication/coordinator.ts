@@ -7,15 +7,15 @@
  * further ones are rejected before anything is sent. Source: protocol#writes; [CASPaxos] "The protocol".
  */
 import { hash } from 'node:crypto';
-import { ballotText, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { withFingerprint, type BodyId, type Epoch, type NodeId, type OpId } from '../../common/domain/ids.ts';
 import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { CLIENT_CLOCK_AHEAD_MAX_MS } from '../../common/domain/limits.ts';
+import { MAX_CLIENT_CLOCK_SKEW_MS } from '../../common/domain/limits.ts';
 import {
   ALWAYS_AWAITED,
-  type AmendRequest,
+  type UpdateMetadataRequest,
   type DeleteOutcome,
   type DeleteRequest,
   type GetOutcome,
@@ -26,7 +26,7 @@ import {
   type PutOutcome,
   type PutRequest,
   type PutStreamRequest,
-  type Receipt,
+  type WriteReceipt,
   type WriteFailure,
   type WriteIdentity,
 } from '../../common/domain/object-operation.ts';
@@ -36,16 +36,16 @@ import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { HybridClock } from '../register/hybrid-clock.ts';
-import { fingerprintOf, isConditionMet, type DeleteIntent, type WriteIntent } from '../register/proposal.ts';
+import { computeWriteFingerprint, isConditionMet, type DeleteIntent, type WriteIntent } from '../register/proposal.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { positionOfName } from '../../common/domain/hasher.ts';
-import { ownerOf } from '../../cluster/ring/owner.ts';
-import { effectiveReplicas, memberById, replicaSets } from '../../cluster/ring/placement.ts';
-import { AheadBudget } from '../bodies/body-reader.ts';
-import { Pauses } from '../../common/pacing/pauses.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findOwner } from '../../cluster/ring/owner.ts';
+import { getEffectiveReplicas, findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { ReadAheadBudget } from '../bodies/body-reader.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { readInline } from '../bodies/inline-body.ts';
 import { AcceptedBallots } from './accepted-ballots.ts';
-import { BodyStager, refusalOf, type BodyStagerOptions } from './body-stager.ts';
+import { BodyStager, validateBody, type BodyStagerOptions } from './body-stager.ts';
 import { KeyQueue } from './key-queue.ts';
 import type { ReadName } from './listed-records.ts';
 import { listNames } from './list-run.ts';
@@ -54,16 +54,16 @@ import {
   isTooFull,
   type OperationContext,
   type OperationOptions,
-  type RepairNotes,
+  type RepairListener,
   type RetriedOp,
   type WriteCount,
 } from './operation-context.ts';
 import { OperationTimers } from './operation-timers.ts';
 import { OutcomeResolver, type OutcomeResolverOptions } from './outcome-resolver.ts';
 import { ReadRun } from './read-run.ts';
-import { noRoomAt, type Refusal } from '../bodies/refusal.ts';
+import { buildOutOfSpaceRejection, type WriteRejection } from '../bodies/rejection.ts';
 import { RetryBudget } from './retry-budget.ts';
-import { WriteRun, type Asker, type ChosenIn, type WriteBody, type WriteEnd } from './write-run.ts';
+import { WriteRun, type WriteRequester, type FinalRound, type WriteBody, type WriteRunResult } from './write-run.ts';
 
 export interface CoordinatorDeps {
   readonly caller: PeerCaller;
@@ -72,7 +72,7 @@ export interface CoordinatorDeps {
   /** Dedicated random stream for operation IDs, body IDs and backoff. */
   readonly random: Random;
   readonly rules: Rules;
-  readonly repair: RepairNotes;
+  readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
   /** Called once with the result of each client write. */
   readonly onWrite: (result: WriteCount) => void;
@@ -104,11 +104,11 @@ export class Coordinator {
 
   constructor(deps: CoordinatorDeps, options: CoordinatorOptions) {
     const timers = new OperationTimers(deps.clock);
-    const large = { pauses: new Pauses(deps.clock), readAheadBudget: new AheadBudget(options.readAheadBytesMax) };
+    const large = { pauses: new Sleeper(deps.clock), readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax) };
     this.#context = {
       ...deps,
       ballots: new HybridClock(),
-      accepted: new AcceptedBallots(deps.clock, deps.caller, options.callTimeoutMs),
+      acceptedBallots: new AcceptedBallots(deps.clock, deps.caller, options.callTimeoutMs),
       timers,
       large,
       retries: new RetryBudget(deps.clock.monotonicNow(), options.retries),
@@ -117,7 +117,7 @@ export class Coordinator {
     this.#options = options;
     this.#stager = new BodyStager(this.#context, options);
     this.#queue = new KeyQueue(options.keyWaitingMax);
-    this.#resolver = new OutcomeResolver(deps.clock, (name) => this.reaccept(name, ZERO_BALLOT), options.resolver);
+    this.#resolver = new OutcomeResolver(deps.clock, (name) => this.writeBack(name, ZERO_BALLOT), options.resolver);
   }
 
   /** Returns the number of operations in flight and of keys whose outcome is still being resolved. */
@@ -182,7 +182,7 @@ export class Coordinator {
         });
       case 'small': {
         const { bytes } = collected;
-        const rejection = refusalOf(request, bytes.length, () => hash('sha256', bytes, 'hex'));
+        const rejection = validateBody(request, bytes.length, () => hash('sha256', bytes, 'hex'));
         return rejection === null
           ? this.put({ ...request, meta: mergeMetadata(request), body: bytes })
           : this.#recordFailure({ kind: 'not-applied', ...rejection });
@@ -203,7 +203,7 @@ export class Coordinator {
   }
 
   /** Replaces an object's metadata by writing a new record that references the existing body. */
-  amend(request: AmendRequest): Promise<PutOutcome> {
+  updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome> {
     const { current } = request;
     const condition = { kind: 'version', versions: [current.version] } as const;
     return this.#putRecord({ ...request, condition }, current.body, null);
@@ -323,7 +323,7 @@ export class Coordinator {
    * Writes back the key's current value with a ballot above `above` and all promises. Resolves to true once a value, or
    * its absence, is chosen. Never rejects.
    */
-  reaccept(name: string, above: Ballot): Promise<boolean> {
+  writeBack(name: string, above: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
       this.#runWriteBack(name, above, this.#newDeadline(), (end) => {
         resolve(end.kind === 'settled' && end.result.kind === 'unchanged');
@@ -345,34 +345,37 @@ export class Coordinator {
   }
 
   #read(name: string, wantBody: boolean, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
-    const writeBack = (end: (end: WriteEnd) => void): void => {
+    const writeBack = (end: (end: WriteRunResult) => void): void => {
       this.#runWriteBack(name, ZERO_BALLOT, deadline, end);
     };
     new ReadRun(this.#context, name, wantBody, deadline, writeBack, done).begin();
   }
 
   /** Returns a rejection if so many of the key's replicas are nearly full that no quorum could store a body. */
-  #checkCapacity(name: string): Refusal | null {
+  #checkCapacity(name: string): WriteRejection | null {
     const view = this.#context.views.current();
     if (view === null || view.overload.full.size === 0) return null;
-    const sets = replicaSets(view.layout, positionOfName(name, view.layout.keyBits));
+    const sets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
     if (!isTooFull(view, sets, [])) return null;
     const names = sets.all
       .filter((id) => view.overload.full.has(id))
-      .map((id) => memberById(view.layout, id)?.name ?? id)
+      .map((id) => findMember(view.layout, id)?.name ?? id)
       .join(', ');
-    return noRoomAt(names, { code: 'DHT_ERR_DISK_FULL', detail: 'the volume is nearly out of space or inodes' });
+    return buildOutOfSpaceRejection(names, {
+      code: 'DHT_ERR_DISK_FULL',
+      detail: 'the volume is nearly out of space or inodes',
+    });
   }
 
   #assignOpIds(
     { opId, opIdInVersion1, fingerprint }: ClientWrite,
-    write: Parameters<typeof fingerprintOf>[0],
+    write: Parameters<typeof computeWriteFingerprint>[0],
   ): Pick<DeleteIntent, 'opId' | 'opIdInVersion1'> {
     if (opId === null) return { opId: this.#context.random.hex(16) as OpId, opIdInVersion1: undefined };
-    return { opId: withFingerprint(opId, fingerprint ?? fingerprintOf(write)), opIdInVersion1 };
+    return { opId: withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write)), opIdInVersion1 };
   }
 
-  #getRequester({ opId, firstSentMs = null, isAwaited = ALWAYS_AWAITED }: ClientWrite): Asker {
+  #getRequester({ opId, firstSentMs = null, isAwaited = ALWAYS_AWAITED }: ClientWrite): WriteRequester {
     const { clock, ballots } = this.#context;
     if (opId === null) return { isAwaited, firstSent: null };
     const isCertain = firstSentMs !== null;
@@ -385,7 +388,7 @@ export class Coordinator {
   /** Rejects a first-sent time in the future, because the write's version may not be lower than that time. */
   #checkClientClock({ firstSentMs = null }: ClientWrite): WriteFailure | null {
     const aheadMs = (firstSentMs ?? 0) - this.#context.clock.wallNow();
-    if (aheadMs <= CLIENT_CLOCK_AHEAD_MAX_MS) return null;
+    if (aheadMs <= MAX_CLIENT_CLOCK_SKEW_MS) return null;
     const detail = `the Idempotency-Key timestamp is ${Math.round(aheadMs / 1000)} s ahead of this node's clock`;
     return { kind: 'not-applied', code: 'DHT_ERR_KEY_TIME_AHEAD', detail };
   }
@@ -394,7 +397,7 @@ export class Coordinator {
     return plusMs(this.#context.clock.monotonicNow(), this.#options.operationDeadlineMs);
   }
 
-  #runWriteBack(name: string, above: Ballot, deadline: MonotonicMs, done: (end: WriteEnd) => void): void {
+  #runWriteBack(name: string, above: Ballot, deadline: MonotonicMs, done: (end: WriteRunResult) => void): void {
     const isQueued = this.#enqueue(name, { kind: 'identity' }, null, above, deadline, INTERNAL_REQUESTER, done);
     if (!isQueued) done({ kind: 'aborted', isProposed: false, reason: 'no-quorum' });
   }
@@ -403,8 +406,8 @@ export class Coordinator {
     name: string,
     intent: WriteIntent,
     body: WriteBody,
-    requester: Asker,
-    done: (end: WriteEnd) => void,
+    requester: WriteRequester,
+    done: (end: WriteRunResult) => void,
     onRejected: (failure: WriteFailure) => void,
   ): void {
     if (this.#inFlight >= this.#options.operationsMax) {
@@ -427,8 +430,8 @@ export class Coordinator {
     body: WriteBody,
     above: Ballot,
     deadline: MonotonicMs,
-    requester: Asker,
-    done: (end: WriteEnd) => void,
+    requester: WriteRequester,
+    done: (end: WriteRunResult) => void,
   ): boolean {
     return this.#queue.enter(name, () => {
       new WriteRun(this.#context, name, intent, body, deadline, requester, (end) => {
@@ -438,7 +441,7 @@ export class Coordinator {
     });
   }
 
-  #toWriteFailure(name: string, end: WriteEnd): WriteFailure {
+  #toWriteFailure(name: string, end: WriteRunResult): WriteFailure {
     if (end.kind === 'refused') return { kind: 'not-applied', ...end.rejection };
     if (end.kind === 'aborted') {
       if (end.isProposed) {
@@ -504,25 +507,25 @@ export class Coordinator {
   }
 }
 
-function mergeMetadata({ meta, metaOfBody }: PutStreamRequest): Meta {
-  return metaOfBody === undefined ? meta : [...meta, ...metaOfBody()];
+function mergeMetadata({ meta, deriveMeta }: PutStreamRequest): Meta {
+  return deriveMeta === undefined ? meta : [...meta, ...deriveMeta()];
 }
 
-const INTERNAL_REQUESTER: Asker = { isAwaited: ALWAYS_AWAITED, firstSent: null };
+const INTERNAL_REQUESTER: WriteRequester = { isAwaited: ALWAYS_AWAITED, firstSent: null };
 
 function toOverloadFailure(detail: string): WriteFailure {
   return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail };
 }
 
-function getAppliedOp(end: WriteEnd): OpResult | null {
+function getAppliedOp(end: WriteRunResult): OpResult | null {
   return end.kind === 'settled' && end.result.kind === 'applied' ? end.result.op : null;
 }
 
-function buildReceipt(name: string, body: RecordBody, op: OpResult, round: ChosenIn): Receipt {
+function buildReceipt(name: string, body: RecordBody, op: OpResult, round: FinalRound): WriteReceipt {
   const { view, sets, position, chosenBy } = round;
-  const version = ballotText(op.version);
-  const getNodeName = (nodeId: NodeId): string => memberById(view.layout, nodeId)?.name ?? nodeId;
-  const owner = ownerOf(view, position) ?? sets.old[0];
+  const version = formatBallot(op.version);
+  const getNodeName = (nodeId: NodeId): string => findMember(view.layout, nodeId)?.name ?? nodeId;
+  const owner = findOwner(view, position) ?? sets.old[0];
   const replicas = sets.all.map((nodeId) => ({ node: getNodeName(nodeId), durable: chosenBy.includes(nodeId) }));
   return {
     name,
@@ -533,7 +536,7 @@ function buildReceipt(name: string, body: RecordBody, op: OpResult, round: Chose
     version,
     owner: owner === undefined ? '' : getNodeName(owner),
     replicas,
-    replicationFactor: effectiveReplicas(view.layout),
+    replicationFactor: getEffectiveReplicas(view.layout),
     durableCopies: replicas.filter((replica) => replica.durable).length,
   };
 }

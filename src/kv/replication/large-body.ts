@@ -10,10 +10,10 @@ import type { BodyReader, ByteRange } from '../../common/domain/object-operation
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { positionOfName } from '../../common/domain/hasher.ts';
-import { memberById, replicaSets } from '../../cluster/ring/placement.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
 import { RemoteBodyReader } from '../bodies/body-reader.ts';
-import { askHedged } from '../bodies/hedged-asking.ts';
+import { requestHedged } from '../bodies/hedged-request.ts';
 import type { OperationContext } from './operation-context.ts';
 
 export type OpenBody = (range: ByteRange) => BodyReader;
@@ -67,7 +67,7 @@ export function locateBody(
 ): Promise<readonly NodeId[] | null> {
   const { body } = record;
   const { timers, options } = context;
-  return askHedged(timers, rankTargets(context, name, holders), options.readGraceMs, async (target) => {
+  return requestHedged(timers, rankTargets(context, name, holders), options.readGraceMs, async (target) => {
     const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 1 } as const;
     const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
     if (
@@ -87,7 +87,7 @@ function rankTargets(context: OperationContext, name: string, holders: readonly 
   const view = context.views.current();
   if (view === null) return [];
   const { layout } = view;
-  const { all } = replicaSets(layout, positionOfName(name, layout.keyBits));
+  const { all } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
   const candidates = [...holders, ...all.filter((id) => !holders.includes(id))];
   const getRank = (id: NodeId): number =>
     view.unreachable.has(id) ? 4 : view.overload.slow.has(id) ? 3 : id === view.self ? 0 : holders.includes(id) ? 1 : 2;
@@ -95,6 +95,6 @@ function rankTargets(context: OperationContext, name: string, holders: readonly 
 }
 
 function resolveTarget({ layout }: ClusterView, nodeId: NodeId): readonly PeerTarget[] {
-  const member = memberById(layout, nodeId);
+  const member = findMember(layout, nodeId);
   return member === undefined ? [] : [{ nodeId, advertise: member.advertise }];
 }

@@ -6,20 +6,26 @@
  * deadline it returns a partial page with a cursor, or fails if no key was resolved. Every key is resolved by a quorum
  * of the epoch in effect at the time, so a layout change does not invalidate earlier entries.
  */
-import { ballotText, ballotWallMs } from '../../common/domain/ballot.ts';
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import { formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { ListedObject, ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { behind, commonPrefix, cursorText, parseCursor, type ListPoint } from '../../common/domain/list-cursor.ts';
-import { backOffMs, leftMs, type OperationContext } from './operation-context.ts';
-import { recordsOf, type ReadName } from './listed-records.ts';
-import { RingNames, type RingName } from './ring-names.ts';
+import {
+  getResumeBound,
+  findCommonPrefix,
+  encodeCursor,
+  parseCursor,
+  type ListPoint,
+} from '../../common/domain/list-cursor.ts';
+import { nextBackoffMs, getRemainingMs, type OperationContext } from './operation-context.ts';
+import { loadListedRecords, type ReadName } from './listed-records.ts';
+import { KeyMerger, type MergedKey } from './key-merger.ts';
 
 /** `more`: the page is full and more keys may follow. `end`: the listing is complete. */
 type ScanResult =
@@ -44,9 +50,9 @@ export async function listNames(
 ): Promise<ListOutcome> {
   const { prefix, delimiter, cursor } = request;
   if (!isValidKeyPart(prefix))
-    return toFailure('DHT_ERR_REQUEST_INVALID', `the prefix must be valid UTF-8 of at most ${NAME_BYTES_MAX} bytes`);
+    return toFailure('DHT_ERR_REQUEST_INVALID', `the prefix must be valid UTF-8 of at most ${MAX_NAME_BYTES} bytes`);
   if (delimiter !== null && (delimiter === '' || !isValidKeyPart(delimiter)))
-    return toFailure('DHT_ERR_REQUEST_INVALID', `the delimiter must be valid UTF-8 of 1 to ${NAME_BYTES_MAX} bytes`);
+    return toFailure('DHT_ERR_REQUEST_INVALID', `the delimiter must be valid UTF-8 of 1 to ${MAX_NAME_BYTES} bytes`);
   const point = cursor === null ? null : parseCursor(cursor);
   if (cursor !== null && point === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
   return await new ListRun(context, read, request, point, deadline).run();
@@ -99,13 +105,13 @@ class ListRun {
 
   async #scan(view: ClusterView): Promise<ScanResult> {
     const { prefix, delimiter, limit } = this.#request;
-    const from = this.#position === null ? (this.#request.from ?? null) : behind(this.#position);
+    const from = this.#position === null ? (this.#request.from ?? null) : getResumeBound(this.#position);
     const isBeforePrefix = from !== null && compareNames(from.name, prefix) < 0;
     const isPastPrefix = from === null ? this.#position !== null : !isBeforePrefix && !from.name.startsWith(prefix);
     if (isPastPrefix) return { kind: 'end' };
-    const names = new RingNames(this.#context, view, { prefix, delimiter }, isBeforePrefix ? null : from);
+    const names = new KeyMerger(this.#context, view, { prefix, delimiter }, isBeforePrefix ? null : from);
     for (;;) {
-      while (!names.isOpen) {
+      while (!names.needsRefill) {
         const { batch, isLast } = this.#takeBatch(names);
         const readError = batch.every(({ isSettled }) => isSettled) ? '' : await this.#resolveBatch(batch);
         for (const next of batch) {
@@ -128,24 +134,24 @@ class ListRun {
    * Takes the next batch of keys. A batch ends at a common prefix, because what follows depends on whether it is
    * listed.
    */
-  #takeBatch(names: RingNames): { readonly batch: RingName[]; readonly isLast: boolean } {
+  #takeBatch(names: KeyMerger): { readonly batch: MergedKey[]; readonly isLast: boolean } {
     const { prefix, delimiter, limit } = this.#request;
-    const batch: RingName[] = [];
+    const batch: MergedKey[] = [];
     let projectedCount = this.#count;
     let reads = 0;
-    while (!names.isOpen && projectedCount <= limit && reads < READ_CONCURRENCY) {
+    while (!names.needsRefill && projectedCount <= limit && reads < READ_CONCURRENCY) {
       const next = names.next();
       if (next === null) return { batch, isLast: true };
       batch.push(next);
       if (!next.isSettled) reads += 1;
       if (!next.isSettled || next.entry?.recordKind === 'object') projectedCount += 1;
-      if (commonPrefix(next.name, prefix, delimiter) !== null) break;
+      if (findCommonPrefix(next.name, prefix, delimiter) !== null) break;
     }
     return { batch, isLast: false };
   }
 
   /** Resolves the batch's unsettled keys in place. Returns an error message if a read failed, and otherwise ''. */
-  async #resolveBatch(batch: RingName[]): Promise<string> {
+  async #resolveBatch(batch: MergedKey[]): Promise<string> {
     let readError = '';
     await Promise.all(
       batch.map(async ({ name, isSettled }, i) => {
@@ -164,14 +170,14 @@ class ListRun {
   }
 
   /** Adds the key or its common prefix to the page, or skips the key if it is not a live object. */
-  #addToPage(names: RingNames, { name, entry }: RingName): 'decided' | 'page-full' {
+  #addToPage(names: KeyMerger, { name, entry }: MergedKey): 'decided' | 'page-full' {
     const { prefix, delimiter, limit } = this.#request;
     if (entry?.recordKind !== 'object') {
       this.#position = { kind: 'name', text: name };
       return 'decided';
     }
     if (this.#count === limit) return 'page-full';
-    const group = commonPrefix(name, prefix, delimiter);
+    const group = findCommonPrefix(name, prefix, delimiter);
     if (group === null) {
       this.#objects.push(entry);
       this.#position = { kind: 'name', text: name };
@@ -188,11 +194,11 @@ class ListRun {
   }
 
   get #remainingMs(): number {
-    return leftMs(this.#context, this.#deadline);
+    return getRemainingMs(this.#context, this.#deadline);
   }
 
   async #buildPage(kind: 'more' | 'end'): Promise<ListOutcome> {
-    const cursor = kind === 'end' || this.#position === null ? null : cursorText(this.#position);
+    const cursor = kind === 'end' || this.#position === null ? null : encodeCursor(this.#position);
     const { records = 'none' } = this.#request;
     const entriesToLoad = this.#objects.filter(({ size }) => records === 'all' || (records === 'empty' && size === 0));
     const loadedRecords = entriesToLoad.length === 0 ? new Map<string, null>() : await this.#loadRecords(entriesToLoad);
@@ -206,24 +212,24 @@ class ListRun {
     return { kind: 'page', objects, commonPrefixes: this.#commonPrefixes, cursor };
   }
 
-  #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof recordsOf> {
+  #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof loadListedRecords> {
     const semaphore = loadingRecords.get(this.#context) ?? new FairSemaphore(this.#context.clock, MAX_LOADING_RECORDS);
     loadingRecords.set(this.#context, semaphore);
     // Queued by prefix, so that a flood of one listing does not delay the lookups of writes to other keys.
     return semaphore.run(this.#request.prefix, entries.length, () =>
-      recordsOf(this.#context, this.#readName, entries, this.#deadline),
+      loadListedRecords(this.#context, this.#readName, entries, this.#deadline),
     );
   }
 
   #backOff(attempt: number): Promise<void> {
     return new Promise((resolve) => {
-      this.#context.timers.after(Math.min(backOffMs(this.#context, attempt, 'list'), this.#remainingMs), resolve);
+      this.#context.timers.after(Math.min(nextBackoffMs(this.#context, attempt, 'list'), this.#remainingMs), resolve);
     });
   }
 }
 
 function isValidKeyPart(text: string): boolean {
-  return text.isWellFormed() && Buffer.byteLength(text) <= NAME_BYTES_MAX;
+  return text.isWellFormed() && Buffer.byteLength(text) <= MAX_NAME_BYTES;
 }
 
 function toListedEntry(name: string, { version, body }: LiveRecord): ListedEntry {
@@ -231,7 +237,7 @@ function toListedEntry(name: string, { version, body }: LiveRecord): ListedEntry
 }
 
 function toListedObject({ name, size, version }: ListedEntry): ListedObject {
-  return { name, size, etag: `"${ballotText(version)}"`, modified: new Date(ballotWallMs(version)).toISOString() };
+  return { name, size, etag: `"${formatBallot(version)}"`, modified: new Date(getBallotWallMs(version)).toISOString() };
 }
 
 function toFailure(code: ErrorCode, detail: string): ListOutcome {

@@ -11,13 +11,13 @@
 import { equalBallots } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { positionOfKey } from '../../common/domain/ring-position.ts';
+import { getKeyPosition } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import {
-  DESCRIBED_BYTES_MAX,
-  describedBytes,
-  LISTED_BYTES_MAX,
-  listedEntryBytes,
+  MAX_DESCRIBE_REPLY_BYTES,
+  measureDescribedRecord,
+  MAX_LIST_REPLY_BYTES,
+  measureListedEntry,
 } from '../../rpc/protocol/list-messages.ts';
 import type {
   DescribeReply,
@@ -29,10 +29,10 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { replicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { NamedEntry, RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperations } from '../../storage/store-operations.ts';
-import { behind, commonPrefix, type ListFrom } from '../../common/domain/list-cursor.ts';
+import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
 
 export interface ListSourceDeps {
   readonly store: Pick<RegisterStore, 'scanNames' | 'flushed' | 'head' | 'load'>;
@@ -44,7 +44,7 @@ export interface ListSourceOptions {
   /** Maximum entries per reply. */
   readonly entriesMax: number;
   /** Maximum registers scanned per reply. Higher values need fewer replies but block the event loop longer. */
-  readonly looksMax: number;
+  readonly scanLimit: number;
 }
 
 /**
@@ -72,7 +72,7 @@ export class ListSource {
     const view = views.current();
     if (view?.layout.epoch !== request.epoch) return buildStaleEpochReply(view?.layout ?? null, request.epoch);
     const isReplicatedHere = ({ key }: NamedEntry): boolean =>
-      replicaSets(view.layout, positionOfKey(key, view.layout.keyBits)).all.includes(view.self);
+      findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
     const startedAt = operations.begin();
     const page = this.#collect(request, isReplicatedHere);
     await store.flushed();
@@ -96,11 +96,11 @@ export class ListSource {
       return (await store.load(key, head).catch(() => null))?.record ?? null;
     };
     const records: (ObjectRecord | null)[] = [];
-    let bytesLeft = DESCRIBED_BYTES_MAX;
+    let bytesLeft = MAX_DESCRIBE_REPLY_BYTES;
     for (let offset = 0; offset < entries.length; offset += LOAD_CONCURRENCY) {
       for (const record of await Promise.all(entries.slice(offset, offset + LOAD_CONCURRENCY).map(load))) {
         const summary = record === null ? null : withoutHistory(record);
-        bytesLeft -= describedBytes(summary);
+        bytesLeft -= measureDescribedRecord(summary);
         if (bytesLeft < 0) return { kind: 'describe-reply', records };
         records.push(summary);
       }
@@ -115,11 +115,11 @@ export class ListSource {
     const entriesMax = Math.min(Math.max(limit, 1), this.#options.entriesMax);
     const entries: ListedEntry[] = [];
     const group: { text: string | null; count: number } = { text: null, count: 0 };
-    let bytesLeft = LISTED_BYTES_MAX;
-    let scanBudget = this.#options.looksMax;
+    let bytesLeft = MAX_LIST_REPLY_BYTES;
+    let scanBudget = this.#options.scanLimit;
     /** The last entry omitted since one was returned. */
     let lastOmitted: NamedEntry | null = null;
-    let next: ListFrom = from;
+    let next: ListLowerBound = from;
     let extraScan = MIN_EXTRA_SCAN;
     for (;;) {
       const batch = this.#deps.store.scanNames(
@@ -142,21 +142,22 @@ export class ListSource {
           continue;
         }
         const listEntry = toListedEntry(entry);
-        bytesLeft -= listedEntryBytes(listEntry);
+        bytesLeft -= measureListedEntry(listEntry);
         if (bytesLeft < 0) return { entries, isLast: false };
         entries.push(listEntry);
         lastOmitted = null;
         if (entries.length === entriesMax) return { entries, isLast: batch.isLast && entry === batch.entries.at(-1) };
-        const entryPrefix = commonPrefix(entry.name, prefix, grouping?.delimiter ?? null);
+        const entryPrefix = findCommonPrefix(entry.name, prefix, grouping?.delimiter ?? null);
         group.count = entryPrefix !== null && entryPrefix === group.text ? group.count + 1 : 1;
         group.text = entryPrefix;
       }
       extraScan = isSkippingGroup ? MIN_EXTRA_SCAN : Math.min(2 * extraScan, MAX_EXTRA_SCAN);
-      if (isSkippingGroup && group.text !== null && !batch.isLast) next = behind({ kind: 'prefix', text: group.text });
+      if (isSkippingGroup && group.text !== null && !batch.isLast)
+        next = getResumeBound({ kind: 'prefix', text: group.text });
       if (batch.isLast || next === null) return { entries, isLast: true };
       if (scanBudget <= 0) break;
     }
-    if (lastOmitted !== null && listedEntryBytes(lastOmitted) <= bytesLeft) entries.push(toListedEntry(lastOmitted));
+    if (lastOmitted !== null && measureListedEntry(lastOmitted) <= bytesLeft) entries.push(toListedEntry(lastOmitted));
     return { entries, isLast: false };
   }
 }

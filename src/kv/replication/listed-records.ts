@@ -6,12 +6,12 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { DESCRIBED_NAMES_MAX } from '../../rpc/protocol/list-messages.ts';
+import { MAX_DESCRIBE_ENTRIES } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { positionOfName } from '../../common/domain/hasher.ts';
-import { memberById, replicaSets } from '../../cluster/ring/placement.ts';
-import { leftMs, type OperationContext } from './operation-context.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { getRemainingMs, type OperationContext } from './operation-context.ts';
 
 type RecordRef = Pick<ListedEntry, 'name' | 'accepted'>;
 /** Records by name. Null if the object was deleted after it was listed. */
@@ -23,7 +23,7 @@ export type ReadName = (name: string, deadline: MonotonicMs) => Promise<GetOutco
 const READ_CONCURRENCY = 32;
 
 /** Resolves to a record or null for every entry, or to an error message if one cannot be read. */
-export async function recordsOf(
+export async function loadListedRecords(
   context: OperationContext,
   read: ReadName,
   entries: readonly RecordRef[],
@@ -58,10 +58,10 @@ async function fetchFromReplica(
   recordsByName: Records,
   deadline: MonotonicMs,
 ): Promise<void> {
-  const target = { nodeId, advertise: memberById(layout, nodeId)?.advertise ?? '' };
+  const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
   for (let offset = 0; offset < refs.length;) {
-    const entries = refs.slice(offset, offset + DESCRIBED_NAMES_MAX).map(({ name, accepted }) => ({ name, accepted }));
-    const timeoutMs = Math.max(1, Math.min(context.options.callTimeoutMs, leftMs(context, deadline)));
+    const entries = refs.slice(offset, offset + MAX_DESCRIBE_ENTRIES).map(({ name, accepted }) => ({ name, accepted }));
+    const timeoutMs = Math.max(1, Math.min(context.options.callTimeoutMs, getRemainingMs(context, deadline)));
     const outcome = await context.caller.call<'describe'>(target, { kind: 'describe', entries }, timeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'describe-reply') return;
     const { records } = outcome.reply;
@@ -75,7 +75,7 @@ async function fetchFromReplica(
 }
 
 function findNearestReplica(view: ClusterView, name: string): NodeId {
-  const { all } = replicaSets(view.layout, positionOfName(name, view.layout.keyBits));
+  const { all } = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
   const isHealthy = (id: NodeId): boolean => !view.unreachable.has(id) && !view.overload.slow.has(id);
   return all.find((id) => id === view.self) ?? all.find(isHealthy) ?? all[0] ?? view.self;
 }

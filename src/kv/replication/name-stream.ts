@@ -7,7 +7,7 @@
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { ListedEntry, ListReply, ListRequest } from '../../rpc/protocol/message.ts';
-import { behind, commonPrefix, type ListFrom } from '../../common/domain/list-cursor.ts';
+import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
 
 export interface NameSelection {
   readonly prefix: string;
@@ -29,7 +29,7 @@ export class NameStream {
   #index = 0;
   #isLast = false;
   /** Start position of the next request. */
-  #from: ListFrom;
+  #from: ListLowerBound;
   #isGrouped: boolean;
   /** The common prefix of the last consumed key, and the number of its keys consumed from this reply. */
   #group: string | null = null;
@@ -37,7 +37,7 @@ export class NameStream {
   /** Whether the reply may omit further keys of the current common prefix. */
   #isGroupTruncated = false;
 
-  constructor(nodeId: NodeId, share: number, selection: NameSelection, from: ListFrom) {
+  constructor(nodeId: NodeId, share: number, selection: NameSelection, from: ListLowerBound) {
     this.nodeId = nodeId;
     this.#share = share;
     this.#selection = selection;
@@ -45,7 +45,7 @@ export class NameStream {
     this.#isGrouped = selection.delimiter !== null;
   }
 
-  get isOpen(): boolean {
+  get needsRefill(): boolean {
     return this.#isGroupTruncated || (this.#index === this.#entries.length && !this.#isLast);
   }
 
@@ -97,7 +97,7 @@ export class NameStream {
     this.#index += 1;
     this.#from = { name: entry.name, isInclusive: false };
     if (!this.#isGrouped) return;
-    const group = commonPrefix(entry.name, this.#selection.prefix, this.#selection.delimiter);
+    const group = findCommonPrefix(entry.name, this.#selection.prefix, this.#selection.delimiter);
     this.#groupCount = group === this.#group ? this.#groupCount + 1 : 1;
     this.#group = group;
     this.#isGroupTruncated = group !== null && this.#groupCount >= KEYS_PER_PREFIX;
@@ -107,7 +107,7 @@ export class NameStream {
   skip(group: string): void {
     while (this.#entries[this.#index]?.name.startsWith(group) === true) this.#index += 1;
     this.#isGroupTruncated = false;
-    const next = behind({ kind: 'prefix', text: group });
+    const next = getResumeBound({ kind: 'prefix', text: group });
     if (next === null) this.#isLast = true;
     else if (this.#from === null || compareNames(next.name, this.#from.name) > 0) this.#from = next;
   }

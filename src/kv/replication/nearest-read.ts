@@ -5,12 +5,12 @@
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
 import type { ReadRequest } from '../../rpc/protocol/message.ts';
-import { positionOfName } from '../../common/domain/hasher.ts';
-import { memberById, replicaSets } from '../../cluster/ring/placement.ts';
-import { fetchBody, isBodyOf } from '../bodies/small-body-source.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, openBytes, openStored } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
-import { askingOrder, bodySource, leftMs, type OperationContext } from './operation-context.ts';
+import { rankReplicas, getBodySourceDeps, getRemainingMs, type OperationContext } from './operation-context.ts';
 
 /** Maximum passes over the replicas. Each pass tries them in sequence, using the latest layout. */
 const MAX_PASSES = 3;
@@ -27,13 +27,13 @@ export async function readNearest(
     if (view === null)
       return { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
     const { layout, self } = view;
-    const order = askingOrder(view, replicaSets(layout, positionOfName(name, layout.keyBits)));
+    const order = rankReplicas(view, findReplicaSets(layout, getNamePosition(name, layout.keyBits)));
     const nearestFirst = order.includes(self) ? [self, ...order.filter((id) => id !== self)] : order;
     const request: ReadRequest = { kind: 'read', epoch: layout.epoch, name, wantBody };
     for (const nodeId of nearestFirst) {
-      const timeoutMs = Math.min(options.callTimeoutMs, leftMs(context, deadline));
+      const timeoutMs = Math.min(options.callTimeoutMs, getRemainingMs(context, deadline));
       if (timeoutMs === 0) return buildUnavailableOutcome();
-      const target = { advertise: memberById(layout, nodeId)?.advertise ?? '', nodeId };
+      const target = { advertise: findMember(layout, nodeId)?.advertise ?? '', nodeId };
       const outcome = await caller.call<'read'>(target, request, timeoutMs);
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
       if (
@@ -58,9 +58,9 @@ export async function readNearest(
         };
       }
       const inlineBytes = reply.body ?? Buffer.alloc(0);
-      const body = isBodyOf(record.body, inlineBytes)
+      const body = matchesBody(record.body, inlineBytes)
         ? inlineBytes
-        : await fetchBody(bodySource(context), layout, name, record.body, nearestFirst, timeoutMs);
+        : await fetchBody(getBodySourceDeps(context), layout, name, record.body, nearestFirst, timeoutMs);
       if (body !== null) return { kind: 'found', record, body, open: openBytes(body), isStalePossible: true };
     }
   }

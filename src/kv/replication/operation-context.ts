@@ -14,8 +14,8 @@ import type { HybridClock } from '../register/hybrid-clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { ReplicaSets } from '../../cluster/ring/placement.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
-import type { AheadBudget, RemoteBodyReaderOptions } from '../bodies/body-reader.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
+import type { ReadAheadBudget, RemoteBodyReaderOptions } from '../bodies/body-reader.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { BodySourceDeps } from '../bodies/small-body-source.ts';
 import type { AcceptedBallots } from './accepted-ballots.ts';
 import type { OperationTimers } from './operation-timers.ts';
@@ -56,28 +56,28 @@ export const RETRIED_OPS: readonly RetriedOp[] = ['put', 'delete', 'identity', '
 
 /** State shared by all client transfers of large bodies. */
 export interface LargeBodies {
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   /** Read-ahead budget shared by all client reads. */
-  readonly readAheadBudget: AheadBudget;
+  readonly readAheadBudget: ReadAheadBudget;
 }
 
 /** Callbacks that report replica divergence to the repair subsystem. They must be fast and must not throw. */
-export interface RepairNotes {
+export interface RepairListener {
   /** Reports that a replica did not accept a chosen write, or that a read found it stale. */
-  readonly missed: (nodeId: NodeId, name: string, accepted: Ballot, cause: 'write' | 'read') => void;
+  readonly onMissedWrite: (nodeId: NodeId, name: string, accepted: Ballot, cause: 'write' | 'read') => void;
   /** Reports the result of a write-back triggered by a read. */
-  readonly readRepaired: (isOk: boolean) => void;
+  readonly onReadRepair: (isOk: boolean) => void;
 }
 
 export interface OperationContext {
-  readonly repair: RepairNotes;
+  readonly repair: RepairListener;
   readonly caller: PeerCaller;
   readonly views: ViewSource;
   readonly clock: Clock;
   readonly random: Random;
   readonly rules: Rules;
   readonly ballots: HybridClock;
-  readonly accepted: AcceptedBallots;
+  readonly acceptedBallots: AcceptedBallots;
   readonly timers: OperationTimers;
   readonly large: LargeBodies;
   readonly retries: RetryBudget;
@@ -89,12 +89,12 @@ export interface OperationContext {
 }
 
 /** Builds the dependencies of `fetchBody`. */
-export function bodySource({ caller, timers, options }: OperationContext): BodySourceDeps {
+export function getBodySourceDeps({ caller, timers, options }: OperationContext): BodySourceDeps {
   return { caller, clock: timers, graceMs: options.readGraceMs };
 }
 
 /** Orders the replicas as healthy, slow, then unreachable, keeping preference order within each group. */
-export function askingOrder(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
+export function rankReplicas(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
   const { unreachable, overload } = view;
   if (unreachable.size + overload.slow.size === 0) return sets.all;
   const getRank = (id: NodeId): number => (unreachable.has(id) ? 2 : overload.slow.has(id) ? 1 : 0);
@@ -113,7 +113,7 @@ export function isTooFull({ overload }: ClusterView, sets: ReplicaSets, alsoFull
  * Returns the delay in milliseconds after the given attempt (starting at 1): exponential backoff with full jitter, plus
  * any wait for the retry budget. Consumes a retry token, so call it once per retry. Source: [Backoff].
  */
-export function backOffMs(context: OperationContext, attempt: number, op: RetriedOp): number {
+export function nextBackoffMs(context: OperationContext, attempt: number, op: RetriedOp): number {
   const { backOffMinMs, backOffMaxMs } = context.options;
   context.onRetry(op);
   const bound = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(attempt - 1, 20));
@@ -121,7 +121,7 @@ export function backOffMs(context: OperationContext, attempt: number, op: Retrie
 }
 
 /** Returns the milliseconds until the deadline, or 0 if it has passed or the node is shutting down. */
-export function leftMs(context: OperationContext, deadline: MonotonicMs): number {
+export function getRemainingMs(context: OperationContext, deadline: MonotonicMs): number {
   return context.timers.isStopped ? 0 : Math.max(0, elapsedMs(context.clock.monotonicNow(), deadline));
 }
 
@@ -129,7 +129,7 @@ export function leftMs(context: OperationContext, deadline: MonotonicMs): number
  * Shortens the deadline if no quorum is possible without the `unsent` replicas, to which no request could be sent. Only
  * for operations that have proposed nothing: waiting rarely helps, and failing early is safe.
  */
-export function deadlineWithout(
+export function shortenDeadlineIfUnreachable(
   context: OperationContext,
   unsent: readonly NodeId[],
   sets: ReplicaSets,

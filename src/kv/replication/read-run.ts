@@ -20,23 +20,23 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
-import { majorityOf } from '../register/joint-quorum.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
 import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { objectKey, positionOfName } from '../../common/domain/hasher.ts';
-import { memberById, replicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import { fetchBody, isBodyOf } from '../bodies/small-body-source.ts';
+import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, openBytes, openStored, type OpenBody } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
-  askingOrder,
-  backOffMs,
-  bodySource,
-  deadlineWithout,
-  leftMs,
+  rankReplicas,
+  nextBackoffMs,
+  getBodySourceDeps,
+  shortenDeadlineIfUnreachable,
+  getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';
-import type { WriteEnd } from './write-run.ts';
+import type { WriteRunResult } from './write-run.ts';
 
 interface Round {
   readonly view: ClusterView;
@@ -46,22 +46,22 @@ interface Round {
   readonly bodyFrom: NodeId | null;
   bodyReply: ReadReply | null;
   /** Replicas not yet queried. */
-  unasked: readonly NodeId[];
+  unqueried: readonly NodeId[];
   /** Number of READ requests in flight. */
-  asked: number;
+  readsInFlight: number;
   /** Ballot-only replies not yet matched to a record. */
-  readonly compared: { readonly id: NodeId; readonly accepted: Ballot }[];
+  readonly ballotReplies: { readonly id: NodeId; readonly accepted: Ballot }[];
   /** Number of outstanding replies. */
-  open: number;
-  isBodyOpen: boolean;
-  told: NodeId[] | null;
+  outstanding: number;
+  isBodyPending: boolean;
+  layoutSentTo: NodeId[] | null;
   /** The accepted ballot that each replica reported. */
   readonly replies: { readonly id: NodeId; readonly accepted: Ballot }[];
   /** Replicas to which the request could not be sent. */
   unsent: NodeId[] | null;
-  grace: Timer | null;
+  graceTimer: Timer | null;
   /** Set when the grace period expires, so the read proceeds with the replies that it has. */
-  isPressed: boolean;
+  isGraceExpired: boolean;
 }
 
 export class ReadRun {
@@ -70,7 +70,7 @@ export class ReadRun {
   readonly #wantBody: boolean;
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
-  readonly #writeBack: (done: (end: WriteEnd) => void) => void;
+  readonly #writeBack: (done: (end: WriteRunResult) => void) => void;
   readonly #done: (outcome: GetOutcome) => void;
   #round: Round | null = null;
   #attempt = 0;
@@ -84,7 +84,7 @@ export class ReadRun {
     name: string,
     wantBody: boolean,
     deadline: MonotonicMs,
-    writeBack: (done: (end: WriteEnd) => void) => void,
+    writeBack: (done: (end: WriteRunResult) => void) => void,
     done: (outcome: GetOutcome) => void,
   ) {
     this.#context = context;
@@ -99,7 +99,7 @@ export class ReadRun {
   begin(): void {
     const view = this.#context.views.current();
     this.#round = null;
-    if (view === null || leftMs(this.#context, this.#deadline) === 0) {
+    if (view === null || getRemainingMs(this.#context, this.#deadline) === 0) {
       this.#done(
         view === null
           ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
@@ -108,9 +108,9 @@ export class ReadRun {
       return;
     }
     const { layout } = view;
-    const sets = replicaSets(layout, positionOfName(this.#name, layout.keyBits));
+    const sets = findReplicaSets(layout, getNamePosition(this.#name, layout.keyBits));
     const order = this.#rankReplicas(view, sets);
-    const quorum = sets.isMoving || this.#attempt > 0 ? order.length : majorityOf(order.length);
+    const quorum = sets.isMoving || this.#attempt > 0 ? order.length : majoritySize(order.length);
     const bodyFrom = this.#wantBody ? (order[0] ?? null) : null;
     const round: Round = {
       view,
@@ -118,31 +118,31 @@ export class ReadRun {
       tally: new ReadTally(sets, this.#context.rules),
       bodyFrom,
       bodyReply: null,
-      unasked: order.slice(quorum),
-      asked: 0,
-      compared: [],
-      open: quorum,
-      isBodyOpen: bodyFrom !== null,
-      told: null,
+      unqueried: order.slice(quorum),
+      readsInFlight: 0,
+      ballotReplies: [],
+      outstanding: quorum,
+      isBodyPending: bodyFrom !== null,
+      layoutSentTo: null,
       replies: [],
       unsent: null,
-      grace: null,
-      isPressed: false,
+      graceTimer: null,
+      isGraceExpired: false,
     };
     this.#round = round;
     this.#attempt++;
     const isFastPath = quorum < order.length;
     order.slice(0, quorum).forEach((id, i) => {
-      if (i === 0 || !isFastPath || !this.#context.accepted.mayAsk(id))
+      if (i === 0 || !isFastPath || !this.#context.acceptedBallots.canQuery(id))
         this.#requestRecord(round, id, this.#wantBody && i === 0);
       else this.#requestBallot(round, id);
     });
-    if (round.unasked.length > 0) this.#startGraceTimer(round);
+    if (round.unqueried.length > 0) this.#startGraceTimer(round);
   }
 
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
   #rankReplicas(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
-    const order = askingOrder(view, sets);
+    const order = rankReplicas(view, sets);
     const isDegraded = (id: NodeId): boolean => view.unreachable.has(id) || view.overload.slow.has(id);
     const reachable = order.filter((id) => id !== view.self && !isDegraded(id));
     const first = reachable.length > 1 ? this.#context.random.below(reachable.length) : 0;
@@ -156,20 +156,20 @@ export class ReadRun {
 
   /** Queries the remaining replicas. */
   #queryRemaining(round: Round): void {
-    const { unasked } = round;
-    round.unasked = [];
-    round.open += unasked.length;
-    for (const id of unasked) this.#requestRecord(round, id, false);
+    const { unqueried } = round;
+    round.unqueried = [];
+    round.outstanding += unqueried.length;
+    for (const id of unqueried) this.#requestRecord(round, id, false);
   }
 
   /** Requests only the accepted ballot. The record comes from the first replica. */
   #requestBallot(round: Round, id: NodeId): void {
     const { layout } = round.view;
     const key = objectKey(this.#name, layout.keyBits);
-    this.#context.accepted.ask(toPeerTarget(layout, id), layout.epoch, key, (accepted) => {
+    this.#context.acceptedBallots.query(toPeerTarget(layout, id), layout.epoch, key, (accepted) => {
       if (round !== this.#round) return;
       if (accepted === null) return this.#requestRecord(round, id, false);
-      round.compared.push({ id, accepted });
+      round.ballotReplies.push({ id, accepted });
       this.#matchBallots(round);
     });
   }
@@ -179,25 +179,28 @@ export class ReadRun {
    * differ. Replies are held until the first record arrives.
    */
   #matchBallots(round: Round): void {
-    const compared = round.compared.splice(0);
+    const compared = round.ballotReplies.splice(0);
     for (const { id, accepted } of compared) {
       if (round !== this.#round) return;
       const { highest } = round.tally;
       if (isZeroBallot(accepted)) this.#recordReply(round, id, null);
       else if (highest !== null && equalBallots(highest.ballot, accepted)) this.#recordReply(round, id, highest);
-      else if (round.replies.length > 0 || round.asked === 0) this.#requestRecord(round, id, false);
-      else round.compared.push({ id, accepted });
+      else if (round.replies.length > 0 || round.readsInFlight === 0) this.#requestRecord(round, id, false);
+      else round.ballotReplies.push({ id, accepted });
     }
   }
 
   #requestRecord(round: Round, id: NodeId, wantBody: boolean): void {
-    round.asked++;
+    round.readsInFlight++;
     const request: ReadRequest = { kind: 'read', epoch: round.view.layout.epoch, name: this.#name, wantBody };
     const target = toPeerTarget(round.view.layout, id);
-    const timeoutMs = Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
+    const timeoutMs = Math.max(
+      1,
+      Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
+    );
     void this.#context.caller.call<'read'>(target, request, timeoutMs).then((outcome) => {
       if (round !== this.#round) return;
-      round.asked--;
+      round.readsInFlight--;
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
       if (reply?.kind === 'stale-epoch') {
         this.#onStale(round, id, reply, () => {
@@ -207,7 +210,7 @@ export class ReadRun {
       }
       if (outcome.kind === 'not-sent') round.unsent = [...(round.unsent ?? []), id];
       if (id === round.bodyFrom) {
-        round.isBodyOpen = false;
+        round.isBodyPending = false;
         round.bodyReply = reply?.kind === 'read-reply' ? reply : null;
       }
       this.#recordReply(round, id, reply?.kind === 'read-reply' ? reply.accepted : 'failed');
@@ -215,7 +218,7 @@ export class ReadRun {
   }
 
   #recordReply(round: Round, id: NodeId, accepted: AcceptedValue | null | 'failed'): void {
-    round.open--;
+    round.outstanding--;
     if (accepted === 'failed') round.tally.fail(id);
     else {
       round.replies.push({ id, accepted: accepted?.ballot ?? ZERO_BALLOT });
@@ -228,7 +231,7 @@ export class ReadRun {
   #evaluate(round: Round): void {
     const { tally } = round;
     const { decision } = tally;
-    if (decision !== 'settled' && round.unasked.length > 0 && (round.open === 0 || decision === 'split')) {
+    if (decision !== 'settled' && round.unqueried.length > 0 && (round.outstanding === 0 || decision === 'split')) {
       this.#queryRemaining(round);
       return;
     }
@@ -237,15 +240,22 @@ export class ReadRun {
         return;
       case 'impossible':
         if (round.unsent !== null)
-          this.#deadline = deadlineWithout(this.#context, round.unsent, round.sets, this.#startedAt, this.#deadline);
+          this.#deadline = shortenDeadlineIfUnreachable(
+            this.#context,
+            round.unsent,
+            round.sets,
+            this.#startedAt,
+            this.#deadline,
+          );
         this.#retry(round);
         return;
       case 'split':
-        if (round.open > 0 && !round.isPressed) this.#startGraceTimer(round);
+        if (round.outstanding > 0 && !round.isGraceExpired) this.#startGraceTimer(round);
         else this.#settleByWriteBack(round);
         return;
       case 'settled':
-        if (this.#needsBody(tally.highest) && round.isBodyOpen && !round.isPressed) this.#startGraceTimer(round);
+        if (this.#needsBody(tally.highest) && round.isBodyPending && !round.isGraceExpired)
+          this.#startGraceTimer(round);
         else {
           this.#hintStaleReplicas(round, tally.highest);
           this.#deliver(round, tally.highest, tally.holders);
@@ -261,7 +271,7 @@ export class ReadRun {
     if (highest === null) return;
     for (const { id, accepted } of round.replies) {
       if (compareBallots(accepted, highest.ballot) < 0)
-        this.#context.repair.missed(id, this.#name, highest.ballot, 'read');
+        this.#context.repair.onMissedWrite(id, this.#name, highest.ballot, 'read');
     }
   }
 
@@ -276,27 +286,30 @@ export class ReadRun {
 
   /** Queries the remaining replicas after `readGraceMs`. After a second period, proceeds with the replies received. */
   #startGraceTimer(round: Round): void {
-    round.grace ??= this.#context.timers.after(this.#context.options.readGraceMs, () => {
-      round.grace = null;
+    round.graceTimer ??= this.#context.timers.after(this.#context.options.readGraceMs, () => {
+      round.graceTimer = null;
       if (round !== this.#round) return;
-      if (round.unasked.length > 0) {
+      if (round.unqueried.length > 0) {
         this.#queryRemaining(round);
         this.#startGraceTimer(round);
         return;
       }
-      round.isPressed = true;
+      round.isGraceExpired = true;
       this.#evaluate(round);
     });
   }
 
   #endRound(round: Round): void {
-    round.grace?.cancel();
+    round.graceTimer?.cancel();
     this.#round = null;
   }
 
   #retry(round: Round): void {
     this.#endRound(round);
-    const delayMs = Math.min(backOffMs(this.#context, this.#attempt, 'get'), leftMs(this.#context, this.#deadline));
+    const delayMs = Math.min(
+      nextBackoffMs(this.#context, this.#attempt, 'get'),
+      getRemainingMs(this.#context, this.#deadline),
+    );
     this.#context.timers.after(delayMs, () => {
       this.begin();
     });
@@ -305,7 +318,7 @@ export class ReadRun {
   #settleByWriteBack(round: Round): void {
     this.#endRound(round);
     this.#writeBack((end) => {
-      this.#context.repair.readRepaired(end.kind === 'settled');
+      this.#context.repair.onReadRepair(end.kind === 'settled');
       if (end.kind === 'settled' && end.result.kind === 'unchanged')
         this.#deliver(round, end.result.current, end.result.holders);
       else this.#retry(round);
@@ -316,7 +329,7 @@ export class ReadRun {
   #deliver(round: Round, value: AcceptedValue | null, holders: readonly NodeId[]): void {
     this.#endRound(round);
     if (value === null || value.record.kind === 'tombstone') {
-      this.#context.retries.succeeded();
+      this.#context.retries.recordSuccess();
       this.#done({ kind: 'absent' });
       return;
     }
@@ -333,15 +346,15 @@ export class ReadRun {
     const isSame =
       bodyReply?.accepted?.record.kind === 'object' && bodyReply.accepted.record.body.bodyId === record.body.bodyId;
     const bytes = isSame ? bodyReply.body : record.body.size === 0 ? Buffer.alloc(0) : null;
-    if (bytes !== null && isBodyOf(record.body, bytes)) {
+    if (bytes !== null && matchesBody(record.body, bytes)) {
       this.#completeInline(record, bytes);
       return;
     }
     const { options } = this.#context;
     const others = round.sets.all.filter((id) => !holders.includes(id));
-    const timeoutMs = Math.max(1, Math.min(options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
+    const timeoutMs = Math.max(1, Math.min(options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
     void fetchBody(
-      bodySource(this.#context),
+      getBodySourceDeps(this.#context),
       round.view.layout,
       this.#name,
       record.body,
@@ -355,7 +368,10 @@ export class ReadRun {
 
   /** Completes only if a replica still has the body. Otherwise the object was replaced, and the read restarts. */
   #deliverLarge(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
-    const timeoutMs = Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
+    const timeoutMs = Math.max(
+      1,
+      Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
+    );
     void locateBody(this.#context, this.#name, record, holders, timeoutMs).then((rankedHolders) => {
       if (rankedHolders !== null)
         this.#completeStreamed(record, openStored(this.#context, this.#name, record.body, rankedHolders));
@@ -364,22 +380,22 @@ export class ReadRun {
   }
 
   #completeStreamed(record: LiveRecord, open: OpenBody): void {
-    this.#context.retries.succeeded();
+    this.#context.retries.recordSuccess();
     this.#done({ kind: 'found', record, body: null, open, isStalePossible: false });
   }
 
   #completeInline(record: LiveRecord, body: Buffer): void {
-    this.#context.retries.succeeded();
+    this.#context.retries.recordSuccess();
     this.#done({ kind: 'found', record, body, open: openBytes(body), isStalePossible: false });
   }
 
   #onStale(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {
     const { layout } = round.view;
-    if (round.told?.includes(id) === true) {
+    if (round.layoutSentTo?.includes(id) === true) {
       this.#recordReply(round, id, 'failed');
       return;
     }
-    round.told = [...(round.told ?? []), id];
+    round.layoutSentTo = [...(round.layoutSentTo ?? []), id];
     const target = toPeerTarget(layout, id);
     void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
       if (round !== this.#round) return;
@@ -393,5 +409,5 @@ export class ReadRun {
 }
 
 function toPeerTarget(layout: Layout, nodeId: NodeId): PeerTarget {
-  return { nodeId, advertise: memberById(layout, nodeId)?.advertise ?? '' };
+  return { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
 }

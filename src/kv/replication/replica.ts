@@ -13,12 +13,12 @@
 import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
 import { maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { FRAME_BODY_BYTES_MAX } from '../../common/domain/limits.ts';
-import { positionOfKey, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -40,32 +40,32 @@ import type {
   ReadRequest,
   StaleEpochReply,
 } from '../../rpc/protocol/message.ts';
-import { ballotToOutbid, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
+import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import { replicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterHead, RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperations } from '../../storage/store-operations.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
-import type { Pauses } from '../../common/pacing/pauses.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
-import { BusyNames, type BusyNamesOptions } from './busy-names.ts';
+import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
 import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
-import { faultOf } from '../bodies/refusal.ts';
+import { toFaultReply } from '../bodies/rejection.ts';
 
 export interface ReplicaDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly caller: PeerCaller;
   readonly rules: Rules;
-  readonly pauses: Pauses;
+  readonly pauses: Sleeper;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly operations: StoreOperations;
   /** Called when a record could not be accepted because its body could not be downloaded. */
-  readonly onLacking: (name: string) => void;
+  readonly onMissingBody: (name: string) => void;
 }
 
 export interface ReplicaOptions {
@@ -76,7 +76,7 @@ export interface ReplicaOptions {
   /** Delay before a hedged fetch goes to the next replica. */
   readonly bodyGraceMs: number;
   readonly pendingDownloads: PendingDownloadsOptions;
-  readonly busyNames: BusyNamesOptions;
+  readonly hotKeys: HotKeyHistoryOptions;
 }
 
 const NO_NODES: readonly NodeId[] = [];
@@ -98,12 +98,12 @@ export class Replica {
   readonly #deps: ReplicaDeps;
   readonly #options: ReplicaOptions;
   readonly #pendingDownloads: PendingDownloads;
-  readonly #hotKeyHistory: BusyNames;
+  readonly #hotKeyHistory: HotKeyHistory;
 
   constructor(deps: ReplicaDeps, options: ReplicaOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#hotKeyHistory = new BusyNames(options.busyNames);
+    this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
     this.#pendingDownloads = new PendingDownloads(
       { ...deps, acceptAgain: (request) => this.accept(request, NO_DEADLINE) },
       options.pendingDownloads,
@@ -123,8 +123,8 @@ export class Replica {
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
     // Only client writes stage a body here. If the other replicas choose the record, it can still arrive by ACCEPT.
-    const rejection = staged === null ? null : store.noRoom(register.key, 'client');
-    if (rejection !== null) return faultOf(rejection);
+    const rejection = staged === null ? null : store.checkCapacity(register.key, 'client');
+    if (rejection !== null) return toFaultReply(rejection);
     const { key, head, state } = register;
     const isPromised = decidePrepare(state, request.ballot, rules) === 'promise';
     // Stage the body even if the PREPARE is rejected, because the retry will need it (R5).
@@ -156,12 +156,12 @@ export class Replica {
       const register = this.#resolveRegister(request.epoch, request.name);
       if (register.kind !== 'admitted') return register;
       const { key, layout, state } = register;
-      const isHeld = body === null || !rules.acceptNeedsBody || store.holdsBody(key, body.bodyId);
+      const isHeld = body === null || !rules.acceptNeedsBody || store.hasBody(key, body.bodyId);
       const decision = decideAccept(state, request.ballot, isHeld, rules);
       switch (decision) {
         case 'reject':
           await this.#waitDurable(store.settled(key));
-          return buildAcceptReply(request.epoch, 'refused', ballotToOutbid(state));
+          return buildAcceptReply(request.epoch, 'refused', getBallotToExceed(state));
         case 'repeat':
           // A refetched body stays only staged, and would expire, unless the record is written again to reference it.
           await this.#waitDurable(
@@ -172,15 +172,15 @@ export class Replica {
           await this.#store(key, request);
           return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
-          const rejection = store.noRoom(key, 'replica');
-          if (rejection !== null) return faultOf(rejection);
+          const rejection = store.checkCapacity(key, 'replica');
+          if (rejection !== null) return toFaultReply(rejection);
           if (body?.where === 'file') {
             if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
             const holders = this.#listPeers(
               request.holders,
-              replicaSets(layout, positionOfKey(key, layout.keyBits)).all,
+              findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all,
             );
-            const pulledBytes = await this.#pendingDownloads.await(key, request, body, holders, deadlineMs);
+            const pulledBytes = await this.#pendingDownloads.waitForBody(key, request, body, holders, deadlineMs);
             if (pulledBytes !== null)
               return { ...buildAcceptReply(request.epoch, 'body-pulling', state.promised), pulledBytes };
             wasFetched = true;
@@ -250,7 +250,7 @@ export class Replica {
 
   /** Returns the extended operation history of a hot key. */
   history(request: HistoryRequest): HistoryReply {
-    return { kind: 'history-reply', ops: this.#hotKeyHistory.historyOf(request.name) };
+    return { kind: 'history-reply', ops: this.#hotKeyHistory.getHistory(request.name) };
   }
 
   /** Needs no epoch, because a body is immutable and addressed by ID. */
@@ -261,7 +261,7 @@ export class Replica {
     // Do not check `holdsBody`: a body that was just replaced must remain readable until its readers finish.
     const key = objectKey(request.name, layout.keyBits);
     const stored = await store
-      .readBody(key, request.bodyId, request.offset, Math.min(request.length, FRAME_BODY_BYTES_MAX))
+      .readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES))
       .catch(() => null);
     return { kind: 'body-fetch-reply', isHeld: stored !== null, size: stored?.size ?? 0, body: stored?.bytes ?? null };
   }
@@ -296,9 +296,9 @@ export class Replica {
     } = this.#deps;
     const startedAt = clock.monotonicNow();
     const digest = createHash('sha256');
-    for (let offset = 0; offset < size; offset += FRAME_BODY_BYTES_MAX) {
+    for (let offset = 0; offset < size; offset += MAX_FRAME_BODY_BYTES) {
       const stored = await store
-        .readBody(key, bodyId, offset, Math.min(FRAME_BODY_BYTES_MAX, size - offset))
+        .readBody(key, bodyId, offset, Math.min(MAX_FRAME_BODY_BYTES, size - offset))
         .catch(() => null);
       if (stored === null || elapsedMs(startedAt, clock.monotonicNow()) > deadlineMs) return null;
       digest.update(stored.bytes);
@@ -328,7 +328,7 @@ export class Replica {
     if (this.#deps.rules.epochFence) {
       if (layout.epoch !== epoch)
         return { kind: 'stale-epoch', epoch: layout.epoch, layout: layout.epoch > epoch ? layout : null };
-      if (!replicaSets(layout, positionOfKey(key, layout.keyBits)).all.includes(self))
+      if (!findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(self))
         return buildFault('DHT_ERR_CONFLICT', 'this node is not a replica of the key in this epoch');
     }
     return ADMITTED;

@@ -17,10 +17,10 @@ import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperations } from '../../storage/store-operations.ts';
-import type { BusyNamesOptions } from './busy-names.ts';
+import type { HotKeyHistoryOptions } from './hot-key-history.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
 import { ListSource, type ListSourceOptions } from './list-source.ts';
-import { RETRIED_OPS, WRITE_COUNTS, type RepairNotes } from './operation-context.ts';
+import { RETRIED_OPS, WRITE_COUNTS, type RepairListener } from './operation-context.ts';
 import { Replica } from './replica.ts';
 
 export interface ReplicationDeps {
@@ -34,9 +34,9 @@ export interface ReplicationDeps {
   readonly operations: StoreOperations;
   readonly transfers: Transfers;
   /** Returns the callbacks that report divergence to the repair subsystem. */
-  readonly repair: () => RepairNotes & {
+  readonly repair: () => RepairListener & {
     /** Called when a record could not be accepted because its body could not be downloaded. */
-    readonly lacking: (name: string) => void;
+    readonly onMissingBody: (name: string) => void;
   };
 }
 
@@ -45,7 +45,7 @@ export interface ReplicationOptions {
   readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
   readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressMs'>;
   readonly pendingDownloads: PendingDownloadsOptions;
-  readonly busyNames: BusyNamesOptions;
+  readonly hotKeys: HotKeyHistoryOptions;
   readonly listing: ListSourceOptions;
   /** Timeout for fetching a body from another replica. */
   readonly copyTimeoutMs: number;
@@ -103,8 +103,8 @@ export class Replication {
         staging: this.#staging,
         downloads: transfers.downloads,
         operations,
-        onLacking: (name) => {
-          repair().lacking(name);
+        onMissingBody: (name) => {
+          repair().onMissingBody(name);
         },
       },
       {
@@ -112,7 +112,7 @@ export class Replication {
         bodyFetchTimeoutMs: copyTimeoutMs,
         bodyGraceMs: options.operations.readGraceMs,
         pendingDownloads: options.pendingDownloads,
-        busyNames: options.busyNames,
+        hotKeys: options.hotKeys,
       },
     );
     this.coordinator = new Coordinator(
@@ -123,11 +123,11 @@ export class Replication {
         random,
         rules,
         repair: {
-          missed: (...args) => {
-            repair().missed(...args);
+          onMissedWrite: (...args) => {
+            repair().onMissedWrite(...args);
           },
-          readRepaired: (isOk) => {
-            repair().readRepaired(isOk);
+          onReadRepair: (isOk) => {
+            repair().onReadRepair(isOk);
           },
         },
         onRetry: (op) => {
@@ -142,7 +142,7 @@ export class Replication {
     this.#lists = new ListSource({ store, views, operations }, options.listing);
   }
 
-  answer(request: ReplicationRequest, deadlineMs: number): PeerReply | Promise<PeerReply> {
+  handle(request: ReplicationRequest, deadlineMs: number): PeerReply | Promise<PeerReply> {
     switch (request.kind) {
       case 'prepare':
         return this.#replica.prepare(request, deadlineMs);

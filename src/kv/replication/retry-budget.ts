@@ -35,7 +35,7 @@ export class RetryBudget {
     this.#refilledAt = now;
   }
 
-  succeeded(): void {
+  recordSuccess(): void {
     this.#tokens = Math.min(this.#options.burst, this.#tokens + this.#options.share);
   }
 

@@ -5,12 +5,12 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { majorityOf, votingSets, type ReplicaSets } from '../register/joint-quorum.ts';
-import { allReplicaSets } from '../../cluster/ring/placement.ts';
+import { majoritySize, getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
 interface RangeGroup {
   readonly sets: ReplicaSets;
-  arcs: number;
+  rangeCount: number;
 }
 
 export class RingQuorum {
@@ -18,11 +18,11 @@ export class RingQuorum {
 
   constructor(layout: Layout, rules: Rules) {
     const groups = new Map<string, RangeGroup>();
-    for (const sets of allReplicaSets(layout)) {
+    for (const sets of getAllReplicaSets(layout)) {
       const key = `${sets.old.toSorted().join()};${sets.new.toSorted().join()}`;
       const group = groups.get(key);
-      if (group === undefined) groups.set(key, { sets: votingSets(sets, rules), arcs: 1 });
-      else group.arcs += 1;
+      if (group === undefined) groups.set(key, { sets: getVotingSets(sets, rules), rangeCount: 1 });
+      else group.rangeCount += 1;
     }
     this.#groups = [...groups.values()];
   }
@@ -32,8 +32,8 @@ export class RingQuorum {
   }
 
   /** Returns the number of token ranges without a quorum. */
-  arcsMissing(responders: ReadonlySet<NodeId>): number {
-    return this.#groups.reduce((sum, group) => sum + (hasQuorum(group.sets, responders) ? 0 : group.arcs), 0);
+  countRangesWithoutQuorum(responders: ReadonlySet<NodeId>): number {
+    return this.#groups.reduce((sum, group) => sum + (hasQuorum(group.sets, responders) ? 0 : group.rangeCount), 0);
   }
 }
 
@@ -44,5 +44,5 @@ function hasQuorum(sets: ReplicaSets, responders: ReadonlySet<NodeId>): boolean 
 function hasMajority(set: readonly NodeId[], responders: ReadonlySet<NodeId>): boolean {
   let count = 0;
   for (const nodeId of set) if (responders.has(nodeId)) count += 1;
-  return count >= majorityOf(set.length);
+  return count >= majoritySize(set.length);
 }

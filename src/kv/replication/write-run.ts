@@ -19,9 +19,9 @@ import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { IsAwaited } from '../../common/domain/object-operation.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord, OpResult } from '../../common/domain/stored-object.ts';
-import { positionOfName } from '../../common/domain/hasher.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { memberById, replicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { WriteIntent } from '../register/proposal.ts';
@@ -29,17 +29,17 @@ import { WriteOperation, type FirstSent, type WriteResult, type WriteStep } from
 import { DownloadProgress } from '../bodies/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
-  askingOrder,
-  backOffMs,
-  deadlineWithout,
+  rankReplicas,
+  nextBackoffMs,
+  shortenDeadlineIfUnreachable,
   isTooFull,
-  leftMs,
+  getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';
-import { noRoomAt, noRoomIn, type Refusal } from '../bodies/refusal.ts';
+import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
 
 /** The view and the accepting replicas of the final round, used to build the client's receipt. */
-export interface ChosenIn {
+export interface FinalRound {
   readonly view: ClusterView;
   readonly sets: ReplicaSets;
   readonly position: Position;
@@ -47,14 +47,14 @@ export interface ChosenIn {
 }
 
 /** The originator of a write. */
-export interface Asker {
+export interface WriteRequester {
   readonly isAwaited: IsAwaited;
   /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
   readonly firstSent: FirstSent | null;
 }
 
-export type WriteEnd =
-  | { readonly kind: 'settled'; readonly result: WriteResult; readonly round: ChosenIn }
+export type WriteRunResult =
+  | { readonly kind: 'settled'; readonly result: WriteResult; readonly round: FinalRound }
   /**
    * The write timed out, had no layout, lost its body, or was abandoned by the client before being proposed. If
    * `isProposed` is true, it may still take effect.
@@ -65,7 +65,7 @@ export type WriteEnd =
       readonly reason: 'no-quorum' | 'no-layout' | 'body-lost' | 'abandoned';
     }
   /** Too many replicas are out of space. Nothing was proposed. */
-  | { readonly kind: 'refused'; readonly rejection: Refusal };
+  | { readonly kind: 'refused'; readonly rejection: WriteRejection };
 
 /** An inline body for PREPARE to stage, the nodes that hold a large body (the list may grow), or null for no body. */
 export type WriteBody = Buffer | readonly NodeId[] | null;
@@ -78,17 +78,17 @@ interface Round {
   readonly position: Position;
   readonly ballot: Ballot;
   /** Replicas with which layouts were exchanged in this round. Each gets one exchange. */
-  told: NodeId[] | null;
+  layoutSentTo: NodeId[] | null;
   /** Replicas to which the request could not be sent. */
   unsent: NodeId[] | null;
   /** Replicas that failed to accept before the value was chosen. They get hints once it is. */
   missed: NodeId[] | null;
   isChosen: boolean;
   /** Number of ACCEPTs in flight. */
-  open: number;
-  confirmed: number;
+  acceptsInFlight: number;
+  ackCount: number;
   /** Replicas that reported being out of space. */
-  full: { readonly id: NodeId; readonly rejection: Refusal }[] | null;
+  fullReplicas: { readonly id: NodeId; readonly rejection: WriteRejection }[] | null;
 }
 
 export class WriteRun {
@@ -98,8 +98,8 @@ export class WriteRun {
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
-  readonly #requester: Asker;
-  readonly #done: (end: WriteEnd) => void;
+  readonly #requester: WriteRequester;
+  readonly #done: (end: WriteRunResult) => void;
   #round: Round | null = null;
   /** Null until a replica reports the body missing. */
   #downloadProgress: DownloadProgress | null = null;
@@ -114,8 +114,8 @@ export class WriteRun {
     intent: WriteIntent,
     body: WriteBody,
     deadline: MonotonicMs,
-    requester: Asker,
-    done: (end: WriteEnd) => void,
+    requester: WriteRequester,
+    done: (end: WriteRunResult) => void,
   ) {
     this.#context = context;
     this.#name = name;
@@ -133,7 +133,7 @@ export class WriteRun {
     const { views, clock, ballots } = this.#context;
     const view = views.current();
     this.#round = null;
-    if (view === null || leftMs(this.#context, this.#deadline) === 0) {
+    if (view === null || getRemainingMs(this.#context, this.#deadline) === 0) {
       this.#end({
         kind: 'aborted',
         isProposed: this.#operation.hasProposed,
@@ -144,8 +144,8 @@ export class WriteRun {
     const isFirstProposal = !this.#operation.hasProposed;
     if (this.#endIfAbandoned(isFirstProposal)) return;
     const { layout } = view;
-    const position = positionOfName(this.#name, layout.keyBits);
-    const sets = replicaSets(layout, position);
+    const position = getNamePosition(this.#name, layout.keyBits);
+    const sets = findReplicaSets(layout, position);
     const hlc = Math.max(ballots.next(clock.wallNow(), conflictingBallot.hlc), this.#requester.firstSent?.hlc ?? 0);
     const ballot = { epoch: layout.epoch, hlc, nodeId: view.self };
     const round: Round = {
@@ -154,13 +154,13 @@ export class WriteRun {
       sets,
       position,
       ballot,
-      told: null,
+      layoutSentTo: null,
       unsent: null,
-      full: null,
+      fullReplicas: null,
       missed: null,
       isChosen: false,
-      open: 0,
-      confirmed: 0,
+      acceptsInFlight: 0,
+      ackCount: 0,
     };
     this.#round = round;
     this.#attempt++;
@@ -170,11 +170,11 @@ export class WriteRun {
     const staged =
       intent.kind === 'put' && body !== null ? { bodyId: intent.body.bodyId, sha256: intent.body.sha256 } : null;
     const request: PrepareRequest = { kind: 'prepare', epoch: layout.epoch, name: this.#name, ballot, staged, body };
-    for (const id of askingOrder(view, sets)) this.#prepare(round, id, request);
+    for (const id of rankReplicas(view, sets)) this.#prepare(round, id, request);
   }
 
   #prepare(round: Round, id: NodeId, request: PrepareRequest): void {
-    const target = { advertise: memberById(round.view.layout, id)?.advertise ?? '', nodeId: id };
+    const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
     const onFailure = (): void => {
       this.#executeStep(round, this.#operation.onPrepareFailure(id));
     };
@@ -195,23 +195,23 @@ export class WriteRun {
         );
       else {
         if (outcome.kind === 'not-sent') round.unsent = [...(round.unsent ?? []), id];
-        const rejection = noRoomIn(reply);
-        if (rejection !== null) round.full = [...(round.full ?? []), { id, rejection }];
+        const rejection = parseOutOfSpace(reply);
+        if (rejection !== null) round.fullReplicas = [...(round.fullReplicas ?? []), { id, rejection }];
         onFailure();
       }
     });
   }
 
   #accept(round: Round, id: NodeId, request: AcceptRequest): void {
-    const target = { advertise: memberById(round.view.layout, id)?.advertise ?? '', nodeId: id };
+    const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
     const onFailure = (): void => {
       this.#executeStep(round, this.#operation.onAcceptFailure(id));
     };
-    round.open++;
+    round.acceptsInFlight++;
     void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
-      round.open--;
-      if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.confirmed++;
+      round.acceptsInFlight--;
+      if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
       if (round.isChosen) this.#recordWriteMetric(round);
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
       const willHold = reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-pulling');
@@ -262,7 +262,7 @@ export class WriteRun {
           record: step.record,
           holders: this.#listHolders(step.record, step.holders),
         };
-        for (const id of askingOrder(round.view, round.sets)) this.#accept(round, id, request);
+        for (const id of rankReplicas(round.view, round.sets)) this.#accept(round, id, request);
         return;
       }
       case 'fetch-history':
@@ -271,34 +271,40 @@ export class WriteRun {
       case 'retry': {
         this.#round = null;
         // Retrying cannot help if too many replicas are out of space.
-        const [fullReplica] = round.full ?? [];
+        const [fullReplica] = round.fullReplicas ?? [];
         if (
           fullReplica !== undefined &&
           !this.#operation.hasProposed &&
           isTooFull(
             round.view,
             round.sets,
-            (round.full ?? []).map(({ id }) => id),
+            (round.fullReplicas ?? []).map(({ id }) => id),
           )
         ) {
           this.#end({
             kind: 'refused',
-            rejection: noRoomAt(
-              memberById(round.view.layout, fullReplica.id)?.name ?? fullReplica.id,
+            rejection: buildOutOfSpaceRejection(
+              findMember(round.view.layout, fullReplica.id)?.name ?? fullReplica.id,
               fullReplica.rejection,
             ),
           });
           return;
         }
         if (round.unsent !== null && !this.#operation.hasProposed) {
-          this.#deadline = deadlineWithout(this.#context, round.unsent, round.sets, this.#startedAt, this.#deadline);
+          this.#deadline = shortenDeadlineIfUnreachable(
+            this.#context,
+            round.unsent,
+            round.sets,
+            this.#startedAt,
+            this.#deadline,
+          );
         }
         const delayMs = Math.min(
-          backOffMs(this.#context, this.#attempt, this.#operation.intent.kind),
-          leftMs(this.#context, this.#deadline),
+          nextBackoffMs(this.#context, this.#attempt, this.#operation.intent.kind),
+          getRemainingMs(this.#context, this.#deadline),
         );
         this.#context.timers.after(delayMs, () => {
-          this.begin(step.refused);
+          this.begin(step.conflictingBallot);
         });
         return;
       }
@@ -306,7 +312,7 @@ export class WriteRun {
         const { view, sets, position } = round;
         round.isChosen = true;
         this.#isApplied = this.#operation.intent.kind !== 'identity' && step.result.kind === 'applied';
-        this.#context.retries.succeeded();
+        this.#context.retries.recordSuccess();
         this.#recordWriteMetric(round);
         for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
         this.#end({
@@ -328,7 +334,7 @@ export class WriteRun {
     const histories: (readonly OpResult[])[] = [];
     let outstanding = all.length;
     for (const id of all) {
-      const target = { advertise: memberById(round.view.layout, id)?.advertise ?? '', nodeId: id };
+      const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
       void this.#context.caller
         .call<'history'>(target, { kind: 'history', name: this.#name }, this.#getCallTimeoutMs())
         .then((outcome) => {
@@ -355,14 +361,14 @@ export class WriteRun {
 
   /** Stores a hint for the replica, deferred until the value is chosen. */
   #hintMissedWrite(round: Round, id: NodeId): void {
-    if (round.isChosen) this.#context.repair.missed(id, this.#name, round.ballot, 'write');
+    if (round.isChosen) this.#context.repair.onMissedWrite(id, this.#name, round.ballot, 'write');
     else round.missed = [...(round.missed ?? []), id];
   }
 
   /** Updates the write metric once every ACCEPT has completed, which is usually after the client has its response. */
   #recordWriteMetric(round: Round): void {
-    if (round.open > 0 || !this.#isApplied) return;
-    this.#context.onWrite(round.confirmed === round.sets.all.length ? 'full' : 'quorum');
+    if (round.acceptsInFlight > 0 || !this.#isApplied) return;
+    this.#context.onWrite(round.ackCount === round.sets.all.length ? 'full' : 'quorum');
   }
 
   /** Applies even after the round has ended, because a late reply may show that no replica has the body. */
@@ -394,7 +400,10 @@ export class WriteRun {
   /** Aborts the run if its body is missing from every node that staged it and from every current replica. */
   #endIfBodyLost(round: Round): void {
     if (this.#isDone || this.#body === null || Buffer.isBuffer(this.#body)) return;
-    if (this.#downloadProgress?.isLackedBy(this.#body) === true && this.#downloadProgress.isLackedBy(round.sets.all)) {
+    if (
+      this.#downloadProgress?.isMissingOnAll(this.#body) === true &&
+      this.#downloadProgress.isMissingOnAll(round.sets.all)
+    ) {
       this.#end({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
     }
   }
@@ -409,7 +418,7 @@ export class WriteRun {
     return true;
   }
 
-  #end(end: WriteEnd): void {
+  #end(end: WriteRunResult): void {
     this.#isDone = true;
     this.#round = null;
     this.#done(end);
@@ -425,13 +434,13 @@ export class WriteRun {
     onNotResent: () => void,
   ): void {
     const { layout } = round.view;
-    if (round.told?.includes(id) === true) {
+    if (round.layoutSentTo?.includes(id) === true) {
       onNotResent();
       onFailure();
       return;
     }
-    round.told = [...(round.told ?? []), id];
-    const target = { advertise: memberById(layout, id)?.advertise ?? '', nodeId: id };
+    round.layoutSentTo = [...(round.layoutSentTo ?? []), id];
+    const target = { advertise: findMember(layout, id)?.advertise ?? '', nodeId: id };
     void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
       if (outcome !== 'peer-updated' || round !== this.#round) onNotResent();
       if (round !== this.#round) return;
@@ -442,6 +451,6 @@ export class WriteRun {
   }
 
   #getCallTimeoutMs(): number {
-    return Math.max(1, Math.min(this.#context.options.callTimeoutMs, leftMs(this.#context, this.#deadline)));
+    return Math.max(1, Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
   }
 }

@@ -1,6 +1,6 @@
 /** Bucket and object ACLs. Source: [S3] "Access control list". */
 import type { Action } from './actions.ts';
-import { canonicalIdOf, type Principal } from './principal.ts';
+import { getCanonicalId, type Principal } from './principal.ts';
 
 export const PERMISSIONS = ['READ', 'WRITE', 'READ_ACP', 'WRITE_ACP', 'FULL_CONTROL'] as const;
 export type Permission = (typeof PERMISSIONS)[number];
@@ -58,7 +58,7 @@ export function isPrivateAcl(acl: Acl, ...owners: readonly string[]): boolean {
 }
 
 export function aclAllows(acl: Acl, principal: Principal, required: Permission, isPublicIgnored: boolean): boolean {
-  const id = canonicalIdOf(principal);
+  const id = getCanonicalId(principal);
   return acl.some(({ grantee, permission }) => {
     if (permission !== required && permission !== 'FULL_CONTROL') return false;
     if ('user' in grantee) return grantee.user === id;

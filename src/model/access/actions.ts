@@ -7,8 +7,8 @@
  * Permissions that a user can be granted on a bucket or a key prefix. `administer` covers bucket settings, ACLs and
  * Object Lock. `backup` is a set for backup clients: it overlaps the others but cannot destroy a version.
  */
-export const RIGHTS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
-export type Right = (typeof RIGHTS)[number];
+export const USER_PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
+export type UserPermission = (typeof USER_PERMISSIONS)[number];
 
 const ACTIONS = {
   's3:ListAllMyBuckets': 'list',
@@ -73,11 +73,11 @@ const ACTIONS = {
   's3:BypassGovernanceRetention': 'administer',
   's3:DeleteObject': 'delete',
   's3:DeleteObjectVersion': 'delete',
-} as const satisfies Readonly<Record<string, Right>>;
+} as const satisfies Readonly<Record<string, UserPermission>>;
 
 export type Action = keyof typeof ACTIONS;
 
-export function rightFor(action: Action): Right {
+export function requiredPermission(action: Action): UserPermission {
   return ACTIONS[action];
 }
 
@@ -97,7 +97,7 @@ export const KNOWN_ACTIONS: readonly string[] = [
 ];
 
 /** Returns the resource type of an action, or null if a bucket policy never governs it. */
-export function resourceTypeOf(action: string): 'bucket' | 'object' | null {
+export function getResourceType(action: string): 'bucket' | 'object' | null {
   if (action === 's3:ListAllMyBuckets' || action === 's3:CreateBucket') return null;
   return /^s3:(?!\w*Bucket).*(?:Object|MultipartUpload|Governance|Replicate|InitiateReplication)/.test(action)
     ? 'object'
@@ -117,6 +117,6 @@ const VERSIONED_ACTIONS: Readonly<Partial<Record<Action, Action>>> = {
 };
 
 /** Returns the action that is required when the request specifies a version ID. */
-export function ofVersion(action: Action): Action {
+export function toVersionedAction(action: Action): Action {
   return VERSIONED_ACTIONS[action] ?? action;
 }

@@ -2,7 +2,7 @@
  * The supported condition keys and the actions that each applies to.
  * Source: [IAM] "Actions, resources, and condition keys for Amazon S3".
  */
-import { resourceTypeOf } from './actions.ts';
+import { getResourceType } from './actions.ts';
 
 /** Returns the request's values for a condition key: empty if it has none, undefined if they are not known yet. */
 export type ConditionValues = (key: string) => readonly string[] | undefined;
@@ -15,7 +15,7 @@ const only =
     actions.includes(action);
 
 const always: Scope = () => true;
-const objects: Scope = (action) => resourceTypeOf(action) === 'object';
+const objects: Scope = (action) => getResourceType(action) === 'object';
 const listings = only('s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads');
 const uploads = only('s3:PutObject');
 const acls = only('s3:PutObject', 's3:PutObjectAcl', 's3:PutObjectVersionAcl', 's3:PutBucketAcl');

@@ -6,16 +6,16 @@
  * user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
-import { rightFor, type Action, type Right } from './actions.ts';
+import { requiredPermission, type Action, type UserPermission } from './actions.ts';
 import {
   evaluatePolicy,
   isPublicPolicy,
   type ConditionValues,
   type Policy,
   type PolicyRequest,
-  type Verdict,
+  type PolicyResult,
 } from './policy.ts';
-import { canonicalIdOf, isOwner, type Principal } from './principal.ts';
+import { getCanonicalId, isAdmin, type Principal } from './principal.ts';
 
 /** The Block Public Access settings, which override public ACLs and policies. */
 export interface PublicAccessBlock {
@@ -47,7 +47,7 @@ export interface ObjectAccess {
 }
 
 /** What allowed an action. `implied`: see the mode `unless-denied`. */
-export type PermitSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' | 'implied';
+export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' | 'implied';
 
 export interface AccessRequest {
   readonly principal: Principal;
@@ -61,8 +61,8 @@ export interface AccessRequest {
   /** Null if the object does not exist; undefined if it has not been read yet. */
   readonly object?: ObjectAccess | null;
   /** A serialized snapshot of the object's owner, ACL and tags. Null and undefined as for `object`. */
-  readonly seen?: string | null;
-  readonly valuesOf: ConditionValues;
+  readonly objectSnapshot?: string | null;
+  readonly conditionValues: ConditionValues;
   readonly sharedBudget?: PolicyRequest['sharedBudget'];
   /** Unknown condition values count in the client's favor. The caller must authorize again once it knows them. */
   readonly isProvisional?: boolean;
@@ -84,12 +84,15 @@ class IssuedAuthorization {
   /**
    * The authorization holds only while the object matches this snapshot. Undefined if it does not depend on the object.
    */
-  readonly seen: string | null | undefined;
-  readonly source: PermitSource;
+  readonly objectSnapshot: string | null | undefined;
+  readonly source: AuthorizationSource;
 
-  constructor({ principal, action, bucket, key, settings, seen }: AccessRequest, source: PermitSource) {
+  constructor(
+    { principal, action, bucket, key, settings, objectSnapshot }: AccessRequest,
+    source: AuthorizationSource,
+  ) {
     this.bucketCreatedMs = settings?.createdMs;
-    this.seen = seen;
+    this.objectSnapshot = objectSnapshot;
     this.source = source;
     this.principal = principal;
     this.action = action;
@@ -109,10 +112,10 @@ class IssuedAuthorization {
 }
 
 /** Proof that a principal may perform an action on a resource. Only `decide` can create one. */
-export type Permit = IssuedAuthorization;
+export type Authorization = IssuedAuthorization;
 
 export type Decision =
-  | { readonly kind: 'granted'; readonly permit: Permit }
+  | { readonly kind: 'granted'; readonly authorization: Authorization }
   | { readonly kind: 'denied' }
   /** The decision depends on the object's ACL or tags. The caller must read the object and decide again. */
   | { readonly kind: 'needs-object' };
@@ -131,8 +134,8 @@ const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTaggi
 /** Evaluates an access request. Performs no I/O. */
 export function decide(request: AccessRequest): Decision {
   const { principal, action, settings } = request;
-  if (isOwner(principal)) return allow(request, 'user');
-  const id = canonicalIdOf(principal);
+  if (isAdmin(principal)) return allow(request, 'user');
+  const id = getCanonicalId(principal);
   // Deny anonymous clients instead of returning a misleading empty list.
   if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : allow(request, 'user');
   if (action === 's3:CreateBucket' && principal.kind === 'user' && principal.mayCreateBuckets)
@@ -151,16 +154,16 @@ export function decide(request: AccessRequest): Decision {
   return settings.hasAcls ? decideByAcl(request, settings) : DENIED;
 }
 
-function allow(request: AccessRequest, source: PermitSource): Decision {
-  return { kind: 'granted', permit: new IssuedAuthorization(request, source) };
+function allow(request: AccessRequest, source: AuthorizationSource): Decision {
+  return { kind: 'granted', authorization: new IssuedAuthorization(request, source) };
 }
 
-function evaluateBucketPolicy(request: AccessRequest): Verdict {
+function evaluateBucketPolicy(request: AccessRequest): PolicyResult {
   const { settings, bucket } = request;
   const policy = settings?.policy ?? null;
   if (policy === null || bucket === null) return 'none';
   const isPartOfUpload = request.mode !== undefined && request.action.startsWith('s3:PutObject');
-  return evaluatePolicy(policy, { ...request, bucket, ...(isPartOfUpload && { partOf: 's3:PutObject' }) });
+  return evaluatePolicy(policy, { ...request, bucket, ...(isPartOfUpload && { primaryAction: 's3:PutObject' }) });
 }
 
 function isPolicyRestricted({ policy, publicAccessBlock }: BucketAccess): boolean {
@@ -177,7 +180,7 @@ function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
   const objectPermission = key === null ? undefined : OBJECT_PERMISSIONS[action];
   if (objectPermission === undefined || object === null) return DENIED;
   if (object === undefined) return NEEDS_OBJECT;
-  const isObjectOwner = object.owner !== null && object.owner === canonicalIdOf(principal);
+  const isObjectOwner = object.owner !== null && object.owner === getCanonicalId(principal);
   if (isObjectOwner && (object.isWriterOwned || mayWriteWithoutGrant(request, settings))) return allow(request, 'acl');
   // Older releases made a user who wrote under a grant the owner. That must not outlive the grant.
   const acl = isObjectOwner ? object.acl.filter(({ grantee }) => 'group' in grantee) : object.acl;
@@ -186,20 +189,20 @@ function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
 
 /** Whether the bucket's policy or ACL admits some upload of this key by the principal. */
 function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): boolean {
-  const conditionValues: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.valuesOf(key));
-  const upload = { ...request, action: 's3:PutObject', valuesOf: conditionValues, isProvisional: true } as const;
+  const conditionValues: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.conditionValues(key));
+  const upload = { ...request, action: 's3:PutObject', conditionValues, isProvisional: true } as const;
   if (evaluateBucketPolicy(upload) === 'allow' && !isPolicyRestricted(settings)) return true;
   return decideByAcl(upload, settings).kind === 'granted';
 }
 
 /** A grant covers every key under its prefix, and listings that are confined to that prefix. */
 function hasGrant(request: AccessRequest): boolean {
-  const { principal, action, bucket, key, valuesOf: conditionValues } = request;
+  const { principal, action, bucket, key, conditionValues } = request;
   if (principal.kind !== 'user') return false;
   const keyOrPrefix = key ?? (LISTINGS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
   const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
-  const covers = (permission: Right): boolean =>
-    permission === 'backup' ? isBackupAction(request) : permission === rightFor(action);
+  const covers = (permission: UserPermission): boolean =>
+    permission === 'backup' ? isBackupAction(request) : permission === requiredPermission(action);
   return principal.grants.some((grant) => resource.startsWith(grant.resource) && grant.rights.some(covers));
 }
 
@@ -211,5 +214,5 @@ function isBackupAction({ action, settings, mode }: AccessRequest): boolean {
   if (action === 's3:PutObject' || action === 's3:DeleteObject') return settings?.isVersioned === true;
   if (action === 's3:PutObjectTagging') return mode === 'upload-option';
   if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts') return true;
-  return rightFor(action) === 'list' || rightFor(action) === 'read';
+  return requiredPermission(action) === 'list' || requiredPermission(action) === 'read';
 }

@@ -4,7 +4,7 @@
  */
 import { canonicalKey } from './condition-keys.ts';
 import { createRangeMatcher, parseIp, parseRange } from './ip-range.ts';
-import { matches, parsePattern, type Budget, type Pattern, type Variable } from './wildcard.ts';
+import { matchesWildcard, parsePattern, type Budget, type Pattern, type Variable } from './wildcard.ts';
 
 /** The state of one policy evaluation. */
 export interface MatchContext {
@@ -74,7 +74,7 @@ export function parseCondition(
  *
  * @param actual - The request's values for the condition key.
  */
-export function isMet(condition: Condition, actual: readonly string[], context: MatchContext): boolean {
+export function isConditionMet(condition: Condition, actual: readonly string[], context: MatchContext): boolean {
   const { operator, isNegated, isIfExists, setOperator, matchesAny } = condition;
   if (operator === 'Null') return matchesAny(String(actual.length === 0), context);
   if (actual.length === 0 && isIfExists) return true;
@@ -86,7 +86,8 @@ export function isMet(condition: Condition, actual: readonly string[], context: 
 
 function stringMatcher(operator: string, patterns: readonly Pattern[]): Matcher {
   if (operator !== 'StringEqualsIgnoreCase')
-    return (actual, { budget, resolve }) => patterns.some((pattern) => matches(pattern, actual, budget, resolve));
+    return (actual, { budget, resolve }) =>
+      patterns.some((pattern) => matchesWildcard(pattern, actual, budget, resolve));
   const lowerCased = patterns.map((pattern) =>
     pattern.map((segment) => segment.map((token) => (typeof token === 'string' ? token.toLowerCase() : token))),
   );
@@ -96,7 +97,9 @@ function stringMatcher(operator: string, patterns: readonly Pattern[]): Matcher 
       return budget.steps < 0 ? null : (value?.toLowerCase() ?? null);
     };
     const text = lowerCase(actual) ?? '';
-    return lowerCased.some((pattern) => matches(pattern, text, budget, (variable) => lowerCase(resolve(variable))));
+    return lowerCased.some((pattern) =>
+      matchesWildcard(pattern, text, budget, (variable) => lowerCase(resolve(variable))),
+    );
   };
 }
 

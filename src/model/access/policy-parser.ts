@@ -3,10 +3,10 @@
  * policy protects less than its author expects.
  * Source: [IAM] "IAM JSON policy element reference".
  */
-import { KNOWN_ACTIONS, resourceTypeOf } from './actions.ts';
+import { KNOWN_ACTIONS, getResourceType } from './actions.ts';
 import { appliesTo, canonicalKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
 import { parseCondition, type Condition } from './policy-condition.ts';
-import { canExtend, matches, parsePattern, variablesOf, type Pattern } from './wildcard.ts';
+import { canExtend, matchesWildcard, parsePattern, listVariables, type Pattern } from './wildcard.ts';
 
 export const ARN_PREFIX = 'arn:aws:s3:::';
 
@@ -84,7 +84,7 @@ export function parsePolicy(text: string, bucket: string): Policy | string {
  * Parses a stored policy and fails closed: an unsupported principal or condition matches in a Deny and does not match
  * in an Allow, and an unreadable policy denies everything.
  */
-export function storedPolicy(text: string, bucket: string, principalIds: PrincipalIds = []): Policy {
+export function parseStoredPolicy(text: string, bucket: string, principalIds: PrincipalIds = []): Policy {
   const ids = new Map(principalIds);
   try {
     return parseDocument(text, bucket, true).map((statement) => ({
@@ -209,7 +209,7 @@ function parseConditions(value: unknown, { isStored, hasVariables }: Context): r
 
 function variableError(patterns: readonly Pattern[]): string | null {
   const unsupported = patterns
-    .flatMap(variablesOf)
+    .flatMap(listVariables)
     .find(({ key }) => canonicalKey(key) === null || canonicalKey(key) === REQUEST_TAG_KEYS);
   return unsupported === undefined ? null : `Unsupported policy variable "${unsupported.key}".`;
 }
@@ -224,13 +224,13 @@ function checkApplicability(statement: Statement, rawValues: readonly string[], 
       : resources.some((pattern) => isObjectIn(pattern, bucket)),
   };
   const hasResource = (action: string): boolean => {
-    const type = resourceTypeOf(action);
+    const type = getResourceType(action);
     return type !== null && hasResourceFor[type];
   };
   const namedActions = new Set<string>();
   for (const text of new Set(rawValues)) {
     const pattern = actionPattern(text);
-    const actions = KNOWN_ACTIONS.filter((action) => matches(pattern, action.toLowerCase()));
+    const actions = KNOWN_ACTIONS.filter((action) => matchesWildcard(pattern, action.toLowerCase()));
     if (actions.length === 0) fail(`Unknown action "${text}".`);
     if (isDeny && !isNotAction && !actions.some(hasResource))
       fail(`Action "${text}" does not apply to any resource in the statement.`);
@@ -244,7 +244,7 @@ function checkApplicability(statement: Statement, rawValues: readonly string[], 
 }
 
 function isBucket(pattern: Pattern, bucket: string): boolean {
-  return matches(pattern, ARN_PREFIX + bucket, undefined, () => bucket);
+  return matchesWildcard(pattern, ARN_PREFIX + bucket, undefined, () => bucket);
 }
 
 function isObjectIn(pattern: Pattern, bucket: string): boolean {
@@ -252,7 +252,7 @@ function isObjectIn(pattern: Pattern, bucket: string): boolean {
 }
 
 function isEveryObjectIn(pattern: Pattern, bucket: string): boolean {
-  return pattern.at(-1)?.length === 0 && matches(pattern, `${ARN_PREFIX}${bucket}/`);
+  return pattern.at(-1)?.length === 0 && matchesWildcard(pattern, `${ARN_PREFIX}${bucket}/`);
 }
 
 function fail(message: string): never {

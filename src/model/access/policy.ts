@@ -5,25 +5,25 @@
 import type { Action } from './actions.ts';
 import { appliesTo, canonicalKey, type ConditionValues } from './condition-keys.ts';
 import { ADDRESS_BITS, parseRange, type IpRange } from './ip-range.ts';
-import { isMet, type Condition, type MatchContext } from './policy-condition.ts';
+import { isConditionMet, type Condition, type MatchContext } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
-import { canonicalIdOf, nameOf, type Principal } from './principal.ts';
-import { matches, type Budget, type Variable } from './wildcard.ts';
+import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts';
+import { matchesWildcard, type Budget, type Variable } from './wildcard.ts';
 
 export type { ConditionValues } from './condition-keys.ts';
-export { parsePolicy, storedPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
+export { parsePolicy, parseStoredPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
 
 /** `unknown`: the result depends on a condition value that is not known yet. */
-export type Verdict = 'allow' | 'deny' | 'none' | 'unknown';
+export type PolicyResult = 'allow' | 'deny' | 'none' | 'unknown';
 
 export interface PolicyRequest {
   readonly principal: Principal;
   readonly action: Action;
   /** The request's main action, if `action` only accompanies it. Its condition keys apply. */
-  readonly partOf?: Action;
+  readonly primaryAction?: Action;
   readonly bucket: string;
   readonly key: string | null;
-  readonly valuesOf: ConditionValues;
+  readonly conditionValues: ConditionValues;
   /** Resolves unknown values in the client's favor. The caller must authorize again once it knows them. */
   readonly isProvisional?: boolean;
   /** Limits the total cost of the evaluations that share it, in addition to the limit on each. */
@@ -39,7 +39,7 @@ const MIN_IPV6_PREFIX = 32;
 const MAX_IPV4_ADDRESSES = 2 ** 28;
 
 /** Evaluates a bucket policy for a request. Returns "deny" if the evaluation exceeds its CPU budget. */
-export function evaluatePolicy(policy: Policy, request: PolicyRequest): Verdict {
+export function evaluatePolicy(policy: Policy, request: PolicyRequest): PolicyResult {
   const { sharedBudget = { steps: Infinity } } = request;
   const steps = Math.min(MAX_EVALUATION_STEPS, sharedBudget.steps);
   const evaluation = new Evaluation(request, { steps });
@@ -48,8 +48,8 @@ export function evaluatePolicy(policy: Policy, request: PolicyRequest): Verdict 
   return result;
 }
 
-function evaluateStatements(policy: Policy, request: PolicyRequest, evaluation: Evaluation): Verdict {
-  let result: Verdict = 'none';
+function evaluateStatements(policy: Policy, request: PolicyRequest, evaluation: Evaluation): PolicyResult {
+  let result: PolicyResult = 'none';
   for (const statement of policy) {
     const applies = evaluation.applies(statement) ?? (request.isProvisional === true ? !statement.isDeny : undefined);
     if (evaluation.budget.steps < 0) return 'deny';
@@ -78,13 +78,15 @@ class Evaluation implements MatchContext {
   /** Returns undefined if the result depends on an unknown value. */
   applies(statement: Statement): boolean | undefined {
     const { isDeny, principals, actions, isNotAction, resources, isNotResource, conditions } = statement;
-    const [id, name] = [canonicalIdOf(this.#request.principal), nameOf(this.#request.principal)];
+    const [id, name] = [getCanonicalId(this.#request.principal), getPrincipalName(this.#request.principal)];
     if (!principals.some((candidate) => candidate === '*' || candidate === id || (isDeny && candidate === name)))
       return false;
-    if (actions.some((pattern) => matches(pattern, this.#action, this.budget)) === isNotAction) return false;
+    if (actions.some((pattern) => matchesWildcard(pattern, this.#action, this.budget)) === isNotAction) return false;
     const tests = [
-      () => resources.some((pattern) => matches(pattern, this.#resource, this.budget, this.resolve)) !== isNotResource,
-      ...conditions.map((condition) => () => isMet(condition, this.#getValues(condition.key), this)),
+      () =>
+        resources.some((pattern) => matchesWildcard(pattern, this.#resource, this.budget, this.resolve)) !==
+        isNotResource,
+      ...conditions.map((condition) => () => isConditionMet(condition, this.#getValues(condition.key), this)),
     ];
     let isKnown = true;
     for (const test of tests) {
@@ -109,12 +111,12 @@ class Evaluation implements MatchContext {
 
 /** A key that does not apply to the action has no value, so an ignored header or parameter cannot satisfy it. */
 function requestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
-  const { principal, action, partOf, valuesOf: conditionValues } = request;
-  const name = nameOf(principal);
+  const { principal, action, primaryAction, conditionValues } = request;
+  const name = getPrincipalName(principal);
   if (key === 'aws:username') return name === null ? [] : [name];
-  if (key === 'aws:userid') return [canonicalIdOf(principal) ?? 'anonymous'];
+  if (key === 'aws:userid') return [getCanonicalId(principal) ?? 'anonymous'];
   if (key === 'aws:PrincipalType') return [name === null ? 'Anonymous' : 'User'];
-  return appliesTo(key, partOf ?? action) ? conditionValues(key) : [];
+  return appliesTo(key, primaryAction ?? action) ? conditionValues(key) : [];
 }
 
 /** A policy is public unless every Allow is limited to fixed users or to narrow IP ranges. */

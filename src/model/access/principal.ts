@@ -1,5 +1,5 @@
 /** The identity behind a request: a user, with grants and roles, or an anonymous client. */
-import type { Right } from './actions.ts';
+import type { UserPermission } from './actions.ts';
 
 /**
  * Permissions on every object whose "bucket/key" starts with `resource`, such as "photos/2026/", or "" for all.
@@ -7,7 +7,7 @@ import type { Right } from './actions.ts';
  */
 export interface Grant {
   readonly resource: string;
-  readonly rights: readonly Right[];
+  readonly rights: readonly UserPermission[];
 }
 
 /**
@@ -33,7 +33,7 @@ export type Principal = User | { readonly kind: 'anonymous' };
 export const ANONYMOUS: Principal = { kind: 'anonymous' };
 
 /** Returns a user with the admin role. */
-export function owner(name: string): User {
+export function adminUser(name: string): User {
   return { kind: 'user', name, grants: [], mayCreateBuckets: true, roles: ['own'] };
 }
 
@@ -41,14 +41,14 @@ export function hasRole(principal: Principal, role: Role): boolean {
   return principal.kind === 'user' && (principal.roles.includes(role) || principal.roles.includes('own'));
 }
 
-export function isOwner(principal: Principal): boolean {
+export function isAdmin(principal: Principal): boolean {
   return hasRole(principal, 'own');
 }
 
 /** Whether `current` is the same user as `previous` and has lost no role or permission. */
 export function retainsPermissions(previous: User, current: User | null | undefined): boolean {
-  if (current === null || current === undefined || canonicalIdOf(current) !== canonicalIdOf(previous)) return false;
-  if (isOwner(current)) return true;
+  if (current === null || current === undefined || getCanonicalId(current) !== getCanonicalId(previous)) return false;
+  if (isAdmin(current)) return true;
   const isRetained = ({ resource, rights }: Grant): boolean => {
     const covering = current.grants.filter((grant) => resource.startsWith(grant.resource));
     return rights.every((permission) => covering.some((grant) => grant.rights.includes(permission)));
@@ -61,21 +61,21 @@ export function retainsPermissions(previous: User, current: User | null | undefi
 }
 
 /** Returns the user name, or null for an anonymous client. */
-export function nameOf(principal: Principal): string | null {
+export function getPrincipalName(principal: Principal): string | null {
   return principal.kind === 'user' ? principal.name : null;
 }
 
 /** The ID that owners, ACL grantees and policy principals are matched against. Null for an anonymous client. */
-export function canonicalIdOf(principal: Principal): string | null {
+export function getCanonicalId(principal: Principal): string | null {
   return principal.kind === 'user' ? (principal.id ?? principal.name) : null;
 }
 
 /** Returns the canonical ID for a user name that `deletions` deleted users have had before. */
-export function canonicalId(name: string, deletions: number): string {
+export function formatCanonicalId(name: string, deletions: number): string {
   return deletions === 0 ? name : `${name}~${deletions + 1}`;
 }
 
-export function userNameOf(id: string): string {
+export function toUserName(id: string): string {
   return id.replace(/~\d+$/, '');
 }
 

@@ -48,7 +48,7 @@ export function parsePattern(text: string, { hasWildcards, hasVariables }: Patte
   return segments;
 }
 
-export function variablesOf(pattern: Pattern): readonly Variable[] {
+export function listVariables(pattern: Pattern): readonly Variable[] {
   return pattern.flat().filter((token) => typeof token === 'object');
 }
 
@@ -56,7 +56,7 @@ export function variablesOf(pattern: Pattern): readonly Variable[] {
  * Matches the whole text. The value of a variable is literal text, never a wildcard, and a variable without a value
  * matches nothing. The result is meaningless if the budget is exhausted afterwards.
  */
-export function matches(
+export function matchesWildcard(
   pattern: Pattern,
   text: string,
   budget: Budget = { steps: Infinity },

@@ -3,7 +3,7 @@
  * immediately; a change made through another node is visible within `maxAgeMs`.
  */
 import { LRUCache } from 'lru-cache';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Document, Documents } from './documents.ts';
@@ -12,17 +12,17 @@ export interface DocumentCacheOptions {
   /** Age at which a hit triggers a background refresh. */
   readonly freshMs: number;
   /** Age at which an entry is no longer served and the caller waits for a read. */
-  readonly oldMs: number;
-  readonly countMax: number;
+  readonly maxAgeMs: number;
+  readonly maxEntries: number;
   /**
    * Limit on concurrent reads of uncached documents; unlimited if omitted. Stops clients from overloading the cluster
    * with nonexistent names. Refreshes of cached documents are exempt.
    */
-  readonly strangersMax?: number;
+  readonly maxConcurrentMisses?: number;
 }
 
 /** A change is visible on every node within five seconds. */
-export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, oldMs: 5_000, countMax: 10_000 };
+export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, maxAgeMs: 5_000, maxEntries: 10_000 };
 
 /** A client that disconnects leaves its lookup queued, so the connection limit does not bound the queue. */
 const MAX_QUEUED_READS = 1024;
@@ -58,7 +58,7 @@ export class DocumentCache<T> {
     this.#clock = clock;
     this.#parse = parse;
     this.#options = options;
-    this.#entries = new LRUCache({ max: options.countMax, maxSize: MAX_CACHED_BYTES });
+    this.#entries = new LRUCache({ max: options.maxEntries, maxSize: MAX_CACHED_BYTES });
   }
 
   /**
@@ -70,12 +70,12 @@ export class DocumentCache<T> {
   get(name: string): T | Promise<T | null> {
     const entry = this.#entries.get(name);
     const ageMs = entry === undefined ? Infinity : elapsedMs(entry.readAt, this.#clock.monotonicNow());
-    if (entry === undefined || ageMs >= this.#options.oldMs) return this.#read(name);
+    if (entry === undefined || ageMs >= this.#options.maxAgeMs) return this.#read(name);
     if (ageMs >= this.#options.freshMs) void this.#read(name).catch(() => undefined);
     return entry.value;
   }
 
-  forget(name: string): void {
+  invalidate(name: string): void {
     this.#entries.delete(name);
     this.#pendingReads.delete(name);
     this.#joinedReads.delete(name);
@@ -85,7 +85,7 @@ export class DocumentCache<T> {
     const pending = this.#pendingReads.get(name);
     if (pending !== undefined) return this.#join(name, pending);
     const readAt = this.#clock.monotonicNow();
-    const isThrottled = this.#options.strangersMax !== undefined && !this.#entries.has(name);
+    const isThrottled = this.#options.maxConcurrentMisses !== undefined && !this.#entries.has(name);
     const read = (isThrottled ? this.#readThrottled(name) : this.#documents.read(name)).then(
       (document) => {
         const value = document === null ? null : this.#parse(document);
@@ -118,7 +118,7 @@ export class DocumentCache<T> {
   }
 
   async #readThrottled(name: string): Promise<Document | null> {
-    if (this.#activeMisses < (this.#options.strangersMax ?? Infinity)) this.#activeMisses++;
+    if (this.#activeMisses < (this.#options.maxConcurrentMisses ?? Infinity)) this.#activeMisses++;
     else if (this.#queue.length >= MAX_QUEUED_READS)
       throw new DhtError('DHT_ERR_OVERLOADED', 'Too many lookups are queued.');
     else

@@ -3,8 +3,8 @@
  * name, so updates are atomic and reads are linearizable.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { LIST_PAGE_MAX } from '../../common/domain/limits.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import type { ObjectService, WriteCondition } from '../../common/domain/object-operation.ts';
 
 export interface Document {
@@ -68,7 +68,7 @@ export class Documents {
    * @param change - Returns the new value, or null to keep the current one. May be called several times.
    * @returns The resulting value, or null if the document does not exist.
    */
-  async change<T>(name: string, change: (document: Document) => T | null): Promise<unknown> {
+  async update<T>(name: string, change: (document: Document) => T | null): Promise<unknown> {
     for (let i = 0; i < MAX_UPDATE_ATTEMPTS; i++) {
       const document = await this.read(name);
       if (document === null) return null;
@@ -88,11 +88,11 @@ export class Documents {
   }
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
-  async names(prefix: string): Promise<readonly string[]> {
+  async listNames(prefix: string): Promise<readonly string[]> {
     const names: string[] = [];
     let cursor: string | null = null;
     do {
-      const page = await this.#objects.list({ prefix, delimiter: null, limit: LIST_PAGE_MAX, cursor });
+      const page = await this.#objects.list({ prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       names.push(...page.objects.map(({ name }) => name.slice(prefix.length)));
       cursor = page.cursor;

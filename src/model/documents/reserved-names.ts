@@ -13,23 +13,23 @@
  *   parts/ID                       manifest of a multipart object
  *   version/BUCKET/KEY NUL ORDER   noncurrent version
  */
-import { RESERVED_MARK } from '../../common/domain/reserved-name.ts';
+import { RESERVED_PREFIX } from '../../common/domain/reserved-name.ts';
 
 /** The lower bound for listing client objects, which skips all reserved names. */
 export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 
-export const BUCKET_PREFIX = `${RESERVED_MARK}bucket/`;
-export const USER_PREFIX = `${RESERVED_MARK}user/`;
+export const BUCKET_PREFIX = `${RESERVED_PREFIX}bucket/`;
+export const USER_PREFIX = `${RESERVED_PREFIX}user/`;
 /** Followed by a user name. Counts the deleted users with that name. */
-export const DELETED_USER_PREFIX = `${RESERVED_MARK}deleted-user/`;
-export const KEY_PREFIX = `${RESERVED_MARK}key/`;
-export const REVOKED_SESSIONS_PREFIX = `${RESERVED_MARK}revoked-sessions/`;
-export const CLOSED_NAME = `${RESERVED_MARK}closed`;
-export const VAULT_NAME = `${RESERVED_MARK}vault`;
-export const UPLOAD_PREFIX = `${RESERVED_MARK}upload/`;
-export const PART_PREFIX = `${RESERVED_MARK}part/`;
-export const PARTS_PREFIX = `${RESERVED_MARK}parts/`;
-export const VERSION_PREFIX = `${RESERVED_MARK}version/`;
+export const DELETED_USER_PREFIX = `${RESERVED_PREFIX}deleted-user/`;
+export const KEY_PREFIX = `${RESERVED_PREFIX}key/`;
+export const REVOKED_SESSIONS_PREFIX = `${RESERVED_PREFIX}revoked-sessions/`;
+export const AUTH_REQUIRED_NAME = `${RESERVED_PREFIX}closed`;
+export const KEYRING_NAME = `${RESERVED_PREFIX}vault`;
+export const UPLOAD_PREFIX = `${RESERVED_PREFIX}upload/`;
+export const PART_PREFIX = `${RESERVED_PREFIX}part/`;
+export const MANIFEST_PREFIX = `${RESERVED_PREFIX}parts/`;
+export const VERSION_PREFIX = `${RESERVED_PREFIX}version/`;
 
 /**
  * Terminates an object key inside a reserved name. It sorts before every valid key character, which preserves key

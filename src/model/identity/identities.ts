@@ -4,25 +4,25 @@
  *
  * The root key comes from the node's configuration, so it works without a quorum and cannot be deleted.
  */
-import { RIGHTS } from '../access/actions.ts';
+import { USER_PERMISSIONS } from '../access/actions.ts';
 import {
-  canonicalId,
-  canonicalIdOf,
-  owner,
+  formatCanonicalId,
+  getCanonicalId,
+  adminUser,
   RESERVED_USER_NAMES,
   ROLES,
   ROOT_USER as ROOT,
   type Grant,
   type User,
 } from '../access/principal.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
 import { DELETED_USER_PREFIX, KEY_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { Vault } from './vault.ts';
+import type { Keyring } from './keyring.ts';
 
 /** An access key with its secret. */
 export interface Credential {
@@ -31,7 +31,7 @@ export interface Credential {
 }
 
 /** A valid access key and its user. */
-export interface KnownKey extends Credential {
+export interface ResolvedAccessKey extends Credential {
   readonly user: User;
   /** Distinguishes a key from a deleted one with the same ID. Absent for the root key and for gateway tokens. */
   readonly createdMs?: number;
@@ -56,7 +56,7 @@ export interface NewKey {
 
 export interface IdentitiesDeps {
   readonly documents: Documents;
-  readonly vault: Vault;
+  readonly keyring: Keyring;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -100,7 +100,7 @@ export class Identities {
     this.#users = new DocumentCache(documents, clock, parseUser);
     this.#keys = new DocumentCache(documents, clock, parseKey, {
       ...SETTINGS_CACHE,
-      strangersMax: UNCACHED_KEY_CONCURRENCY,
+      maxConcurrentMisses: UNCACHED_KEY_CONCURRENCY,
     });
   }
 
@@ -109,29 +109,29 @@ export class Identities {
    *
    * @throws DhtError if no quorum is available.
    */
-  async key(id: string): Promise<KnownKey | null> {
+  async findKey(id: string): Promise<ResolvedAccessKey | null> {
     const root = this.#deps.rootKey();
-    if (root !== null && root.id === id) return { ...root, user: owner(ROOT) };
+    if (root !== null && root.id === id) return { ...root, user: adminUser(ROOT) };
     if (!KEY_ID.test(id)) return null;
     const key = await this.#keys.get(KEY_PREFIX + id);
     const now = this.#deps.clock.wallNow();
     if (key === null || (key.expiresMs !== null && key.expiresMs <= now)) return null;
-    const user = key.user === ROOT ? owner(ROOT) : await this.#users.get(USER_PREFIX + key.user);
+    const user = key.user === ROOT ? adminUser(ROOT) : await this.#users.get(USER_PREFIX + key.user);
     // A key can outlive its user if the deletion failed midway. It must not pass to a new user of that name.
-    if (user === null || canonicalIdOf(user) !== (key.userId ?? key.user)) return null;
+    if (user === null || getCanonicalId(user) !== (key.userId ?? key.user)) return null;
     const secret = await this.#decryptSecret(key);
     if (now - (key.lastUsedMs ?? 0) >= LAST_USED_INTERVAL_MS) this.#recordUse(id, now);
     // Omit `createdMs` for the root key, to match nodes that take it from their configuration.
     return { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
   }
 
-  async users(): Promise<readonly User[]> {
-    const names = await this.#deps.documents.names(USER_PREFIX);
+  async listUsers(): Promise<readonly User[]> {
+    const names = await this.#deps.documents.listNames(USER_PREFIX);
     const users = await Promise.all(names.map(async (name) => await this.#users.get(USER_PREFIX + name)));
     return users.filter((user) => user !== null);
   }
 
-  async user(name: string): Promise<User | null> {
+  async findUser(name: string): Promise<User | null> {
     return USER_NAME.test(name) ? await this.#users.get(USER_PREFIX + name) : null;
   }
 
@@ -145,15 +145,15 @@ export class Identities {
     if (!USER_NAME.test(name)) throw invalid('A user name must have 1 to 63 characters: letters, digits and . _ @ -.');
     const permissions = { grants, mayCreateBuckets, roles };
     const update = ({ value }: Document): object => ({ ...(value as object), ...permissions });
-    let isWritten = mode === 'any' && (await documents.change(USER_PREFIX + name, update)) !== null;
+    let isWritten = mode === 'any' && (await documents.update(USER_PREFIX + name, update)) !== null;
     if (!isWritten) {
       if (RESERVED_USER_NAMES.includes(name) || isTokenName?.(name) === true)
         throw invalid(`The name "${name}" belongs to a built-in principal or a gateway token.`);
-      const id = canonicalId(name, await this.#countDeletions(name));
+      const id = formatCanonicalId(name, await this.#countDeletions(name));
       const user = { name, ...(id !== name && { id }), ...permissions };
       isWritten = await documents.write(USER_PREFIX + name, user, { kind: mode === 'create' ? 'absent' : 'none' });
     }
-    this.#users.forget(USER_PREFIX + name);
+    this.#users.invalidate(USER_PREFIX + name);
     if (!isWritten) throw new DhtError('DHT_ERR_CONFLICT', `User ${name} already exists.`);
   }
 
@@ -174,13 +174,13 @@ export class Identities {
       );
     // Delete the user before its keys, which invalidates all of them at once.
     await documents.remove(USER_PREFIX + name, { kind: 'none' });
-    this.#users.forget(USER_PREFIX + name);
-    for (const { id } of await this.keysOf(name)) await this.deleteKey(id);
+    this.#users.invalidate(USER_PREFIX + name);
+    for (const { id } of await this.listKeys(name)) await this.deleteKey(id);
   }
 
-  async keysOf(user: string | null): Promise<readonly KeyView[]> {
+  async listKeys(user: string | null): Promise<readonly KeyView[]> {
     const { documents } = this.#deps;
-    const ids = await documents.names(KEY_PREFIX);
+    const ids = await documents.listNames(KEY_PREFIX);
     const keys = await Promise.all(ids.map((id) => documents.read(KEY_PREFIX + id)));
     return keys
       .flatMap((document) => (document === null ? [] : [parseKey(document)]))
@@ -200,22 +200,22 @@ export class Identities {
    * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND or DHT_ERR_CONFLICT.
    */
   async createKey(user: string, { credential, expiresMs }: NewKey): Promise<Credential> {
-    const { documents, vault, clock } = this.#deps;
+    const { documents, keyring, clock } = this.#deps;
     const { id, secret } = credential ?? this.#generateCredential();
     if (!KEY_ID.test(id)) throw invalid('An access key ID must have 3 to 128 characters: letters, digits and _ . -.');
     if (secret.length < MIN_SECRET_LENGTH || secret.length > MAX_SECRET_LENGTH || /[^\x21-\x7e]/.test(secret))
       throw invalid(`A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`);
     // A cached user could be a deleted one of the same name.
-    this.#users.forget(USER_PREFIX + user);
-    const holder = await this.user(user);
+    this.#users.invalidate(USER_PREFIX + user);
+    const holder = await this.findUser(user);
     if (holder === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
-    if ((await this.keysOf(user)).length >= MAX_KEYS_PER_USER)
+    if ((await this.listKeys(user)).length >= MAX_KEYS_PER_USER)
       throw new DhtError('DHT_ERR_CONFLICT', `Too many access keys for this user (limit ${MAX_KEYS_PER_USER}).`);
     const stored: StoredKey = {
       id,
       user,
       ...(holder.id !== undefined && { userId: holder.id }),
-      secret: await vault.seal(secret, KEY_PREFIX + id),
+      secret: await keyring.encrypt(secret, KEY_PREFIX + id),
       createdMs: clock.wallNow(),
       expiresMs,
       lastUsedMs: null,
@@ -223,7 +223,7 @@ export class Identities {
     const isFree = id !== this.#deps.rootKey()?.id;
     if (!isFree || !(await documents.write(KEY_PREFIX + id, stored, { kind: 'absent' })))
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
-    this.#keys.forget(KEY_PREFIX + id);
+    this.#keys.invalidate(KEY_PREFIX + id);
     return { id, secret };
   }
 
@@ -235,16 +235,16 @@ export class Identities {
   async shareRootKey(previousId: string | null): Promise<void> {
     const root = this.#deps.rootKey();
     if (root === null) return;
-    const { documents, vault, clock } = this.#deps;
+    const { documents, keyring, clock } = this.#deps;
     const name = KEY_PREFIX + root.id;
     const existing = await this.#readKey(root.id);
     const isStored =
       existing !== null && (existing.user !== ROOT || (await this.#decryptSecret(existing)) === root.secret);
     if (!isStored) {
-      const [secret, createdMs] = [await vault.seal(root.secret, name), clock.wallNow()];
+      const [secret, createdMs] = [await keyring.encrypt(root.secret, name), clock.wallNow()];
       const stored: StoredKey = { id: root.id, user: ROOT, secret, createdMs, expiresMs: null, lastUsedMs: null };
       await documents.write(name, stored, { kind: 'none' });
-      this.#keys.forget(name);
+      this.#keys.invalidate(name);
     }
     if (previousId === null || previousId === root.id) return;
     if ((await this.#readKey(previousId))?.user === ROOT) await this.deleteKey(previousId);
@@ -258,7 +258,7 @@ export class Identities {
   /** Takes effect on every node within five seconds, also for the key's console sessions. */
   async deleteKey(id: string): Promise<void> {
     await this.#deps.documents.remove(KEY_PREFIX + id, { kind: 'none' });
-    this.#keys.forget(KEY_PREFIX + id);
+    this.#keys.invalidate(KEY_PREFIX + id);
   }
 
   #generateCredential(): Credential {
@@ -275,7 +275,7 @@ export class Identities {
   async #decryptSecret(key: StoredKey): Promise<string> {
     let secret = this.#decryptedSecrets.get(key);
     if (secret === undefined) {
-      secret = await this.#deps.vault.open(key.secret, KEY_PREFIX + key.id);
+      secret = await this.#deps.keyring.decrypt(key.secret, KEY_PREFIX + key.id);
       this.#decryptedSecrets.set(key, secret);
     }
     return secret;
@@ -286,8 +286,8 @@ export class Identities {
       const stored = value as StoredKey;
       return now - (stored.lastUsedMs ?? 0) < LAST_USED_INTERVAL_MS ? null : { ...stored, lastUsedMs: now };
     };
-    this.#keys.forget(KEY_PREFIX + id);
-    void this.#deps.documents.change(KEY_PREFIX + id, change).catch((error: unknown) => {
+    this.#keys.invalidate(KEY_PREFIX + id);
+    void this.#deps.documents.update(KEY_PREFIX + id, change).catch((error: unknown) => {
       this.#deps.log.debug('Failed to record access key use', { detail: String(error) });
     });
   }
@@ -303,7 +303,10 @@ function parseUser({ value }: Document): User {
     kind: 'user',
     name,
     ...(id !== undefined && { id }),
-    grants: grants.map(({ resource, rights }): Grant => ({ resource, rights: rights.filter(isOneOf(RIGHTS)) })),
+    grants: grants.map(({ resource, rights }): Grant => ({
+      resource,
+      rights: rights.filter(isOneOf(USER_PERMISSIONS)),
+    })),
     mayCreateBuckets,
     roles: roles.filter(isOneOf(ROLES)),
   };

@@ -3,9 +3,9 @@
  * metadata under names that start with "!", which clients cannot use. All attribute names are part of the stored
  * format.
  */
-import { ballotWallMs } from '../../common/domain/ballot.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX } from '../../common/domain/limits.ts';
+import { getBallotWallMs } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES } from '../../common/domain/limits.ts';
 import type { Meta } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 
@@ -30,7 +30,7 @@ export type AttributeName =
   | 'acl'
   /** Last-modified time in Unix milliseconds, if the record was rewritten after the object was created. */
   | 'modified'
-  /** For a multipart object (parts.ts): the manifest ID, and the total size in bytes. */
+  /** For a multipart object (manifests.ts): the manifest ID, and the total size in bytes. */
   | 'parts'
   | 'size'
   /** For a part: the register name of its multipart upload. */
@@ -62,9 +62,9 @@ const ATTRIBUTE_PREFIX = '!';
 /** Limit on all metadata names and values, so that a record fits in a frame header. */
 const MAX_TOTAL_META_BYTES = 24 * 1024;
 /** A UTF-16 code unit takes up to three bytes of UTF-8. */
-const CHUNK_LENGTH = Math.floor(META_BYTES_MAX / 3);
+const CHUNK_LENGTH = Math.floor(MAX_META_BYTES / 3);
 
-export function attributeOf({ meta }: Pick<LiveRecord, 'meta'>, name: AttributeName): string | null {
+export function getAttribute({ meta }: Pick<LiveRecord, 'meta'>, name: AttributeName): string | null {
   const storedName = ATTRIBUTE_PREFIX + name;
   let text: string | null = null;
   // A long value is split across several entries.
@@ -83,10 +83,10 @@ export function userMeta({ meta }: Pick<LiveRecord, 'meta'>): Meta {
 
 /** Returns the named attributes of a record; those that it lacks are null. */
 export function pickAttributes(record: Pick<LiveRecord, 'meta'>, names: readonly AttributeName[]): Attributes {
-  return Object.fromEntries(names.map((name) => [name, attributeOf(record, name)]));
+  return Object.fromEntries(names.map((name) => [name, getAttribute(record, name)]));
 }
 
-export function attributesMeta(attributes: Attributes): Meta {
+export function encodeAttributes(attributes: Attributes): Meta {
   const meta: [string, string][] = [];
   for (const name in attributes) {
     const text = attributes[name as AttributeName] ?? null;
@@ -110,28 +110,28 @@ function chunks(text: string): readonly string[] {
 }
 
 /** Returns the record's metadata with these attributes replaced. A null value removes the attribute. */
-export function amendedMeta({ meta }: Pick<LiveRecord, 'meta'>, attributes: Attributes): Meta {
+export function withAttributes({ meta }: Pick<LiveRecord, 'meta'>, attributes: Attributes): Meta {
   const replaced = Object.keys(attributes).map((name) => ATTRIBUTE_PREFIX + name);
-  return [...meta.filter(([name]) => !replaced.includes(name)), ...attributesMeta(attributes)];
+  return [...meta.filter(([name]) => !replaced.includes(name)), ...encodeAttributes(attributes)];
 }
 
 /**
  * Returns the ETag without quotes. An object written through /v1 has no MD5, so it gets a multipart-style ETag. If its
  * body is stored as a part, the record's own body is empty and only the manifest ID identifies the content.
  */
-export function etagOf(record: LiveRecord): string {
-  return attributeOf(record, 'etag') ?? `${(attributeOf(record, 'parts') ?? record.body.sha256).slice(0, 32)}-1`;
+export function getEtag(record: LiveRecord): string {
+  return getAttribute(record, 'etag') ?? `${(getAttribute(record, 'parts') ?? record.body.sha256).slice(0, 32)}-1`;
 }
 
 /** Returns the object size in bytes. For a multipart object this is the total of its parts. */
-export function sizeOf(record: LiveRecord): number {
-  const size = record.body.size === 0 ? attributeOf(record, 'size') : null;
+export function getObjectSize(record: LiveRecord): number {
+  const size = record.body.size === 0 ? getAttribute(record, 'size') : null;
   return size === null ? record.body.size : Number(size);
 }
 
 export function modifiedMs(record: LiveRecord): number {
-  const modified = attributeOf(record, 'modified');
-  return modified === null ? ballotWallMs(record.version) : Number(modified);
+  const modified = getAttribute(record, 'modified');
+  return modified === null ? getBallotWallMs(record.version) : Number(modified);
 }
 
 /**
@@ -139,27 +139,27 @@ export function modifiedMs(record: LiveRecord): number {
  *
  * @throws DhtError DHT_ERR_REQUEST_INVALID.
  */
-export function checkHead({ contentType, meta }: Pick<LiveRecord, 'contentType' | 'meta'>): void {
+export function checkMetadataSize({ contentType, meta }: Pick<LiveRecord, 'contentType' | 'meta'>): void {
   const bytes = meta.flat().map((text) => Buffer.byteLength(text));
   const isTooLong =
-    Buffer.byteLength(contentType) > CONTENT_TYPE_BYTES_MAX ||
-    bytes.some((count) => count > META_BYTES_MAX) ||
+    Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES ||
+    bytes.some((count) => count > MAX_META_BYTES) ||
     bytes.reduce((sum, count) => sum + count, 0) > MAX_TOTAL_META_BYTES;
   if (isTooLong)
     throw new DhtError(
       'DHT_ERR_REQUEST_INVALID',
-      `The object's headers, tags and ACL are too large (limits: ${CONTENT_TYPE_BYTES_MAX} bytes for the ` +
-        `content type, ${META_BYTES_MAX} per value, ${MAX_TOTAL_META_BYTES} in total).`,
+      `The object's headers, tags and ACL are too large (limits: ${MAX_CONTENT_TYPE_BYTES} bytes for the ` +
+        `content type, ${MAX_META_BYTES} per value, ${MAX_TOTAL_META_BYTES} in total).`,
     );
 }
 
 export type Tags = readonly (readonly [name: string, value: string])[];
 
-export function tagsOf(record: Pick<LiveRecord, 'meta'>): Tags {
-  const text = attributeOf(record, 'tags');
+export function getTags(record: Pick<LiveRecord, 'meta'>): Tags {
+  const text = getAttribute(record, 'tags');
   return text === null ? [] : (JSON.parse(text) as Tags);
 }
 
-export function tagsText(tags: Tags): string | null {
+export function encodeTags(tags: Tags): string | null {
   return tags.length === 0 ? null : JSON.stringify(tags);
 }

@@ -2,10 +2,10 @@
 import { LRUCache } from 'lru-cache';
 import type { Acl } from '../access/acl.ts';
 import type { BucketAccess, PublicAccessBlock } from '../access/decision.ts';
-import { storedPolicy, type Policy, type PrincipalIds } from '../access/policy.ts';
+import { parseStoredPolicy, type Policy, type PrincipalIds } from '../access/policy.ts';
 import type { Document } from '../documents/documents.ts';
 import type { Tags } from './attributes.ts';
-import type { ServiceKey } from './encryption.ts';
+import type { ServerManagedKey } from './encryption.ts';
 import type { LifecycleRule } from './lifecycle-rules.ts';
 
 export interface CorsRule {
@@ -31,13 +31,13 @@ export interface ObjectLock {
 export const OBJECT_OWNERSHIPS = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
 export type ObjectOwnership = (typeof OBJECT_OWNERSHIPS)[number];
 
-export interface Amount {
+export interface StorageAmount {
   readonly bytes: number;
   /** Includes noncurrent versions. */
   readonly objects: number;
 }
 
-export interface Usage extends Amount {
+export interface Usage extends StorageAmount {
   /** When usage was measured, in Unix milliseconds. */
   readonly countedMs: number;
 }
@@ -76,7 +76,7 @@ export interface BucketSettings {
   /** Null if Object Lock is not enabled. */
   readonly objectLock: ObjectLock | null;
   /** Default encryption for new objects, or null for none. */
-  readonly encryption: (ServiceKey & { readonly isBucketKeyEnabled?: boolean }) | null;
+  readonly encryption: (ServerManagedKey & { readonly isBucketKeyEnabled?: boolean }) | null;
   /** Null if the bucket has no quota. */
   readonly quota: Quota | null;
 }
@@ -112,7 +112,7 @@ const MAX_CACHED_POLICY_LENGTH = 512 * 1024;
 const parsedPolicies = new LRUCache<PolicySource, Policy>({
   maxSize: MAX_CACHED_POLICY_LENGTH,
   sizeCalculation: (_policy, { text }) => text.length || 1,
-  memoMethod: ({ text, bucket, principalIds }) => storedPolicy(text, bucket, principalIds),
+  memoMethod: ({ text, bucket, principalIds }) => parseStoredPolicy(text, bucket, principalIds),
 });
 
 interface PolicySource {
@@ -121,7 +121,7 @@ interface PolicySource {
   readonly principalIds: BucketSettings['policyPrincipalIds'];
 }
 
-export function bucketOf(name: string, { value, createdMs }: Omit<Document, 'byteCount'>): Bucket {
+export function toBucket(name: string, { value, createdMs }: Omit<Document, 'byteCount'>): Bucket {
   // Apply defaults for settings that older documents lack.
   const settings = { ...newBucket(''), ...(value as BucketSettings) };
   const { owner, acl, ownership, publicAccessBlock } = settings;

@@ -9,16 +9,16 @@
  * A writer rereads the bucket after each write (`confirmExists`). If it is open, any later DeleteBucket will find the
  * object. If it is deleted, the writer rolls the object back. Concurrent writes share one read.
  */
-import { canonicalIdOf, isOwner, type Principal } from '../access/principal.ts';
+import { getCanonicalId, isAdmin, type Principal } from '../access/principal.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX, VERSION_PREFIX } from '../documents/reserved-names.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { bucketOf, isBucketName, newBucket, type Bucket, type BucketSettings } from './bucket.ts';
+import { toBucket, isBucketName, newBucket, type Bucket, type BucketSettings } from './bucket.ts';
 import { findFirst } from './find-first.ts';
 import { S3Error } from './s3-error.ts';
 
@@ -66,8 +66,8 @@ export class Buckets {
   }
 
   /** Like `find`, but bypasses the cache. */
-  async findNow(name: string): Promise<Bucket | null> {
-    this.#cache.forget(BUCKET_PREFIX + name);
+  async findUncached(name: string): Promise<Bucket | null> {
+    this.#cache.invalidate(BUCKET_PREFIX + name);
     return await this.find(name);
   }
 
@@ -77,8 +77,8 @@ export class Buckets {
     return bucket;
   }
 
-  names(): Promise<readonly string[]> {
-    return this.#deps.documents.names(BUCKET_PREFIX);
+  listNames(): Promise<readonly string[]> {
+    return this.#deps.documents.listNames(BUCKET_PREFIX);
   }
 
   /** Visits the named buckets that exist, in order. Holds only a few at a time, and yields to the event loop. */
@@ -102,21 +102,21 @@ export class Buckets {
    * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
    * @param isAwaited - False once the client has disconnected; a queued listing then fails.
    */
-  async allOf<T>(
+  async listFor<T>(
     principal: Principal,
     summarize: (bucket: Bucket) => T,
     isAwaited: () => boolean,
   ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
     const { grants } = principal;
-    const user = canonicalIdOf(principal);
+    const user = getCanonicalId(principal);
     const isGranted = (name: string): boolean =>
       grants.some(({ resource }) => resource === '' || resource.startsWith(`${name}/`));
     const summaries: T[] = [];
     await this.#listings.run(user ?? '', 1, async () => {
       if (!isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-      await this.scan(await this.names(), (bucket) => {
-        if (isOwner(principal) || bucket.owner === user || isGranted(bucket.name)) summaries.push(summarize(bucket));
+      await this.scan(await this.listNames(), (bucket) => {
+        if (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name)) summaries.push(summarize(bucket));
       });
     });
     return summaries;
@@ -142,7 +142,7 @@ export class Buckets {
         `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
       );
     const isCreated = existing === null && (await this.#insert(name, { ...newBucket(settings.owner), ...settings }));
-    this.#cache.forget(BUCKET_PREFIX + name);
+    this.#cache.invalidate(BUCKET_PREFIX + name);
     if (isCreated) return;
     const other = await this.find(name);
     throw other?.owner === settings.owner
@@ -169,17 +169,17 @@ export class Buckets {
    */
   async update(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings> | null): Promise<void> {
     const name = getTargetName(target);
-    const changed = await this.#deps.documents.change(BUCKET_PREFIX + name, (document) => {
+    const changed = await this.#deps.documents.update(BUCKET_PREFIX + name, (document) => {
       if (typeof target !== 'string' && document.createdMs !== target.createdMs) throw noSuchBucket(name);
       const settings = change(parseBucket(document));
       return settings === null ? null : { ...(document.value as object), ...settings };
     });
-    this.#cache.forget(BUCKET_PREFIX + name);
+    this.#cache.invalidate(BUCKET_PREFIX + name);
     if (changed === null) throw noSuchBucket(name);
   }
 
   /** Like `update`, but returns only after the previous settings have expired from every node's cache. */
-  async updateEverywhere(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings>): Promise<void> {
+  async updateOnAllNodes(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings>): Promise<void> {
     await this.update(target, change);
     await this.#waitForCacheExpiry();
   }
@@ -188,7 +188,7 @@ export class Buckets {
   async #waitForCacheExpiry(): Promise<void> {
     if (this.#deps.isAlone()) return;
     await new Promise<void>((resolve) => {
-      this.#deps.clock.after(SETTINGS_CACHE.oldMs, resolve);
+      this.#deps.clock.after(SETTINGS_CACHE.maxAgeMs, resolve);
     });
   }
 
@@ -219,12 +219,12 @@ export class Buckets {
       throw error;
     }
     const isDeleted = await documents.remove(register, { kind: 'version', versions: [closing.version] });
-    this.#cache.forget(register);
+    this.#cache.invalidate(register);
     if (!isDeleted) throw concurrentChangeError();
   }
 
   /** Returns whether the bucket still exists, from a read that starts after this call. Call it after a write. */
-  confirm(name: string): Promise<boolean> {
+  confirmExists(name: string): Promise<boolean> {
     const next = this.#queuedChecks.get(name);
     if (next !== undefined) return next;
     const previous = this.#runningChecks.get(name) ?? Promise.resolve(true);
@@ -259,11 +259,11 @@ export class Buckets {
   /** Makes a DeleteBucket in flight fail. Returns false if the bucket is already deleted. */
   async #reopen(name: string): Promise<boolean> {
     const register = BUCKET_PREFIX + name;
-    const reopened = await this.#deps.documents.change(register, ({ value }) => ({
+    const reopened = await this.#deps.documents.update(register, ({ value }) => ({
       ...(value as object),
       state: 'open',
     }));
-    this.#cache.forget(register);
+    this.#cache.invalidate(register);
     return reopened !== null;
   }
 
@@ -288,5 +288,5 @@ function concurrentChangeError(): S3Error {
 }
 
 function parseBucket(document: Document): Bucket {
-  return bucketOf((document.value as { readonly name: string }).name, document);
+  return toBucket((document.value as { readonly name: string }).name, document);
 }

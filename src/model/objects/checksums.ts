@@ -1,6 +1,6 @@
 /** Object checksums. Source: [S3] "Checking object integrity". */
 import { createHash, hash } from 'node:crypto';
-import { createCrc, joinCrcs, type CrcAlgorithm } from '../../common/encoding/crc.ts';
+import { createCrc, combineCrcs, type CrcAlgorithm } from '../../common/encoding/crc.ts';
 
 export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'MD5', 'SHA1', 'SHA256', 'SHA512'] as const;
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
@@ -47,14 +47,14 @@ export function isChecksum(algorithm: ChecksumAlgorithm, text: string): boolean 
 }
 
 /** Computes the checksum of a multipart object from its part checksums. */
-export function joinedChecksum(
+export function combineChecksums(
   algorithm: ChecksumAlgorithm,
   type: ChecksumType,
   parts: readonly { readonly checksum: string; readonly size: number }[],
 ): Checksum {
   if (type === 'FULL_OBJECT' && isCrc(algorithm)) {
     const sums = parts.map(({ checksum, size }) => ({ sum: Buffer.from(checksum, 'base64'), length: size }));
-    return { algorithm, type, value: joinCrcs(algorithm, sums).toString('base64') };
+    return { algorithm, type, value: combineCrcs(algorithm, sums).toString('base64') };
   }
   const hasher = startChecksum(algorithm);
   for (const { checksum } of parts) hasher.update(Buffer.from(checksum, 'base64'));
@@ -62,11 +62,11 @@ export function joinedChecksum(
 }
 
 /** Computes the ETag of a multipart object: the MD5 of the parts' MD5s, with the suffix "-N". */
-export function joinedEtag(etags: readonly string[]): string {
+export function combineEtags(etags: readonly string[]): string {
   return `${hash('md5', Buffer.from(etags.join(''), 'hex'), 'hex')}-${etags.length}`;
 }
 
-export function checksumText({ algorithm, type, value }: Checksum): string {
+export function encodeChecksum({ algorithm, type, value }: Checksum): string {
   return `${algorithm}:${type}:${value}`;
 }
 

@@ -9,16 +9,16 @@ import { freeBuffer } from '../../common/domain/body-memory.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { attributeOf } from './attributes.ts';
+import { getAttribute } from './attributes.ts';
 
 export const KEY_BYTES = 32;
 const BLOCK_BYTES = 16;
 const ALGORITHM = 'aes-256-ctr';
 
 /** Wraps and unwraps data keys. Requires the cluster secret. */
-export interface Sealer {
-  seal(text: string, context: string): Promise<string>;
-  open(ciphertext: string, context: string): Promise<string>;
+export interface KeyWrapper {
+  encrypt(text: string, context: string): Promise<string>;
+  decrypt(ciphertext: string, context: string): Promise<string>;
 }
 
 /** The encryption metadata that is stored with an object. */
@@ -47,12 +47,12 @@ export interface CustomerKey {
 }
 
 /** Selects a server-managed key: SSE-KMS with the key ID `keyName`, or SSE-S3 if that is null. */
-export interface ServiceKey {
+export interface ServerManagedKey {
   readonly keyName: string | null;
 }
 
-export function encryptionOf(record: Pick<LiveRecord, 'meta'>): Encryption | null {
-  const text = attributeOf(record, 'encryption');
+export function getEncryption(record: Pick<LiveRecord, 'meta'>): Encryption | null {
+  const text = getAttribute(record, 'encryption');
   return text === null ? null : (JSON.parse(text) as Encryption);
 }
 
@@ -62,8 +62,8 @@ export function encryptionOf(record: Pick<LiveRecord, 'meta'>): Encryption | nul
  * @param name - The object's full name, to which the wrapped key is bound.
  */
 export async function newCipher(
-  keySource: CustomerKey | ServiceKey,
-  keyWrapper: Sealer,
+  keySource: CustomerKey | ServerManagedKey,
+  keyWrapper: KeyWrapper,
   random: Random,
   name: string,
 ): Promise<BodyCipher> {
@@ -72,7 +72,7 @@ export async function newCipher(
     return { key: keySource.key, encryption: { customerMd5: keySource.md5, sealedKey: null, start } };
   const { keyName } = keySource;
   const key = random.hex(KEY_BYTES);
-  const wrappedKey = await keyWrapper.seal(key, wrappingContext(name, keyName));
+  const wrappedKey = await keyWrapper.encrypt(key, wrappingContext(name, keyName));
   return { key: Buffer.from(key, 'hex'), encryption: { customerMd5: null, sealedKey: wrappedKey, keyName, start } };
 }
 
@@ -81,13 +81,13 @@ export async function newCipher(
  *
  * @throws DhtError if it belongs to another object or the cluster secret differs.
  */
-export async function openKey(
+export async function unwrapDataKey(
   wrappedKey: string,
   encryption: Encryption,
-  keyWrapper: Sealer,
+  keyWrapper: KeyWrapper,
   name: string,
 ): Promise<BodyCipher> {
-  const key = await keyWrapper.open(wrappedKey, wrappingContext(name, encryption.keyName ?? null));
+  const key = await keyWrapper.decrypt(wrappedKey, wrappingContext(name, encryption.keyName ?? null));
   return { key: Buffer.from(key, 'hex'), encryption };
 }
 
@@ -106,7 +106,7 @@ function deriveIv({ start }: Encryption, part: string | null): Buffer {
 }
 
 /** Encrypts a body as it is read. `verify` still receives the digest of the plaintext. */
-export function encrypted<
+export function encryptSource<
   T extends { readonly source: BodySource; readonly verify: (sha256: () => string) => unknown },
 >(request: T, { key, encryption }: BodyCipher, part: string | null): T {
   const cipher = createCipheriv(ALGORITHM, key, deriveIv(encryption, part));
@@ -129,16 +129,21 @@ export function encrypted<
   };
 }
 
-export function encryptedBytes(bytes: Buffer, { key, encryption }: BodyCipher): Buffer {
+export function encryptBytes(bytes: Buffer, { key, encryption }: BodyCipher): Buffer {
   return createCipheriv(ALGORITHM, key, deriveIv(encryption, null)).update(bytes);
 }
 
-export function decryptedBytes(bytes: Buffer, { key, encryption }: BodyCipher): Buffer {
+export function decryptBytes(bytes: Buffer, { key, encryption }: BodyCipher): Buffer {
   return createDecipheriv(ALGORITHM, key, deriveIv(encryption, null)).update(bytes);
 }
 
 /** Decrypts a reader that starts at `range.offset`. */
-export function decrypted(reader: BodyReader, range: ByteRange, cipher: BodyCipher, part: string | null): BodyReader {
+export function decryptReader(
+  reader: BodyReader,
+  range: ByteRange,
+  cipher: BodyCipher,
+  part: string | null,
+): BodyReader {
   const { key, encryption } = cipher;
   const counter =
     BigInt(`0x${deriveIv(encryption, part).toString('hex')}`) + BigInt(Math.floor(range.offset / BLOCK_BYTES));

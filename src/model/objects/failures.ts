@@ -1,6 +1,6 @@
 /** Maps internal errors and write failures to S3 errors. */
 import { assertNever } from '../../common/domain/assert.ts';
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { WriteFailure } from '../../common/domain/object-operation.ts';
 import { S3Error, type S3Code } from './s3-error.ts';
 
@@ -24,7 +24,7 @@ const CODES: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
   DHT_ERR_INDEX_FULL: 'InsufficientStorage',
 };
 
-export function s3ErrorOf(code: ErrorCode, detail: string): S3Error {
+export function toS3Error(code: ErrorCode, detail: string): S3Error {
   return new S3Error(CODES[code] ?? 'InternalError', detail);
 }
 
@@ -33,16 +33,16 @@ export function s3ErrorOf(code: ErrorCode, detail: string): S3Error {
  *
  * @param isIfMatch - The condition was If-Match, so a missing object is NoSuchKey.
  */
-export function failedWrite(failure: WriteFailure, isIfMatch = false): S3Error {
+export function toS3WriteError(failure: WriteFailure, isIfMatch = false): S3Error {
   switch (failure.kind) {
     case 'precondition-failed':
       return isIfMatch && failure.current === null
         ? new S3Error('NoSuchKey', 'The specified key does not exist.')
         : new S3Error('PreconditionFailed', 'At least one of the preconditions you specified did not hold.');
     case 'not-applied':
-      return s3ErrorOf(failure.code, `The write was not applied: ${failure.detail}.`);
+      return toS3Error(failure.code, `The write was not applied: ${failure.detail}.`);
     case 'unknown':
-      return s3ErrorOf(failure.code, `The write may or may not have been applied: ${failure.detail}.`);
+      return toS3Error(failure.code, `The write may or may not have been applied: ${failure.detail}.`);
     default:
       return assertNever(failure);
   }

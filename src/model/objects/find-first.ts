@@ -1,4 +1,4 @@
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 

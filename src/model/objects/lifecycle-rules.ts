@@ -38,7 +38,7 @@ export interface LifecycleTime {
   readonly dayMs: number;
 }
 
-export function isRuleFor(rule: LifecycleRule, { key, size, tags }: LifecycleObject): boolean {
+export function matchesRule(rule: LifecycleRule, { key, size, tags }: LifecycleObject): boolean {
   return (
     rule.isEnabled &&
     key.startsWith(rule.prefix) &&
@@ -49,7 +49,7 @@ export function isRuleFor(rule: LifecycleRule, { key, size, tags }: LifecycleObj
 }
 
 /** Adds days to a time and, as S3 does, rounds up to midnight UTC. A shortened test day is not rounded. */
-export function afterDays(fromMs: number, days: number, dayMs: number): number {
+export function addLifecycleDays(fromMs: number, days: number, dayMs: number): number {
   const due = fromMs + days * dayMs;
   return dayMs === DAY_MS ? Math.ceil(due / DAY_MS) * DAY_MS : due;
 }
@@ -57,7 +57,7 @@ export function afterDays(fromMs: number, days: number, dayMs: number): number {
 export const DAY_MS = 24 * 3600 * 1000;
 
 /** Returns the earliest expiration time of the object and the ID of the rule that sets it, or null if none applies. */
-export function expiryOf(
+export function findExpiration(
   rules: readonly LifecycleRule[],
   object: LifecycleObject,
   dayMs: number,
@@ -65,8 +65,8 @@ export function expiryOf(
   let first: { readonly atMs: number; readonly rule: string } | null = null;
   for (const rule of rules) {
     const { expiration } = rule;
-    if (expiration === null || 'markers' in expiration || !isRuleFor(rule, object)) continue;
-    const atMs = 'atMs' in expiration ? expiration.atMs : afterDays(object.modifiedMs, expiration.days, dayMs);
+    if (expiration === null || 'markers' in expiration || !matchesRule(rule, object)) continue;
+    const atMs = 'atMs' in expiration ? expiration.atMs : addLifecycleDays(object.modifiedMs, expiration.days, dayMs);
     if (first === null || atMs < first.atMs) first = { atMs, rule: rule.id };
   }
   return first;
@@ -80,8 +80,10 @@ export function isCurrentVersionDue(
   { nowMs, dayMs }: LifecycleTime,
 ): boolean {
   const removesMarker = (rule: LifecycleRule): boolean =>
-    rule.expiration !== null && 'markers' in rule.expiration && isRuleFor(rule, object);
-  return (isDeleteMarker && rules.some(removesMarker)) || (expiryOf(rules, object, dayMs)?.atMs ?? Infinity) <= nowMs;
+    rule.expiration !== null && 'markers' in rule.expiration && matchesRule(rule, object);
+  return (
+    (isDeleteMarker && rules.some(removesMarker)) || (findExpiration(rules, object, dayMs)?.atMs ?? Infinity) <= nowMs
+  );
 }
 
 /**
@@ -98,8 +100,8 @@ export function newerVersionsRequired(
   const counts = rules.map((rule) => {
     const { noncurrent } = rule;
     // Release 0.2.0 stored a missing NoncurrentDays as 0.
-    if (noncurrent === null || noncurrent.days < 1 || !isRuleFor(rule, object)) return Infinity;
-    return afterDays(noncurrentSinceMs, noncurrent.days, dayMs) <= nowMs ? noncurrent.kept : Infinity;
+    if (noncurrent === null || noncurrent.days < 1 || !matchesRule(rule, object)) return Infinity;
+    return addLifecycleDays(noncurrentSinceMs, noncurrent.days, dayMs) <= nowMs ? noncurrent.kept : Infinity;
   });
   return Math.min(...counts);
 }
@@ -119,7 +121,9 @@ export function findUploadAbort(
     // Release 0.2.0 stored a missing DaysAfterInitiation as 0, and accepted tag and size filters.
     if (abortUploadsDays === null || abortUploadsDays < 1) return [];
     if (tags.length > 0 || sizeAbove !== null || sizeBelow !== null) return [];
-    return isEnabled && key.startsWith(prefix) ? [{ atMs: afterDays(begunMs, abortUploadsDays, dayMs), rule: id }] : [];
+    return isEnabled && key.startsWith(prefix)
+      ? [{ atMs: addLifecycleDays(begunMs, abortUploadsDays, dayMs), rule: id }]
+      : [];
   });
   return aborts.toSorted((a, b) => a.atMs - b.atMs)[0] ?? null;
 }

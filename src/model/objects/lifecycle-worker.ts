@@ -4,15 +4,15 @@
  * A scan can take hours, so the listing only nominates candidates. Each deletion is decided again from the current
  * rules and the current record, and is conditional on that record.
  */
-import { decide, type Permit } from '../access/decision.ts';
-import { owner } from '../access/principal.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { decide, type Authorization } from '../access/decision.ts';
+import { adminUser } from '../access/principal.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { modifiedMs, sizeOf, tagsOf } from './attributes.ts';
+import { modifiedMs, getObjectSize, getTags } from './attributes.ts';
 import type { Bucket } from './bucket.ts';
 import type { Buckets } from './buckets.ts';
 import {
@@ -26,8 +26,8 @@ import {
 import { listVersions, type ListedVersion, type VersionsRequest } from './listing.ts';
 import { isLocked } from './object-lock.ts';
 import type { MayDelete, Objects } from './objects.ts';
-import type { Upload, Uploads } from './uploads.ts';
-import { clockOf, findFiled, versionIdOf } from './versions.ts';
+import type { Upload, Uploads } from './multipart-uploads.ts';
+import { getVersionHlc, findNoncurrent, getVersionId } from './versions.ts';
 
 export interface LifecycleWorkerDeps {
   readonly registers: ObjectService;
@@ -54,7 +54,7 @@ export interface LifecycleAction {
 
 export interface LifecycleOptions {
   /** Interval between scans. */
-  readonly walkMs: number;
+  readonly scanIntervalMs: number;
   /** The length of a rule's day; shorter in tests. */
   readonly dayMs: number;
 }
@@ -67,7 +67,7 @@ interface ScanResult {
 }
 
 /** The built-in principal for lifecycle actions. */
-const LIFECYCLE_PRINCIPAL = owner('lifecycle');
+const LIFECYCLE_PRINCIPAL = adminUser('lifecycle');
 const PAGE_SIZE = 500;
 
 export class LifecycleWorker {
@@ -86,8 +86,8 @@ export class LifecycleWorker {
   }
 
   start(): void {
-    this.#timer = this.#deps.clock.after(this.#options.walkMs, () => {
-      void this.walk()
+    this.#timer = this.#deps.clock.after(this.#options.scanIntervalMs, () => {
+      void this.scan()
         .catch((error: unknown) => {
           this.#deps.log.warn('Lifecycle scan failed; the next scan retries', {
             detail: String(error),
@@ -105,9 +105,9 @@ export class LifecycleWorker {
   }
 
   /** Scans every bucket that this node owns. A failure is logged and does not stop the scan. */
-  async walk(): Promise<void> {
+  async scan(): Promise<void> {
     const { buckets, owns, log } = this.#deps;
-    for (const name of await buckets.names()) {
+    for (const name of await buckets.listNames()) {
       if (this.#isStopped || !owns(BUCKET_PREFIX + name)) continue;
       const scan: ScanResult = { deleted: 0, aborted: 0, failed: 0, lastError: null };
       await recordFailure(scan, async () => {
@@ -164,8 +164,8 @@ export class LifecycleWorker {
     if (!isDue(bucket.lifecycle)) return false;
     if (isMarker) {
       // Removing a marker that hides a version would restore the object. Older versions cannot appear later.
-      const isOlder = (other: LiveRecord): boolean => clockOf(other) < clockOf(record);
-      if ((await findFiled(registers, bucket.name, key, isOlder)) !== null) return false;
+      const isOlder = (other: LiveRecord): boolean => getVersionHlc(other) < getVersionHlc(record);
+      if ((await findNoncurrent(registers, bucket.name, key, isOlder)) !== null) return false;
       const authz = authorizeLifecycle('s3:DeleteObject', bucket, key);
       return await this.#deleteVersion(
         authz,
@@ -209,17 +209,17 @@ export class LifecycleWorker {
       if (isCurrent || isLocked(record, this.#time().nowMs, false)) return false;
       // While the successor exists, this version has been noncurrent ever since the successor was created.
       const found = await this.#readVersion(authz, successor.versionId);
-      if (found === null || clockOf(found) !== clockOf(successor.record)) return false;
+      if (found === null || getVersionHlc(found) !== getVersionHlc(successor.record)) return false;
       return await this.#hasNewerNoncurrent(authz, record, required(await this.#currentRules(bucket), record));
     });
   }
 
   /** Deletes the listed version if `mayDelete` returns true. Returns false if it was kept or no longer exists. */
-  async #deleteVersion(authz: Permit, listed: ListedVersion, mayDelete: MayDelete): Promise<boolean> {
+  async #deleteVersion(authz: Authorization, listed: ListedVersion, mayDelete: MayDelete): Promise<boolean> {
     let isApproved = false;
     const deletion = this.#deps.objects.deleteVersion(authz, listed.versionId, async (record, isCurrent) => {
       // The ID "null" may belong to a newer version by now.
-      isApproved = clockOf(record) === clockOf(listed.record) && (await mayDelete(record, isCurrent));
+      isApproved = getVersionHlc(record) === getVersionHlc(listed.record) && (await mayDelete(record, isCurrent));
       return isApproved;
     });
     const { key, versionId, isMarker: deleteMarker } = listed;
@@ -239,23 +239,23 @@ export class LifecycleWorker {
   }
 
   /** Whether at least `count` noncurrent versions are newer than `record`. */
-  async #hasNewerNoncurrent(authz: Permit, record: LiveRecord, count: number): Promise<boolean> {
+  async #hasNewerNoncurrent(authz: Authorization, record: LiveRecord, count: number): Promise<boolean> {
     if (count === 0 || count === Infinity) return count === 0;
     const current = await this.#readVersion(authz, null);
     if (current === null) return false;
     // The current version can also have a copy among the noncurrent ones.
     const isBetween = (other: LiveRecord): boolean =>
-      clockOf(other) > clockOf(record) && clockOf(other) < clockOf(current);
+      getVersionHlc(other) > getVersionHlc(record) && getVersionHlc(other) < getVersionHlc(current);
     const ids = new Set<string>();
-    await findFiled(this.#deps.registers, authz.bucket ?? '', authz.key ?? '', (other) => {
-      if (isBetween(other)) ids.add(versionIdOf(other));
-      return ids.size >= count || clockOf(other) <= clockOf(record);
+    await findNoncurrent(this.#deps.registers, authz.bucket ?? '', authz.key ?? '', (other) => {
+      if (isBetween(other)) ids.add(getVersionId(other));
+      return ids.size >= count || getVersionHlc(other) <= getVersionHlc(record);
     });
     return ids.size >= count;
   }
 
   /** Returns a version or delete marker, or null. A null ID means the current one. */
-  async #readVersion(authz: Permit, versionId: string | null): Promise<LiveRecord | null> {
+  async #readVersion(authz: Authorization, versionId: string | null): Promise<LiveRecord | null> {
     const found = await this.#deps.objects.find(authz, versionId);
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     return found.kind === 'found' ? found.record : found.marker;
@@ -263,7 +263,7 @@ export class LifecycleWorker {
 
   async #scanUploads(bucket: Bucket, scan: ScanResult): Promise<void> {
     if (bucket.lifecycle.every(({ abortUploadsDays }) => abortUploadsDays === null)) return;
-    for await (const upload of this.#deps.uploads.all(bucket.name, '', '')) {
+    for await (const upload of this.#deps.uploads.list(bucket.name, '', '')) {
       if (this.#isStopped) return;
       if ((await recordFailure(scan, () => this.#abortUpload(bucket, upload))) === true) scan.aborted++;
     }
@@ -282,7 +282,7 @@ export class LifecycleWorker {
 
   /** Reads the rules, bypassing the cache. A bucket that was deleted or re-created has none. */
   async #currentRules({ name, createdMs }: Bucket): Promise<readonly LifecycleRule[]> {
-    const bucket = await this.#deps.buckets.findNow(name);
+    const bucket = await this.#deps.buckets.findUncached(name);
     return bucket?.createdMs === createdMs ? bucket.lifecycle : [];
   }
 
@@ -303,19 +303,23 @@ async function recordFailure<T>(scan: ScanResult, step: () => Promise<T>): Promi
 }
 
 function lifecycleObject(key: string, record: LiveRecord): LifecycleObject {
-  return { key, size: sizeOf(record), tags: tagsOf(record), modifiedMs: modifiedMs(record) };
+  return { key, size: getObjectSize(record), tags: getTags(record), modifiedMs: modifiedMs(record) };
 }
 
-function authorizeLifecycle(action: 's3:DeleteObject' | 's3:DeleteObjectVersion', bucket: Bucket, key: string): Permit {
+function authorizeLifecycle(
+  action: 's3:DeleteObject' | 's3:DeleteObjectVersion',
+  bucket: Bucket,
+  key: string,
+): Authorization {
   const request = {
     principal: LIFECYCLE_PRINCIPAL,
     action,
     bucket: bucket.name,
     key,
     settings: bucket.access,
-    valuesOf: () => [],
+    conditionValues: () => [],
   };
   const decision = decide(request);
   if (decision.kind !== 'granted') throw new Error('The lifecycle principal must always be authorized.');
-  return decision.permit;
+  return decision.authorization;
 }

@@ -2,14 +2,14 @@
  * Lists the objects or versions of one bucket. Each page reads one extra entry so that IsTruncated is exact. The next
  * page resumes after the last entry by name, regardless of concurrent writes.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { LIST_PAGE_MAX } from '../../common/domain/limits.ts';
-import { behindPrefix, compareNames } from '../../common/domain/name-order.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { getPrefixUpperBound, compareNames } from '../../common/domain/name-order.ts';
 import type { ListedObject, ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { KEY_END, VERSION_PREFIX } from '../documents/reserved-names.ts';
 import { isAttributeName } from './attributes.ts';
-import { clockOf, idOf, isMarker, NULL_VERSION, versionIdOf } from './versions.ts';
+import { getVersionHlc, formatVersionId, isDeleteMarker, NULL_VERSION, getVersionId } from './versions.ts';
 
 export interface ListedKey {
   readonly key: string;
@@ -17,14 +17,14 @@ export interface ListedKey {
 }
 
 /** The last entry of a page: a key, or a common prefix (`group`). */
-export type ListPlace =
+export type ListPosition =
   { readonly kind: 'key'; readonly text: string } | { readonly kind: 'group'; readonly text: string };
 
 export interface KeysPage {
   readonly objects: readonly ListedKey[];
   readonly commonPrefixes: readonly string[];
   /** Null on the last page. */
-  readonly next: ListPlace | null;
+  readonly next: ListPosition | null;
 }
 
 export interface KeysRequest {
@@ -33,7 +33,7 @@ export interface KeysRequest {
   readonly delimiter: string | null;
   readonly limit: number;
   /** Exclusive start position. */
-  readonly after: ListPlace | null;
+  readonly after: ListPosition | null;
 }
 
 type List = (request: ListRequest) => Promise<ListOutcome>;
@@ -67,7 +67,7 @@ export async function listKeys(list: List, request: KeysRequest): Promise<KeysPa
   if (limit === 0 || from === undefined) return { objects: [], commonPrefixes: [], next: null };
   let cursor: string | null = null;
   do {
-    const pageLimit = Math.min(limit + 1 - items.length, LIST_PAGE_MAX);
+    const pageLimit = Math.min(limit + 1 - items.length, MAX_LIST_PAGE_SIZE);
     const page = await list({ prefix: start + prefix, delimiter, limit: pageLimit, cursor, from, records: 'all' });
     if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
     const found = [
@@ -96,7 +96,7 @@ export async function listKeys(list: List, request: KeysRequest): Promise<KeysPa
 export function resolveMarker(
   marker: string,
   { prefix, delimiter }: Pick<KeysRequest, 'prefix' | 'delimiter'>,
-): ListPlace {
+): ListPosition {
   const at = delimiter === null || !marker.startsWith(prefix) ? -1 : marker.indexOf(delimiter, prefix.length);
   return at < 0
     ? { kind: 'key', text: marker }
@@ -107,14 +107,14 @@ function getItemKey(item: ListedKey | string): string {
   return typeof item === 'string' ? item : item.key;
 }
 
-function toPosition(item: ListedKey | string): ListPlace {
+function toPosition(item: ListedKey | string): ListPosition {
   return typeof item === 'string' ? { kind: 'group', text: item } : { kind: 'key', text: item.key };
 }
 
 /** Returns the start position that follows an entry, or undefined if no name can follow it. */
-function positionAfter(start: string, { kind, text }: ListPlace): From | undefined {
+function positionAfter(start: string, { kind, text }: ListPosition): From | undefined {
   if (kind === 'key') return { name: start + text, isInclusive: false };
-  const next = behindPrefix(start + text);
+  const next = getPrefixUpperBound(start + text);
   return next === null ? undefined : { name: next, isInclusive: true };
 }
 
@@ -151,7 +151,7 @@ export async function listVersions(
   const commonPrefixes: string[] = [];
   const finalPage: VersionsPage = { versions, commonPrefixes, next: null };
   if (limit === 0) return finalPage;
-  const pageLimit = Math.min(limit + 1, LIST_PAGE_MAX);
+  const pageLimit = Math.min(limit + 1, MAX_LIST_PAGE_SIZE);
   const current = new KeyScanner(registers, { start: `${bucket}/`, prefix, keyEnd: null, pageLimit });
   const noncurrent = new KeyScanner(registers, {
     start: `${VERSION_PREFIX}${bucket}/`,
@@ -163,7 +163,11 @@ export async function listVersions(
   if (after !== null) {
     const position = resolveMarker(after.key, { prefix, delimiter });
     const next =
-      position.kind === 'group' ? behindPrefix(position.text) : resumed === null ? `${after.key}\x01` : after.key;
+      position.kind === 'group'
+        ? getPrefixUpperBound(position.text)
+        : resumed === null
+          ? `${after.key}\x01`
+          : after.key;
     if (next === null) return finalPage;
     current.skipTo(next);
     noncurrent.skipTo(next);
@@ -186,7 +190,7 @@ export async function listVersions(
     // A deleted null version has no position to resume from. Like MinIO, list the key again rather than omit its older
     // versions.
     if (!isResumed && resumed?.versionId === NULL_VERSION && item?.key !== resumed.key) {
-      const keyStart = { key: resumed.key, versionId: idOf(Number.MAX_SAFE_INTEGER) };
+      const keyStart = { key: resumed.key, versionId: formatVersionId(Number.MAX_SAFE_INTEGER) };
       return await listVersions(registers, { bucket, prefix, delimiter, limit, after: keyStart });
     }
     if (item === null) return finalPage;
@@ -194,13 +198,13 @@ export async function listVersions(
     const at = delimiter === null ? -1 : key.indexOf(delimiter, prefix.length);
     const commonPrefix = at < 0 || delimiter === null ? null : key.slice(0, at + delimiter.length);
     if (versions.length + commonPrefixes.length === limit) {
-      const isDuplicate = commonPrefix === null && currentKey === key && seenIds.has(versionIdOf(record));
+      const isDuplicate = commonPrefix === null && currentKey === key && seenIds.has(getVersionId(record));
       if (!isDuplicate) return { versions, commonPrefixes, next: last };
     }
     if (commonPrefix !== null) {
       commonPrefixes.push(commonPrefix);
       last = { key: commonPrefix, versionId: null };
-      const next = behindPrefix(commonPrefix);
+      const next = getPrefixUpperBound(commonPrefix);
       if (next === null) return finalPage;
       current.skipTo(next);
       noncurrent.skipTo(next);
@@ -210,22 +214,22 @@ export async function listVersions(
     const isFirst = currentKey !== key;
     if (isFirst) {
       seenIds = new Set();
-      newestClock = clockOf(record);
+      newestClock = getVersionHlc(record);
     }
     currentKey = key;
-    const versionId = versionIdOf(record);
+    const versionId = getVersionId(record);
     // The version is stored as both current and noncurrent, for example after a crash.
     if (seenIds.has(versionId)) continue;
     // Written after the current version was read; it would be listed out of order.
-    if (clockOf(record) > newestClock) continue;
+    if (getVersionHlc(record) > newestClock) continue;
     seenIds.add(versionId);
     if (!isResumed && resumed?.key === key) {
       const { versionId: markerId } = resumed;
       isResumed = versionId === markerId;
       // The marker's version may have been deleted, but IDs are timestamps and can still be compared.
-      if (isResumed || markerId === NULL_VERSION || idOf(clockOf(record)) > (markerId ?? '')) continue;
+      if (isResumed || markerId === NULL_VERSION || formatVersionId(getVersionHlc(record)) > (markerId ?? '')) continue;
     }
-    versions.push({ key, versionId, isLatest: isFirst, isMarker: isMarker(record), record });
+    versions.push({ key, versionId, isLatest: isFirst, isMarker: isDeleteMarker(record), record });
     last = { key, versionId };
   }
 }

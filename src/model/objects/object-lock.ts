@@ -1,6 +1,6 @@
 /** Object Lock: retention and legal holds. Source: [S3] "Locking objects with Object Lock". */
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { attributeOf, type Attributes } from './attributes.ts';
+import { getAttribute, type Attributes } from './attributes.ts';
 import type { Bucket, RetentionMode } from './bucket.ts';
 import { DAY_MS } from './lifecycle-rules.ts';
 
@@ -12,14 +12,14 @@ export interface Retention {
 
 const YEAR_DAYS = 365;
 
-export function retentionOf(record: Pick<LiveRecord, 'meta'>): Retention | null {
-  const mode = attributeOf(record, 'retention-mode');
-  const until = attributeOf(record, 'retain-until');
+export function getRetention(record: Pick<LiveRecord, 'meta'>): Retention | null {
+  const mode = getAttribute(record, 'retention-mode');
+  const until = getAttribute(record, 'retain-until');
   return mode === null || until === null ? null : { mode: mode as RetentionMode, untilMs: Number(until) };
 }
 
 export function hasLegalHold(record: LiveRecord): boolean {
-  return attributeOf(record, 'legal-hold') === 'ON';
+  return getAttribute(record, 'legal-hold') === 'ON';
 }
 
 /**
@@ -29,7 +29,7 @@ export function hasLegalHold(record: LiveRecord): boolean {
  */
 export function isLocked(record: LiveRecord, nowMs: number, isBypassed: boolean): boolean {
   if (hasLegalHold(record)) return true;
-  const retention = retentionOf(record);
+  const retention = getRetention(record);
   return retention !== null && retention.untilMs > nowMs && !(isBypassed && retention.mode === 'GOVERNANCE');
 }
 

@@ -8,7 +8,7 @@
 import { hash } from 'node:crypto';
 import pMap from 'p-map';
 import { parseBallot, type Ballot } from '../../common/domain/ballot.ts';
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalogue.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type {
   BodyReader,
   ByteRange,
@@ -31,50 +31,58 @@ import { parseCursor } from '../../common/domain/list-cursor.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import type { Permit } from '../access/decision.ts';
+import type { Authorization } from '../access/decision.ts';
 import { FIRST_CLIENT_NAME } from '../documents/reserved-names.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { fingerprintOf, isConditionMet } from '../../kv/register/proposal.ts';
+import { computeWriteFingerprint, isConditionMet } from '../../kv/register/proposal.ts';
 import {
-  amendedMeta,
-  attributeOf,
-  attributesMeta,
-  checkHead,
+  withAttributes,
+  getAttribute,
+  encodeAttributes,
+  checkMetadataSize,
   modifiedMs,
-  sizeOf,
+  getObjectSize,
   type Attributes,
 } from './attributes.ts';
 import { splitName, type Bucket } from './bucket.ts';
 import {
-  decrypted,
-  decryptedBytes,
-  encrypted,
-  encryptedBytes,
-  encryptionOf,
+  decryptReader,
+  decryptBytes,
+  encryptSource,
+  encryptBytes,
+  getEncryption,
   newCipher,
-  openKey,
-  type ServiceKey,
+  unwrapDataKey,
+  type ServerManagedKey,
   type BodyCipher,
   type CustomerKey,
-  type Sealer,
+  type KeyWrapper,
 } from './encryption.ts';
 import type { Buckets } from './buckets.ts';
-import { accessText } from './gatekeeper.ts';
+import { snapshotAccess } from './authorizer.ts';
 import { listWithoutUserMeta } from './listing.ts';
-import { defaultRetention, isLocked, retentionOf } from './object-lock.ts';
-import { partName, type PartsLists } from './parts.ts';
+import { defaultRetention, isLocked, getRetention } from './object-lock.ts';
+import { partName, type ManifestStore } from './manifests.ts';
 import type { Quotas } from './quotas.ts';
-import { clockOf, findFiled, idOf, isMarker, NULL_VERSION, versionIdOf, versionName } from './versions.ts';
+import {
+  getVersionHlc,
+  findNoncurrent,
+  formatVersionId,
+  isDeleteMarker,
+  NULL_VERSION,
+  getVersionId,
+  versionName,
+} from './versions.ts';
 
 export interface ObjectsDeps {
   readonly registers: ObjectService;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
-  readonly parts: PartsLists;
+  readonly parts: ManifestStore;
   readonly clock: Clock;
   readonly random: Random;
-  readonly sealer: Sealer;
+  readonly keyWrapper: KeyWrapper;
   readonly rules: Rules;
   /** Called with the manifest ID when a multipart object is deleted or replaced. */
   readonly onPartsUnused: (id: string) => void;
@@ -112,7 +120,7 @@ export type StreamObject = Omit<PutStreamRequest, 'name' | 'onReplace'> & { read
 export type DeleteObject = Omit<DeleteRequest, 'name' | 'onReplace'>;
 
 /** `customerKey` is required for an SSE-C object. */
-export type WantedObject = Omit<GetRequest, 'name'> & { readonly customerKey?: CustomerKey | null };
+export type ReadObjectOptions = Omit<GetRequest, 'name'> & { readonly customerKey?: CustomerKey | null };
 
 /** `versionId` is the ID of the new version, if versioning is enabled. */
 export type ObjectPutOutcome = PutOutcome & { readonly versionId?: string };
@@ -161,23 +169,25 @@ export class Objects {
   }
 
   /** Reads the current version, or the version with `versionId`. */
-  async get(authz: Permit, options: WantedObject, versionId: string | null = null): Promise<ReadOutcome> {
+  async get(authz: Authorization, options: ReadObjectOptions, versionId: string | null = null): Promise<ReadOutcome> {
     const outcome = await this.#readAuthorized(authz, options, versionId);
     if (outcome.kind === 'unavailable') return outcome;
     if (outcome.kind === 'absent') return { kind: 'absent', marker: null };
-    return isMarker(outcome.record)
+    return isDeleteMarker(outcome.record)
       ? { kind: 'absent', marker: outcome.record }
       : await this.#openObject(authz, outcome, options.customerKey ?? null);
   }
 
   /** Returns object metadata only. Does not require the SSE-C key. */
-  async find(authz: Permit, versionId: string | null): Promise<ReadOutcome> {
+  async find(authz: Authorization, versionId: string | null): Promise<ReadOutcome> {
     const options = { consistency: 'linearizable', wantBody: false } as const;
     const outcome = await this.#readAuthorized(authz, options, versionId);
     if (outcome.kind === 'unavailable') return outcome;
     if (outcome.kind === 'absent') return { kind: 'absent', marker: null };
     const { record } = outcome;
-    return isMarker(record) ? { kind: 'absent', marker: record } : { ...outcome, size: sizeOf(record), sha256: null };
+    return isDeleteMarker(record)
+      ? { kind: 'absent', marker: record }
+      : { ...outcome, size: getObjectSize(record), sha256: null };
   }
 
   /** Lists one page of objects, omitting reserved names and delete markers. */
@@ -200,7 +210,7 @@ export class Objects {
     const objects = page.objects.flatMap((object) => {
       if (isReservedName(object.name)) return [];
       if (object.record === undefined) return [object];
-      return isMarker(object.record) ? [] : [{ ...object, size: sizeOf(object.record) }];
+      return isDeleteMarker(object.record) ? [] : [{ ...object, size: getObjectSize(object.record) }];
     });
     return { ...page, objects, commonPrefixes };
   }
@@ -232,23 +242,23 @@ export class Objects {
     return false;
   }
 
-  /** Writes an object of up to INLINE_BODY_BYTES_MAX bytes. */
-  async put(authz: Permit, plain: WriteObject): Promise<ObjectPutOutcome> {
-    checkHead(plain);
+  /** Writes an object of up to MAX_INLINE_BODY_BYTES bytes. */
+  async put(authz: Authorization, plain: WriteObject): Promise<ObjectPutOutcome> {
+    checkMetadataSize(plain);
     const request = withEncryptedBody(plain);
     const bucket = await this.#findBucket(authz);
     if (bucket === 'gone') return NO_BUCKET;
     const defaultKey = plain.cipher === undefined ? (bucket?.encryption ?? null) : null;
     if (defaultKey !== null) return await this.#putEncrypted(authz, defaultKey, plain);
     // A multipart upload keeps the encryption that it was created with.
-    if (attributeOf(plain, 'parts') === null && lacksDefaultEncryption(plain, bucket)) return ENCRYPTION_ENABLED;
+    if (getAttribute(plain, 'parts') === null && lacksDefaultEncryption(plain, bucket)) return ENCRYPTION_ENABLED;
     const quota = bucket?.quota ?? null;
     if (bucket === null || quota === null) return await this.#put(authz, bucket, request);
     const amount = { bytes: request.body.length, objects: 1 };
-    return await this.#deps.quotas.within(bucket, quota, amount, () => this.#put(authz, bucket, request));
+    return await this.#deps.quotas.withReservation(bucket, quota, amount, () => this.#put(authz, bucket, request));
   }
 
-  async #put(authz: Permit, bucket: Bucket | null, request: WriteObject): Promise<ObjectPutOutcome> {
+  async #put(authz: Authorization, bucket: Bucket | null, request: WriteObject): Promise<ObjectPutOutcome> {
     if (bucket !== null && bucket.versioning !== 'off') return await this.#putVersion(authz, bucket, request);
     const { onReplace, release, rejection } = this.#guardUnversionedWrite(authz);
     const outcome = await this.#deps.registers.put({ ...request, name: authz.name, onReplace });
@@ -256,8 +266,8 @@ export class Objects {
   }
 
   /** Writes an object of any size from a stream. */
-  async putStream(authz: Permit, request: StreamObject): Promise<ObjectPutOutcome> {
-    checkHead(request);
+  async putStream(authz: Authorization, request: StreamObject): Promise<ObjectPutOutcome> {
+    checkMetadataSize(request);
     const bucket = await this.#findBucket(authz);
     if (bucket === 'gone') return NO_BUCKET;
     const defaultKey = request.cipher === undefined ? (bucket?.encryption ?? null) : null;
@@ -265,19 +275,19 @@ export class Objects {
     const quota = bucket?.quota ?? null;
     if (bucket === null || quota === null) return await this.#putStream(authz, bucket, request);
     const write = (limited: StreamObject): Promise<ObjectPutOutcome> => this.#putStream(authz, bucket, limited);
-    return await this.#deps.quotas.stream(bucket, quota, request, 1, write);
+    return await this.#deps.quotas.withStreamReservation(bucket, quota, request, 1, write);
   }
 
-  async #putStream(authz: Permit, bucket: Bucket | null, request: StreamObject): Promise<ObjectPutOutcome> {
+  async #putStream(authz: Authorization, bucket: Bucket | null, request: StreamObject): Promise<ObjectPutOutcome> {
     if (bucket !== null && bucket.versioning !== 'off') return await this.#putAsPart(authz, bucket, request);
     const { onReplace, release, rejection } = this.#guardUnversionedWrite(authz);
-    const encryptedRequest = withSealedSource(this.#recheckBucketAfterBody(authz, request), null);
+    const encryptedRequest = withEncryptedSource(this.#recheckBucketAfterBody(authz, request), null);
     const outcome = await this.#deps.registers.putStream({ ...encryptedRequest, name: authz.name, onReplace });
     return (await rejection(outcome)) ?? (await this.#rollBackIfBucketDeleted(authz, bucket, outcome, release));
   }
 
   /** A body can take hours to arrive. Rejects an unversioned write if its bucket's settings no longer allow it. */
-  #recheckBucketAfterBody(authz: Permit, request: StreamObject): StreamObject {
+  #recheckBucketAfterBody(authz: Authorization, request: StreamObject): StreamObject {
     const { source, verify } = request;
     let rejection: ReturnType<StreamObject['verify']> = null;
     const next = async (): Promise<Buffer | null> => {
@@ -292,7 +302,7 @@ export class Objects {
     };
   }
 
-  async #recheckBucket(authz: Permit, request: StreamObject): Promise<ReturnType<StreamObject['verify']>> {
+  async #recheckBucket(authz: Authorization, request: StreamObject): Promise<ReturnType<StreamObject['verify']>> {
     if (authz.bucket === null)
       return (await this.#deps.buckets.find(splitName(authz.name)?.bucket ?? '')) === null ? null : BUCKET_CREATED;
     const bucket = await this.#findBucket(authz);
@@ -304,7 +314,7 @@ export class Objects {
   /**
    * Applies default encryption transparently: the returned digest and the idempotency fingerprint cover the plaintext.
    */
-  async #putEncrypted(authz: Permit, key: ServiceKey, plain: WriteObject): Promise<ObjectPutOutcome> {
+  async #putEncrypted(authz: Authorization, key: ServerManagedKey, plain: WriteObject): Promise<ObjectPutOutcome> {
     const cipher = await this.newCipher(authz, key);
     const sha256 = plain.sha256 ?? hash('sha256', plain.body, 'hex');
     const fingerprint = putFingerprint({ ...plain, sha256 });
@@ -315,7 +325,7 @@ export class Objects {
    * Like `#putEncrypted`, but the fingerprint cannot cover the body, so reuse of an operation ID with another body goes
    * undetected.
    */
-  async #streamEncrypted(authz: Permit, key: ServiceKey, plain: StreamObject): Promise<ObjectPutOutcome> {
+  async #streamEncrypted(authz: Authorization, key: ServerManagedKey, plain: StreamObject): Promise<ObjectPutOutcome> {
     const cipher = await this.newCipher(authz, key);
     const fingerprint = putFingerprint({ ...plain, body: EMPTY_BODY });
     let sha256 = '';
@@ -327,7 +337,7 @@ export class Objects {
   }
 
   /** Deletes an object. In a versioned bucket, creates a delete marker instead. */
-  async delete(authz: Permit, request: DeleteObject): Promise<ObjectDeleteOutcome> {
+  async delete(authz: Authorization, request: DeleteObject): Promise<ObjectDeleteOutcome> {
     const bucket = await this.#findBucket(authz);
     if (bucket === 'gone') return NO_BUCKET;
     if (bucket === null || bucket.versioning === 'off') {
@@ -336,8 +346,8 @@ export class Objects {
       if (outcome.kind === 'deleted') release();
       return (await rejection(outcome)) ?? outcome;
     }
-    const marker = { body: EMPTY_BODY, contentType: '', meta: attributesMeta({ deleted: 'marker' }) };
-    const fingerprint = fingerprintOf({ kind: 'delete', condition: request.condition });
+    const marker = { body: EMPTY_BODY, contentType: '', meta: encodeAttributes({ deleted: 'marker' }) };
+    const fingerprint = computeWriteFingerprint({ kind: 'delete', condition: request.condition });
     let wasPresent = false;
     const outcome = await this.#putVersion(authz, bucket, { ...request, ...marker, fingerprint }, (existing) => {
       wasPresent = existing !== null;
@@ -359,7 +369,7 @@ export class Objects {
    * @see docs/internals/protocol.md#r20
    */
   async deleteVersion(
-    authz: Permit,
+    authz: Authorization,
     versionId: string,
     mayDelete: MayDelete,
     condition: WriteCondition = { kind: 'none' },
@@ -374,7 +384,7 @@ export class Objects {
   }
 
   async #deleteVersion(
-    authz: Permit,
+    authz: Authorization,
     isVersioned: boolean,
     versionId: string,
     mayDelete: MayDelete,
@@ -385,12 +395,12 @@ export class Objects {
     let flagged: LiveRecord | null = null;
     for (let i = 0; i < MAX_ATTEMPTS; i++) {
       const current = await this.#read(authz.name);
-      const isCurrent = current !== null && versionIdOf(current.record) === versionId;
+      const isCurrent = current !== null && getVersionId(current.record) === versionId;
       const noncurrentName = isCurrent ? null : await this.#findNoncurrentName(authz, versionId);
       const found = isCurrent ? current : noncurrentName === null ? null : await this.#read(noncurrentName);
       // The ID "null" may belong to a newer version by now.
-      if (found === null || (flagged !== null && clockOf(found.record) !== clockOf(flagged)))
-        return { kind: 'deleted', wasMarker: flagged !== null && isMarker(flagged) };
+      if (found === null || (flagged !== null && getVersionHlc(found.record) !== getVersionHlc(flagged)))
+        return { kind: 'deleted', wasMarker: flagged !== null && isDeleteMarker(flagged) };
       const { record } = found;
       if (!isDeleting(record)) {
         if (!isConditionMet(condition, record)) return { kind: 'precondition-failed', current: record.version };
@@ -412,8 +422,8 @@ export class Objects {
       }
       this.#releaseVersion(authz.bucket, record);
       // A crash may have left a noncurrent duplicate, whose name cannot be derived from the ID "null".
-      if (versionId === NULL_VERSION) await this.#dropNullVersions(authz, clockOf(record));
-      return { kind: 'deleted', wasMarker: isMarker(record) };
+      if (versionId === NULL_VERSION) await this.#dropNullVersions(authz, getVersionHlc(record));
+      return { kind: 'deleted', wasMarker: isDeleteMarker(record) };
     }
     throw contentionError();
   }
@@ -424,8 +434,8 @@ export class Objects {
    * @param change - May throw, and may be called several times.
    * @returns The previous record, or null if the version does not exist or is a delete marker.
    */
-  async amend(
-    authz: Permit,
+  async updateAttributes(
+    authz: Authorization,
     versionId: string | null,
     change: (record: LiveRecord) => Attributes,
   ): Promise<LiveRecord | null> {
@@ -433,15 +443,15 @@ export class Objects {
     for (let i = 0; i < MAX_ATTEMPTS; i++) {
       const current = await this.#read(authz.name);
       if (current !== null && (await this.#finishPendingDelete(authz, current.record))) continue;
-      const isCurrent = versionId === null || (current !== null && versionIdOf(current.record) === versionId);
+      const isCurrent = versionId === null || (current !== null && getVersionId(current.record) === versionId);
       const name = isCurrent ? authz.name : await this.#findNoncurrentName(authz, versionId);
       const found = isCurrent || name === null ? current : await this.#read(name);
-      if (name === null || found === null || isMarker(found.record)) return null;
+      if (name === null || found === null || isDeleteMarker(found.record)) return null;
       const { record } = found;
       if (!isStillAuthorized(authz, record)) throw new DhtError(ACCESS_CHANGED.code, ACCESS_CHANGED.detail);
       const changed = change(record);
       // Internal attributes are exempt from the limit, or a version close to it could not be deleted.
-      checkHead({ contentType: record.contentType, meta: amendedMeta(record, changed) });
+      checkMetadataSize({ contentType: record.contentType, meta: withAttributes(record, changed) });
       if (name !== authz.name && !(await this.#confirmNoncurrent(authz, record))) continue;
       if (await this.#updateRecord(name, record, changed)) return record;
     }
@@ -449,7 +459,7 @@ export class Objects {
   }
 
   /** Completes a pending deletion of the current version. Returns false if none is pending. */
-  async #finishPendingDelete(authz: Permit, current: LiveRecord): Promise<boolean> {
+  async #finishPendingDelete(authz: Authorization, current: LiveRecord): Promise<boolean> {
     if (!isDeleting(current)) return false;
     if (await this.#promotePrevious(authz, current)) this.#releaseVersion(authz.bucket, current);
     return true;
@@ -458,15 +468,15 @@ export class Objects {
   /** Returns false if the record changed concurrently. */
   async #updateRecord(name: string, record: LiveRecord, attributes: Attributes): Promise<boolean> {
     const { contentType } = record;
-    const meta = amendedMeta(record, { ...identityAttributes(record), ...attributes });
-    const outcome = await this.#deps.registers.amend({ name, current: record, contentType, meta, opId: null });
+    const meta = withAttributes(record, { ...identityAttributes(record), ...attributes });
+    const outcome = await this.#deps.registers.updateMetadata({ name, current: record, contentType, meta, opId: null });
     if (outcome.kind !== 'stored' && outcome.kind !== 'precondition-failed') throw toDhtError(outcome);
     return outcome.kind === 'stored';
   }
 
   /** Rechecks access, because the object may have been overwritten since authorization. */
   async #readAuthorized(
-    authz: Permit,
+    authz: Authorization,
     options: Omit<GetRequest, 'name'>,
     versionId: string | null,
   ): Promise<GetOutcome> {
@@ -474,16 +484,16 @@ export class Objects {
     const current = await this.#deps.registers.get({ name: authz.name, consistency, wantBody });
     const outcome = versionId === null ? current : await this.#readVersion(authz, options, versionId, current);
     if (outcome.kind !== 'found' || isStillAuthorized(authz, outcome.record)) return outcome;
-    return authz.seen === null ? { kind: 'absent' } : { kind: 'unavailable', ...ACCESS_CHANGED };
+    return authz.objectSnapshot === null ? { kind: 'absent' } : { kind: 'unavailable', ...ACCESS_CHANGED };
   }
 
   async #readVersion(
-    authz: Permit,
+    authz: Authorization,
     { consistency, wantBody }: Omit<GetRequest, 'name'>,
     versionId: string,
     current: GetOutcome,
   ): Promise<GetOutcome> {
-    const isMatch = current.kind === 'found' && versionIdOf(current.record) === versionId;
+    const isMatch = current.kind === 'found' && getVersionId(current.record) === versionId;
     if (isMatch || current.kind === 'unavailable') return current;
     const noncurrentName = await this.#findNoncurrentName(authz, versionId);
     return noncurrentName === null
@@ -491,18 +501,18 @@ export class Objects {
       : await this.#deps.registers.get({ name: noncurrentName, consistency, wantBody });
   }
 
-  async #openObject(authz: Permit, outcome: Found, customerKey: CustomerKey | null): Promise<ReadOutcome> {
+  async #openObject(authz: Authorization, outcome: Found, customerKey: CustomerKey | null): Promise<ReadOutcome> {
     const { record, body, open, isStalePossible } = outcome;
-    const needsCipher = customerKey !== null || attributeOf(record, 'encryption') !== null;
-    const cipher = needsCipher ? await this.cipherOf(authz, record, customerKey).catch(unavailable) : null;
+    const needsCipher = customerKey !== null || getAttribute(record, 'encryption') !== null;
+    const cipher = needsCipher ? await this.resolveCipher(authz, record, customerKey).catch(unavailable) : null;
     if (cipher !== null && 'kind' in cipher) return cipher;
-    const id = record.body.size === 0 ? attributeOf(record, 'parts') : null;
+    const id = record.body.size === 0 ? getAttribute(record, 'parts') : null;
     if (id === null) {
       const { size, sha256 } = record.body;
       const plain = { kind: 'found', record, size, sha256, body, open, isStalePossible } as const;
       if (cipher === null) return plain;
-      const openDecrypted = (range: ByteRange): BodyReader => decrypted(open(range), range, cipher, null);
-      return { ...plain, sha256: null, body: body === null ? null : decryptedBytes(body, cipher), open: openDecrypted };
+      const openDecrypted = (range: ByteRange): BodyReader => decryptReader(open(range), range, cipher, null);
+      return { ...plain, sha256: null, body: body === null ? null : decryptBytes(body, cipher), open: openDecrypted };
     }
     const { parts } = this.#deps;
     const manifest = await parts.read(id).catch((error: unknown) => unavailable(error));
@@ -515,7 +525,15 @@ export class Objects {
         }
       );
     const openParts = (range: ByteRange): BodyReader => parts.open(id, range, cipher);
-    return { kind: 'found', record, size: sizeOf(record), sha256: null, body: null, open: openParts, isStalePossible };
+    return {
+      kind: 'found',
+      record,
+      size: getObjectSize(record),
+      sha256: null,
+      body: null,
+      open: openParts,
+      isStalePossible,
+    };
   }
 
   /**
@@ -523,17 +541,17 @@ export class Objects {
    *
    * @throws DhtError DHT_ERR_REQUEST_INVALID if the SSE-C key is missing, wrong or not applicable.
    */
-  async cipherOf(
-    authz: Permit,
+  async resolveCipher(
+    authz: Authorization,
     record: Pick<LiveRecord, 'meta'>,
     customerKey: CustomerKey | null,
   ): Promise<BodyCipher | null> {
-    const encryption = encryptionOf(record);
+    const encryption = getEncryption(record);
     if (customerKey !== null && (encryption?.customerMd5 ?? null) === null)
       throw new DhtError('DHT_ERR_REQUEST_INVALID', 'The SSE-C parameters are not applicable to this object.');
     if (encryption === null) return null;
     const { customerMd5, sealedKey } = encryption;
-    if (sealedKey !== null) return openKey(sealedKey, encryption, this.#deps.sealer, authz.name);
+    if (sealedKey !== null) return unwrapDataKey(sealedKey, encryption, this.#deps.keyWrapper, authz.name);
     if (customerKey !== null && customerKey.md5 === customerMd5) return { key: customerKey.key, encryption };
     throw new DhtError(
       'DHT_ERR_REQUEST_INVALID',
@@ -541,8 +559,8 @@ export class Objects {
     );
   }
 
-  newCipher(authz: Permit, keySource: CustomerKey | ServiceKey): Promise<BodyCipher> {
-    return newCipher(keySource, this.#deps.sealer, this.#deps.random, authz.name);
+  newCipher(authz: Authorization, keySource: CustomerKey | ServerManagedKey): Promise<BodyCipher> {
+    return newCipher(keySource, this.#deps.keyWrapper, this.#deps.random, authz.name);
   }
 
   /**
@@ -557,14 +575,14 @@ export class Objects {
   }
 
   /** Returns the register name for a noncurrent version, or null if there cannot be one. */
-  async #findNoncurrentName({ bucket, key }: Permit, versionId: string): Promise<string | null> {
+  async #findNoncurrentName({ bucket, key }: Authorization, versionId: string): Promise<string | null> {
     if (bucket === null || key === null) return null;
     if (versionId !== NULL_VERSION) return versionName(bucket, key, parseInt(versionId, 16));
-    return (await findFiled(this.#deps.registers, bucket, key, isNull))?.name ?? null;
+    return (await findNoncurrent(this.#deps.registers, bucket, key, isNull))?.name ?? null;
   }
 
   /** Returns null for a /v1 name outside any bucket, and "gone" if the authorized bucket was deleted or re-created. */
-  async #findBucket({ bucket: name, bucketCreatedMs }: Permit): Promise<Bucket | 'gone' | null> {
+  async #findBucket({ bucket: name, bucketCreatedMs }: Authorization): Promise<Bucket | 'gone' | null> {
     if (name === null) return null;
     const bucket = await this.#deps.buckets.find(name);
     if (bucket === null) return 'gone';
@@ -573,17 +591,17 @@ export class Objects {
 
   /** @param onCurrent - Called with the current version, or null, before it is replaced. */
   async #putVersion(
-    authz: Permit,
+    authz: Authorization,
     bucket: Bucket,
     request: WriteObject,
     onCurrent: (existing: LiveRecord | null) => void = () => undefined,
   ): Promise<ObjectPutOutcome> {
     const { registers, rules } = this.#deps;
     const isEnabled = bucket.versioning === 'enabled';
-    const skipsDefaultRetention = isMarker(request) || retentionOf(request) !== null;
+    const skipsDefaultRetention = isDeleteMarker(request) || getRetention(request) !== null;
     const meta: Meta = [
       ...request.meta,
-      ...attributesMeta({
+      ...encodeAttributes({
         ...(skipsDefaultRetention ? {} : defaultRetention(bucket, this.#deps.clock.wallNow())),
         versioned: isEnabled ? 'yes' : null,
       }),
@@ -593,7 +611,7 @@ export class Objects {
     for (let i = 0; i < MAX_ATTEMPTS; i++) {
       const existing = await this.#read(authz.name);
       if (existing !== null && (await this.#finishPendingDelete(authz, existing.record))) continue;
-      const live = existing === null || isMarker(existing.record) ? null : existing.record;
+      const live = existing === null || isDeleteMarker(existing.record) ? null : existing.record;
       // A predicate condition receives delete markers; other conditions treat them as a missing object.
       const isAuthorized = mayReplace(authz, live);
       const isMet =
@@ -605,7 +623,7 @@ export class Objects {
       // A retry may have been applied already, in which case its own version fails the condition.
       if (!isMet && request.opId === null) return failure;
       onCurrent(live);
-      const keepsExisting = existing !== null && (isEnabled || versionIdOf(existing.record) !== NULL_VERSION);
+      const keepsExisting = existing !== null && (isEnabled || getVersionId(existing.record) !== NULL_VERSION);
       // Object Lock requires versioning, so a locked null version means that `bucket` is stale.
       if (isMet && !keepsExisting && existing !== null && this.#isLocked(existing.record)) return VERSIONING_CHANGED;
       if (isMet && keepsExisting && rules.versionFiledFirst) await this.#archiveVersion(authz, existing);
@@ -625,24 +643,24 @@ export class Objects {
       const confirmed = await this.#rollBackIfBucketDeleted(authz, bucket, outcome, () => undefined);
       if (confirmed.kind !== 'stored') return confirmed;
       const ballot = isEnabled ? parseBallot(confirmed.receipt.version) : null;
-      return ballot === null ? confirmed : { ...confirmed, versionId: idOf(ballot.hlc) };
+      return ballot === null ? confirmed : { ...confirmed, versionId: formatVersionId(ballot.hlc) };
     }
     return notApplied('DHT_ERR_OVERLOADED', 'too many concurrent writes to the object');
   }
 
   /** Stores the body as a single part, so that the version can later become noncurrent without copying data. */
-  async #putAsPart(authz: Permit, bucket: Bucket, request: StreamObject): Promise<ObjectPutOutcome> {
+  async #putAsPart(authz: Authorization, bucket: Bucket, request: StreamObject): Promise<ObjectPutOutcome> {
     const { registers, parts, random, clock, onPartsUnused } = this.#deps;
     const id = random.hex(16);
     const part = { number: 1, unique: '0' };
     let bodyMeta: Meta = [];
     const stored = await registers.putStream({
-      ...withSealedSource({ ...request, meta: [] }, part.unique),
+      ...withEncryptedSource({ ...request, meta: [] }, part.unique),
       name: partName(id, part),
       condition: { kind: 'none' },
       opId: null,
-      metaOfBody: () => {
-        bodyMeta = request.metaOfBody?.() ?? [];
+      deriveMeta: () => {
+        bodyMeta = request.deriveMeta?.() ?? [];
         return [];
       },
     });
@@ -654,10 +672,10 @@ export class Objects {
       return stored.kind === 'unknown' ? notApplied('DHT_ERR_NO_QUORUM', stored.detail) : stored;
     }
     const { size, sha256 } = stored.receipt;
-    const etag = attributeOf({ meta: bodyMeta }, 'etag') ?? '';
+    const etag = getAttribute({ meta: bodyMeta }, 'etag') ?? '';
     await parts.decide(id, { ...manifest, state: 'complete', parts: [{ ...part, size, etag, checksum: null }] });
     const encryption = encodeEncryption(request.cipher);
-    const meta = [...request.meta, ...bodyMeta, ...attributesMeta({ parts: id, size: String(size), encryption })];
+    const meta = [...request.meta, ...bodyMeta, ...encodeAttributes({ parts: id, size: String(size), encryption })];
     const fingerprint =
       request.fingerprint ??
       putFingerprint({ ...request, meta: [...request.meta, ...bodyMeta], body: EMPTY_BODY, sha256 });
@@ -675,14 +693,14 @@ export class Objects {
   }
 
   /** Copies the version to its noncurrent register, unless that is already up to date or holds a tombstone. */
-  async #archiveVersion({ bucket, key }: Permit, { record, body, open }: Found): Promise<void> {
+  async #archiveVersion({ bucket, key }: Authorization, { record, body, open }: Found): Promise<void> {
     const { registers } = this.#deps;
     const request = {
-      name: versionName(bucket ?? '', key ?? '', clockOf(record)),
+      name: versionName(bucket ?? '', key ?? '', getVersionHlc(record)),
       contentType: record.contentType,
-      meta: amendedMeta(record, {
+      meta: withAttributes(record, {
         ...identityAttributes(record),
-        version: versionIdOf(record),
+        version: getVersionId(record),
         filed: String(record.version.hlc),
       }),
       condition: ifNoncurrentIsStale(record),
@@ -714,8 +732,8 @@ export class Objects {
    */
   async #tombstoneNoncurrent(bucket: string, key: string, current: LiveRecord): Promise<void> {
     const { registers, rules } = this.#deps;
-    const name = versionName(bucket, key, clockOf(current));
-    const meta = attributesMeta({ ...identityAttributes(current), version: versionIdOf(current), filed: '0' });
+    const name = versionName(bucket, key, getVersionHlc(current));
+    const meta = encodeAttributes({ ...identityAttributes(current), version: getVersionId(current), filed: '0' });
     const condition = { kind: 'unused' } as const;
     if (rules.deletedVersionBuried) {
       const placeholder = await registers.put({ name, body: EMPTY_BODY, contentType: '', meta, condition, opId: null });
@@ -726,13 +744,13 @@ export class Objects {
   }
 
   /** Replaces the current version with the newest noncurrent one. Returns false if it changed concurrently. */
-  async #promotePrevious(authz: Permit, current: LiveRecord): Promise<boolean> {
+  async #promotePrevious(authz: Authorization, current: LiveRecord): Promise<boolean> {
     const { registers, rules } = this.#deps;
     const { bucket, key, name } = authz;
     if (bucket === null || key === null) return true;
-    const id = versionIdOf(current);
+    const id = getVersionId(current);
     if (isDeleting(current)) await this.#tombstoneNoncurrent(bucket, key, current);
-    const previous = await findFiled(registers, bucket, key, (record) => versionIdOf(record) !== id);
+    const previous = await findNoncurrent(registers, bucket, key, (record) => getVersionId(record) !== id);
     const condition: WriteCondition = { kind: 'version', versions: [current.version] };
     if (previous === null) {
       const outcome = await registers.delete({ name, condition, opId: null });
@@ -763,22 +781,22 @@ export class Objects {
    *
    * @returns False if the version is current or the key changed concurrently.
    */
-  async #confirmNoncurrent({ name }: Permit, noncurrent: LiveRecord): Promise<boolean> {
+  async #confirmNoncurrent({ name }: Authorization, noncurrent: LiveRecord): Promise<boolean> {
     if (!this.#deps.rules.returningVersionMarked) return true;
     const current = await this.#read(name);
     if (current === null) return true;
-    if (clockOf(current.record) === clockOf(noncurrent)) return false;
-    return attributeOf(noncurrent, 'returning') === null || (await this.#updateRecord(name, current.record, {}));
+    if (getVersionHlc(current.record) === getVersionHlc(noncurrent)) return false;
+    return getAttribute(noncurrent, 'returning') === null || (await this.#updateRecord(name, current.record, {}));
   }
 
   /** Deletes noncurrent null versions older than `clock`, unless they are locked: a key has one null version. */
-  async #dropNullVersions(authz: Permit, clock: number): Promise<void> {
+  async #dropNullVersions(authz: Authorization, clock: number): Promise<void> {
     const { registers } = this.#deps;
     const { bucket, key } = authz;
     const isReplaced = (record: LiveRecord): boolean =>
-      isNull(record) && clockOf(record) < clock && !this.#isLocked(record);
+      isNull(record) && getVersionHlc(record) < clock && !this.#isLocked(record);
     for (let i = 0; i < MAX_ATTEMPTS; i++) {
-      const noncurrent = await findFiled(registers, bucket ?? '', key ?? '', isReplaced);
+      const noncurrent = await findNoncurrent(registers, bucket ?? '', key ?? '', isReplaced);
       if (noncurrent === null) return;
       if (!(await this.#confirmNoncurrent(authz, noncurrent.record))) continue;
       const unchanged = { kind: 'version', versions: [noncurrent.record.version] } as const;
@@ -795,14 +813,14 @@ export class Objects {
 
   /** Rolls the write back if its bucket was deleted concurrently. */
   async #rollBackIfBucketDeleted(
-    authz: Permit,
+    authz: Authorization,
     bucket: Bucket | null,
     outcome: PutOutcome,
     onStored: () => void,
   ): Promise<PutOutcome> {
     if (outcome.kind !== 'stored') return outcome;
     const { buckets, rules } = this.#deps;
-    if (bucket !== null && rules.writeConfirmsBucket && !(await buckets.confirm(bucket.name))) {
+    if (bucket !== null && rules.writeConfirmsBucket && !(await buckets.confirmExists(bucket.name))) {
       const version = parseBallot(outcome.receipt.version);
       const isRolledBack = version !== null && (await this.#rollBack(authz, bucket, version));
       const detail = 'the bucket was deleted concurrently';
@@ -818,14 +836,14 @@ export class Objects {
    * Returns false if the version may still exist. It may have become noncurrent through another write, which rolls back
    * only itself.
    */
-  async #rollBack(authz: Permit, { versioning }: Bucket, version: Ballot): Promise<boolean> {
+  async #rollBack(authz: Authorization, { versioning }: Bucket, version: Ballot): Promise<boolean> {
     if (versioning === 'off') {
       const condition: WriteCondition = { kind: 'version', versions: [version] };
       const rollback = await this.#deps.registers.delete({ name: authz.name, condition, opId: null });
       return rollback.kind === 'deleted' || rollback.kind === 'precondition-failed';
     }
-    const id = versioning === 'enabled' ? idOf(version.hlc) : NULL_VERSION;
-    const isOwn = (record: LiveRecord): boolean => clockOf(record) === version.hlc;
+    const id = versioning === 'enabled' ? formatVersionId(version.hlc) : NULL_VERSION;
+    const isOwn = (record: LiveRecord): boolean => getVersionHlc(record) === version.hlc;
     const rollback = await this.#deleteVersion(authz, true, id, isOwn, { kind: 'none' }).catch(unavailable);
     return rollback.kind !== 'unavailable';
   }
@@ -836,7 +854,7 @@ export class Objects {
    *
    * @returns `rejection` returns the failure to report if `onReplace` rejected; `release` frees the replaced object.
    */
-  #guardUnversionedWrite(authz: Permit): {
+  #guardUnversionedWrite(authz: Authorization): {
     readonly onReplace: OnReplace;
     readonly release: () => void;
     readonly rejection: (outcome: PutOutcome | DeleteOutcome) => Promise<WriteFailure | null>;
@@ -864,8 +882,8 @@ export class Objects {
   }
 
   /** Refreshes the bucket's settings, so that the client's retry creates a new version. */
-  async #rejectOverwrite({ name }: Permit, version: LiveRecord): Promise<WriteFailure> {
-    const bucket = await this.#deps.buckets.findNow(splitName(name)?.bucket ?? '');
+  async #rejectOverwrite({ name }: Authorization, version: LiveRecord): Promise<WriteFailure> {
+    const bucket = await this.#deps.buckets.findUncached(splitName(name)?.bucket ?? '');
     if (bucket !== null && bucket.versioning !== 'off') return VERSIONING_CHANGED;
     // The version is left over from a deleted bucket of this name. Without its ID, the retry can replace it.
     if (this.#isLocked(version)) return LOCKED;
@@ -874,15 +892,15 @@ export class Objects {
   }
 
   #releaseVersion(bucket: string | null, record: LiveRecord): void {
-    this.#deps.quotas.released(bucket, record);
-    const id = attributeOf(record, 'parts');
+    this.#deps.quotas.releaseVersion(bucket, record);
+    const id = getAttribute(record, 'parts');
     if (id !== null) this.#deps.onPartsUnused(id);
   }
 }
 
 /** Returns a condition that only this version or delete marker meets, or null if it does not meet `requested`. */
 export function ifUnchanged(record: LiveRecord, requested: WriteCondition): WriteCondition | null {
-  if (!isConditionMet(requested, isMarker(record) ? null : record)) return null;
+  if (!isConditionMet(requested, isDeleteMarker(record) ? null : record)) return null;
   // Unlike a "version" condition, a predicate condition also receives delete markers.
   const unchanged: WriteCondition = { kind: 'version', versions: [record.version] };
   return {
@@ -893,13 +911,16 @@ export function ifUnchanged(record: LiveRecord, requested: WriteCondition): Writ
 }
 
 /** Whether the attributes that the authorization depends on are unchanged. */
-function isStillAuthorized({ seen }: Permit, record: LiveRecord): boolean {
-  return seen === undefined || isMarker(record) || accessText(record) === seen;
+function isStillAuthorized({ objectSnapshot }: Authorization, record: LiveRecord): boolean {
+  return objectSnapshot === undefined || isDeleteMarker(record) || snapshotAccess(record) === objectSnapshot;
 }
 
 /** A write that a policy authorized by the current object's tags may replace only an object with those tags. */
-function mayReplace({ seen }: Permit, current: LiveRecord | null): boolean {
-  return seen === undefined || seen === (current === null || isMarker(current) ? null : accessText(current));
+function mayReplace({ objectSnapshot }: Authorization, current: LiveRecord | null): boolean {
+  return (
+    objectSnapshot === undefined ||
+    objectSnapshot === (current === null || isDeleteMarker(current) ? null : snapshotAccess(current))
+  );
 }
 
 /** Whether the body is plaintext although the bucket encrypts by default, which was enabled after the request began. */
@@ -923,7 +944,7 @@ function putFingerprint({
   body,
   sha256,
 }: Pick<WriteObject, 'condition' | 'contentType' | 'meta' | 'body' | 'sha256'>): string {
-  return fingerprintOf({
+  return computeWriteFingerprint({
     ...{ kind: 'put', condition, contentType, meta },
     body: { sha256: sha256 ?? hash('sha256', body, 'hex') },
   });
@@ -933,8 +954,8 @@ function withEncryptedBody(request: WriteObject): WriteObject {
   const { cipher = null } = request;
   if (cipher === null) return request;
   const { sha256: _plainSha256, cipher: _cipher, ...rest } = request;
-  const meta = [...request.meta, ...attributesMeta({ encryption: encodeEncryption(cipher) })];
-  return { ...rest, meta, body: encryptedBytes(request.body, cipher) };
+  const meta = [...request.meta, ...encodeAttributes({ encryption: encodeEncryption(cipher) })];
+  return { ...rest, meta, body: encryptBytes(request.body, cipher) };
 }
 
 /**
@@ -942,19 +963,19 @@ function withEncryptedBody(request: WriteObject): WriteObject {
  *
  * @param part - The part's unique ID, or null for a single-part object.
  */
-export function withSealedSource({ cipher = null, ...request }: StreamObject, part: string | null): StreamObject {
+export function withEncryptedSource({ cipher = null, ...request }: StreamObject, part: string | null): StreamObject {
   if (cipher === null) return request;
   const meta =
-    part !== null ? request.meta : [...request.meta, ...attributesMeta({ encryption: encodeEncryption(cipher) })];
-  return encrypted({ ...request, meta }, cipher, part);
+    part !== null ? request.meta : [...request.meta, ...encodeAttributes({ encryption: encodeEncryption(cipher) })];
+  return encryptSource({ ...request, meta }, cipher, part);
 }
 
 /** Returns the attributes that preserve a version's ID and timestamps when its record is rewritten. */
 function identityAttributes(record: LiveRecord): Attributes {
   const common = { modified: String(modifiedMs(record)), returning: null, ending: isDeleting(record) ? 'yes' : null };
   return isNull(record)
-    ? { ...common, clock: String(clockOf(record)) }
-    : { ...common, versioned: null, version: versionIdOf(record) };
+    ? { ...common, clock: String(getVersionHlc(record)) }
+    : { ...common, versioned: null, version: getVersionId(record) };
 }
 
 /**
@@ -962,11 +983,11 @@ function identityAttributes(record: LiveRecord): Attributes {
  * flag is written by a metadata update, which also sets `modified`; a copy never inherited that.
  */
 function isDeleting(record: LiveRecord): boolean {
-  return attributeOf(record, 'ending') !== null && attributeOf(record, 'modified') !== null;
+  return getAttribute(record, 'ending') !== null && getAttribute(record, 'modified') !== null;
 }
 
 function isNull(record: LiveRecord): boolean {
-  return versionIdOf(record) === NULL_VERSION;
+  return getVersionId(record) === NULL_VERSION;
 }
 
 /**
@@ -979,7 +1000,7 @@ function ifNoncurrentIsStale({ version }: LiveRecord): WriteCondition {
     id: `filed before ${version.hlc}`,
     holds: (noncurrent) =>
       noncurrent === null ||
-      (noncurrent.kind === 'object' && Number(attributeOf(noncurrent, 'filed') ?? 0) < version.hlc),
+      (noncurrent.kind === 'object' && Number(getAttribute(noncurrent, 'filed') ?? 0) < version.hlc),
   };
 }
 

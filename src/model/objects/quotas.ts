@@ -4,10 +4,10 @@
  * measurement.
  */
 import type { PutStreamRequest, WriteFailure } from '../../common/domain/object-operation.ts';
-import { sizeOf } from './attributes.ts';
-import type { Amount, Bucket, Quota } from './bucket.ts';
+import { getObjectSize } from './attributes.ts';
+import type { StorageAmount, Bucket, Quota } from './bucket.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { isMarker } from './versions.ts';
+import { isDeleteMarker } from './versions.ts';
 
 type StreamedWrite = Pick<PutStreamRequest, 'source' | 'expectedSize' | 'verify'>;
 
@@ -15,25 +15,25 @@ interface Ledger {
   /** The time of the measurement that this ledger is relative to. */
   countedMs: number;
   /** Net writes through this node since that measurement. */
-  written: Amount;
+  written: StorageAmount;
   /** Reserved by writes in flight. */
-  pending: Amount;
+  pending: StorageAmount;
 }
 
-const ZERO: Amount = { bytes: 0, objects: 0 };
+const ZERO: StorageAmount = { bytes: 0, objects: 0 };
 
 export class Quotas {
   readonly #ledgers = new Map<string, Ledger>();
 
   /** Runs `write` if the quota allows `amount`; otherwise returns a DHT_ERR_QUOTA_EXCEEDED failure. */
-  async within<T extends { readonly kind: string }>(
+  async withReservation<T extends { readonly kind: string }>(
     bucket: Bucket,
     quota: Quota,
-    amount: Amount,
-    write: (reservation: Claim) => Promise<T>,
+    amount: StorageAmount,
+    write: (reservation: QuotaReservation) => Promise<T>,
   ): Promise<T | WriteFailure> {
-    const reservation = new Claim(quota, this.#getLedger(bucket.name, quota));
-    if (!reservation.take(amount)) return reservation.refusal;
+    const reservation = new QuotaReservation(quota, this.#getLedger(bucket.name, quota));
+    if (!reservation.reserve(amount)) return reservation.rejection;
     let isStored = false;
     try {
       const outcome = await write(reservation);
@@ -49,7 +49,7 @@ export class Quotas {
    *
    * @param objects - The number of objects that the write adds.
    */
-  stream<R extends StreamedWrite, T extends { readonly kind: string }>(
+  withStreamReservation<R extends StreamedWrite, T extends { readonly kind: string }>(
     bucket: Bucket,
     quota: Quota,
     request: R,
@@ -57,18 +57,18 @@ export class Quotas {
     write: (request: R) => Promise<T>,
   ): Promise<T | WriteFailure> {
     const bytes = request.expectedSize ?? request.source.size ?? null;
-    return this.within(bucket, quota, { bytes: bytes ?? 0, objects }, (reservation) =>
-      write(bytes === null ? reservation.limited(request) : request),
+    return this.withReservation(bucket, quota, { bytes: bytes ?? 0, objects }, (reservation) =>
+      write(bytes === null ? reservation.limitStream(request) : request),
     );
   }
 
   /** Credits a permanently deleted version. */
-  released(bucket: string | null, record: LiveRecord): void {
-    if (bucket !== null && !isMarker(record)) this.freed(bucket, { bytes: sizeOf(record), objects: 1 });
+  releaseVersion(bucket: string | null, record: LiveRecord): void {
+    if (bucket !== null && !isDeleteMarker(record)) this.release(bucket, { bytes: getObjectSize(record), objects: 1 });
   }
 
   /** Credits freed space to the bucket. */
-  freed(bucket: string, amount: Amount): void {
+  release(bucket: string, amount: StorageAmount): void {
     const ledger = this.#ledgers.get(bucket);
     if (ledger !== undefined) ledger.written = sum(ledger.written, negate(amount));
   }
@@ -84,7 +84,7 @@ export class Quotas {
 }
 
 /** The quota reserved by one write. */
-export class Claim {
+export class QuotaReservation {
   readonly #quota: Quota;
   readonly #ledger: Ledger;
   #reserved = ZERO;
@@ -95,7 +95,7 @@ export class Claim {
   }
 
   /** Reserves more quota. Returns false if that would exceed a limit. */
-  take(amount: Amount): boolean {
+  reserve(amount: StorageAmount): boolean {
     const { bytes, objects } = sum(this.#used, amount);
     const { bytes: bytesMax, objects: objectsMax } = this.#quota;
     if (amount.bytes > 0 && bytesMax !== null && bytes > bytesMax) return false;
@@ -111,7 +111,7 @@ export class Claim {
     if (isStored) this.#ledger.written = sum(written, this.#reserved);
   }
 
-  get refusal(): WriteFailure & { readonly kind: 'not-applied' } {
+  get rejection(): WriteFailure & { readonly kind: 'not-applied' } {
     // Exclude this write's own reservation.
     const { bytes, objects } = sum(this.#used, negate(this.#reserved));
     const limits = [
@@ -123,7 +123,7 @@ export class Claim {
   }
 
   /** Cuts off a body of unknown length when the quota is exhausted, and fails its verification. */
-  limited<R extends StreamedWrite>(request: R): R {
+  limitStream<R extends StreamedWrite>(request: R): R {
     const { source, verify } = request;
     let isFull = false;
     return {
@@ -131,27 +131,27 @@ export class Claim {
       source: {
         next: async () => {
           const chunk = isFull ? null : await source.next();
-          if (chunk === null || this.take({ bytes: chunk.length, objects: 0 })) return chunk;
+          if (chunk === null || this.reserve({ bytes: chunk.length, objects: 0 })) return chunk;
           isFull = true;
           source.free?.(chunk);
           return null;
         },
         free: (chunk: Buffer) => source.free?.(chunk),
       },
-      verify: (sha256: () => string) => (isFull ? this.refusal : verify(sha256)),
+      verify: (sha256: () => string) => (isFull ? this.rejection : verify(sha256)),
     };
   }
 
-  get #used(): Amount {
+  get #used(): StorageAmount {
     const { written, pending } = this.#ledger;
     return sum(this.#quota.used ?? ZERO, sum(written, pending));
   }
 }
 
-function negate({ bytes, objects }: Amount): Amount {
+function negate({ bytes, objects }: StorageAmount): StorageAmount {
   return { bytes: -bytes, objects: -objects };
 }
 
-function sum(a: Amount, b: Amount): Amount {
+function sum(a: StorageAmount, b: StorageAmount): StorageAmount {
   return { bytes: a.bytes + b.bytes, objects: a.objects + b.objects };
 }

@@ -2,17 +2,17 @@
  * Measures the usage of buckets that have a quota. The node that owns a bucket's register scans it, throttled and one
  * bucket at a time, and stores the total in the bucket's settings for all nodes to read.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { LIST_PAGE_MAX } from '../../common/domain/limits.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import type { ListedObject, ObjectService } from '../../common/domain/object-operation.ts';
 import { BUCKET_PREFIX, KEY_END, UPLOAD_PREFIX, VERSION_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { sizeOf } from './attributes.ts';
-import type { Amount } from './bucket.ts';
+import { getObjectSize } from './attributes.ts';
+import type { StorageAmount } from './bucket.ts';
 import type { Buckets } from './buckets.ts';
-import { partsPrefix } from './parts.ts';
-import { isMarker } from './versions.ts';
+import { partsPrefix } from './manifests.ts';
+import { isDeleteMarker } from './versions.ts';
 
 export interface UsageCounterDeps {
   readonly registers: Pick<ObjectService, 'list'>;
@@ -25,12 +25,12 @@ export interface UsageCounterDeps {
 
 export interface UsageCounterOptions {
   /** Interval between scans. A lower value enforces quotas more closely at a higher cost. */
-  readonly walkMs: number;
+  readonly scanIntervalMs: number;
   /** Delay between listing pages. */
-  readonly pauseMs: number;
+  readonly pageDelayMs: number;
 }
 
-export const USAGE_OPTIONS: UsageCounterOptions = { walkMs: 300_000, pauseMs: 50 };
+export const USAGE_OPTIONS: UsageCounterOptions = { scanIntervalMs: 300_000, pageDelayMs: 50 };
 
 export class UsageCounter {
   readonly #deps: UsageCounterDeps;
@@ -48,8 +48,8 @@ export class UsageCounter {
   }
 
   start(): void {
-    this.#timer = this.#deps.clock.after(this.#options.walkMs, () => {
-      void this.walk().then(() => {
+    this.#timer = this.#deps.clock.after(this.#options.scanIntervalMs, () => {
+      void this.scan().then(() => {
         if (!this.#isStopped) this.start();
       });
     });
@@ -61,9 +61,9 @@ export class UsageCounter {
   }
 
   /** Counts every bucket with a quota that this node owns. Never rejects. */
-  async walk(): Promise<void> {
+  async scan(): Promise<void> {
     const { buckets, owns } = this.#deps;
-    const names = await buckets.names().catch(() => []);
+    const names = await buckets.listNames().catch(() => []);
     for (const name of names) if (owns(BUCKET_PREFIX + name)) await this.count(name);
   }
 
@@ -91,8 +91,8 @@ export class UsageCounter {
     let objects = 0;
     for (const prefix of [`${name}/`, `${VERSION_PREFIX}${name}/`])
       for await (const { record, size } of this.#listAll(prefix)) {
-        if (record !== undefined && isMarker(record)) continue;
-        bytes += record === undefined ? size : sizeOf(record);
+        if (record !== undefined && isDeleteMarker(record)) continue;
+        bytes += record === undefined ? size : getObjectSize(record);
         objects += 1;
       }
     for await (const upload of this.#listAll(`${UPLOAD_PREFIX}${name}/`)) {
@@ -100,7 +100,7 @@ export class UsageCounter {
       for await (const { size } of this.#listAll(partsPrefix(id))) bytes += size;
     }
     if (this.#isStopped) return;
-    const amount: Amount = { bytes, objects };
+    const amount: StorageAmount = { bytes, objects };
     const used = { ...amount, countedMs: clock.wallNow() };
     // A write to a closing bucket would make its DeleteBucket fail.
     await buckets.update(bucket, ({ quota, state }) =>
@@ -112,14 +112,14 @@ export class UsageCounter {
     const { registers, clock } = this.#deps;
     let cursor: string | null = null;
     do {
-      const request = { prefix, delimiter: null, limit: LIST_PAGE_MAX, cursor, records: 'empty' } as const;
+      const request = { prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor, records: 'empty' } as const;
       const page = await registers.list(request);
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       yield* page.objects;
       cursor = page.cursor;
       if (cursor !== null)
         await new Promise<void>((resolve) => {
-          clock.after(this.#options.pauseMs, resolve);
+          clock.after(this.#options.pageDelayMs, resolve);
         });
     } while (cursor !== null && !this.#isStopped);
   }

@@ -8,20 +8,20 @@
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { KEY_END, VERSION_PREFIX } from '../documents/reserved-names.ts';
-import { attributeOf } from './attributes.ts';
+import { getAttribute } from './attributes.ts';
 import { findFirst } from './find-first.ts';
 
 export const NULL_VERSION = 'null';
 const ID_DIGITS = 14;
 const ID = /^[0-9a-f]{14}$/;
 
-export function versionIdOf(record: LiveRecord): string {
-  const id = attributeOf(record, 'version');
+export function getVersionId(record: LiveRecord): string {
+  const id = getAttribute(record, 'version');
   if (id !== null) return id;
-  return attributeOf(record, 'versioned') === null ? NULL_VERSION : idOf(record.version.hlc);
+  return getAttribute(record, 'versioned') === null ? NULL_VERSION : formatVersionId(record.version.hlc);
 }
 
-export function idOf(hlc: number): string {
+export function formatVersionId(hlc: number): string {
   return hlc.toString(16).padStart(ID_DIGITS, '0');
 }
 
@@ -29,15 +29,15 @@ export function isVersionId(text: string): boolean {
   return text === NULL_VERSION || ID.test(text);
 }
 
-export function isMarker(record: Pick<LiveRecord, 'meta'>): boolean {
-  return attributeOf(record, 'deleted') !== null;
+export function isDeleteMarker(record: Pick<LiveRecord, 'meta'>): boolean {
+  return getAttribute(record, 'deleted') !== null;
 }
 
 /** Returns the HLC timestamp of the write that created the version. Metadata updates do not change it. */
-export function clockOf(record: LiveRecord): number {
-  const id = versionIdOf(record);
+export function getVersionHlc(record: LiveRecord): number {
+  const id = getVersionId(record);
   if (id !== NULL_VERSION) return parseInt(id, 16);
-  return Number(attributeOf(record, 'clock') ?? record.version.hlc);
+  return Number(getAttribute(record, 'clock') ?? record.version.hlc);
 }
 
 /** Returns the register name of a noncurrent version. */
@@ -50,7 +50,7 @@ export function versionsPrefix(bucket: string, key: string): string {
   return `${VERSION_PREFIX}${bucket}/${key}${KEY_END}`;
 }
 
-export interface FiledVersion {
+export interface NoncurrentVersion {
   readonly name: string;
   readonly record: LiveRecord;
 }
@@ -60,11 +60,11 @@ export interface FiledVersion {
  *
  * @throws DhtError
  */
-export function findFiled(
+export function findNoncurrent(
   objects: Pick<ObjectService, 'list'>,
   bucket: string,
   key: string,
   predicate: (record: LiveRecord) => boolean,
-): Promise<FiledVersion | null> {
+): Promise<NoncurrentVersion | null> {
   return findFirst(objects, versionsPrefix(bucket, key), predicate);
 }

@@ -1,4 +1,4 @@
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { GetOutcome, GetRequest, ObjectService } from '../../common/domain/object-operation.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
@@ -30,7 +30,7 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
   async function recordLatency<T>(kind: ClientOperation, operation: Promise<T>): Promise<T> {
     const startedAt = clock.monotonicNow();
     const outcome = await operation;
-    parts().transfers.rate.clientWaited(kind, elapsedMs(startedAt, clock.monotonicNow()));
+    parts().transfers.rate.recordClientLatency(kind, elapsedMs(startedAt, clock.monotonicNow()));
     return outcome;
   }
 
@@ -43,7 +43,8 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
   return {
     put: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.put(request)),
     putStream: (request) => rejectIfNotReady() ?? parts().coordinator.putStream(request),
-    amend: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.amend(request)),
+    updateMetadata: (request) =>
+      rejectIfNotReady() ?? recordLatency('write', parts().coordinator.updateMetadata(request)),
     get: (request) => rejectReadIfNotReady() ?? get(request),
     delete: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.delete(request)),
     list: async (request) => {

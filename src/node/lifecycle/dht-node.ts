@@ -13,7 +13,7 @@
  * ```
  */
 import { must } from '../../common/domain/assert.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
@@ -34,10 +34,10 @@ import type {
   RepairView,
   RingEventSource,
   RingView,
-  WantedChange,
+  ChangeRequest,
 } from '../status/node-service.ts';
 import { registerRepairGauges } from '../status/repair-gauges.ts';
-import { registerRingVerdictMetrics } from '../status/ring-verdict-metrics.ts';
+import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
 import { assembleNode, type NodeParts } from './node-assembly.ts';
@@ -46,34 +46,34 @@ import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
 import type { NodeEvents } from './node-events.ts';
 import { registerNodeGauges } from './node-gauges.ts';
 import { NodeMonitor } from './node-monitor.ts';
-import type { NodeDeps, NodeEnd, NodeOptions } from './node-options.ts';
-import { nodeDirectory } from './node-storage.ts';
-import { RingProgressMetrics } from './ring-progress-metrics.ts';
+import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
+import { getNodeDirectory } from './node-storage.ts';
+import { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
 import { StatusReporter } from './status-reporter.ts';
-import { registerUpkeepMetrics } from './upkeep-metrics.ts';
+import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
 
 export class DhtNode implements NodeService {
   readonly objects: ObjectService;
   /** Resolves when the node terminates. */
-  readonly ended: Promise<NodeEnd>;
+  readonly ended: Promise<NodeTermination>;
   readonly #deps: NodeDeps;
   readonly #options: NodeOptions;
   readonly #counters: NodeCounters;
-  readonly #layoutMetrics: RingProgressMetrics;
+  readonly #layoutMetrics: JoinAndLayoutMetrics;
   readonly #status: StatusReporter;
   readonly #commands: MembershipCommands;
   readonly #monitor: NodeMonitor;
   /** Null during startup. */
   #assembledParts: NodeParts | null = null;
-  readonly #resolveEnded: (end: NodeEnd) => void;
-  #end: NodeEnd | null = null;
+  readonly #resolveEnded: (end: NodeTermination) => void;
+  #end: NodeTermination | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
 
   private constructor(deps: NodeDeps, options: NodeOptions) {
     this.#deps = deps;
     this.#options = options;
-    const { promise, resolve } = Promise.withResolvers<NodeEnd>();
+    const { promise, resolve } = Promise.withResolvers<NodeTermination>();
     this.ended = promise;
     this.#resolveEnded = resolve;
     const context: NodeContext = { deps, options, parts: () => this.#parts, end: () => this.#end };
@@ -90,15 +90,15 @@ export class DhtNode implements NodeService {
       meter,
       whenAssembled(() => this.repair()),
     );
-    registerUpkeepMetrics(
+    registerMaintenanceMetrics(
       meter,
-      whenAssembled(({ store }) => store.upkeep()),
+      whenAssembled(({ store }) => store.maintenanceStats()),
     );
-    registerRingVerdictMetrics(
+    registerClusterHealthMetrics(
       meter,
       whenAssembled(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
     );
-    this.#layoutMetrics = new RingProgressMetrics(
+    this.#layoutMetrics = new JoinAndLayoutMetrics(
       meter,
       clock,
       () => this.#assembledParts?.member.driver.current() ?? null,
@@ -146,7 +146,7 @@ export class DhtNode implements NodeService {
 
   #createEventHandlers(onBlocked: (detail: string | null) => void): NodeEvents {
     return {
-      onHeldUp: onBlocked,
+      onStartupBlocked: onBlocked,
       onEnd: (end) => {
         this.#finish(end);
       },
@@ -157,7 +157,7 @@ export class DhtNode implements NodeService {
         this.#monitor.publishChanges();
       },
       onJoinAttempted: (result) => {
-        this.#layoutMetrics.attempted(result);
+        this.#layoutMetrics.recordJoinAttempt(result);
       },
       onJoined: () => {
         this.#commands.settleJoin({ kind: 'joined' });
@@ -177,10 +177,10 @@ export class DhtNode implements NodeService {
       onRecovered: ({ epoch }) => {
         this.#commands.settleRecover({ kind: 'recovered', epoch });
       },
-      onRecoverRefused: (detail) => {
+      onRecoveryRejected: (detail) => {
         this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail });
       },
-      onReleased: () => {
+      onCleanupDone: () => {
         this.#commands.finishLeaveIfDone();
       },
     };
@@ -211,7 +211,7 @@ export class DhtNode implements NodeService {
   }
 
   /** Returns the subset of `view()` that is cheap to compute. */
-  standing(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'> {
+  summary(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'> {
     const { store, member } = this.#parts;
     return {
       nodeId: store.nodeId,
@@ -255,7 +255,7 @@ export class DhtNode implements NodeService {
     return this.#status.capacity();
   }
 
-  preview(request: WantedChange): Promise<ChangePreview> {
+  preview(request: ChangeRequest): Promise<ChangePreview> {
     return this.#status.preview(request);
   }
 
@@ -304,7 +304,7 @@ export class DhtNode implements NodeService {
     if (this.#end === null) {
       this.#parts.member.driver.dispatch({ kind: 'stopping' });
       await new Promise<void>((resolve) => {
-        this.#deps.clock.after(this.#options.tuning.farewellMs, resolve);
+        this.#deps.clock.after(this.#options.tuning.restartAnnounceMs, resolve);
       });
     }
     this.#finish({ kind: 'stopped' });
@@ -314,7 +314,7 @@ export class DhtNode implements NodeService {
     const peerAddresses =
       layout?.members.filter((m) => m.nodeId !== this.#parts.store.nodeId).map((m) => m.advertise) ?? [];
     const { disk, random, log } = this.#deps;
-    const directory = nodeDirectory(this.#options.dataDirectory, this.#parts.address);
+    const directory = getNodeDirectory(this.#options.dataDirectory, this.#parts.address);
     await renewIdentity({ disk, random: random.fork('renewal') }, directory, peerAddresses).catch((error: unknown) => {
       log.error('Failed to renew the node identity; will retry on the next start', {
         directory,
@@ -324,7 +324,7 @@ export class DhtNode implements NodeService {
   }
 
   /** Lists all members with their downtime (null if not down), for comparison with the orchestrator's state. */
-  membersDown(): readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[] {
+  listMemberDowntimes(): readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[] {
     const { driver, membership } = this.#parts.member;
     const down = membership.downMembers;
     return (driver.current()?.layout.members ?? []).map(({ nodeId, name }) => ({
@@ -335,18 +335,18 @@ export class DhtNode implements NodeService {
   }
 
   /** Reports members that are down and that the orchestrator will not restart. */
-  orphaned(names: readonly string[]): void {
+  reportOrphans(names: readonly string[]): void {
     this.#parts.member.driver.dispatch({ kind: 'orphans', names });
   }
 
   /** Sets the source of the orchestrator's desired member count (null if unknown). It is read on each scrape. */
-  expectMembers(getCount: () => number | null): void {
-    this.#layoutMetrics.expect(getCount);
+  setExpectedMembers(getCount: () => number | null): void {
+    this.#layoutMetrics.setExpectedMembers(getCount);
   }
 
   #onLayout(layout: Layout): void {
     this.#counters.onLayout(layout);
-    this.#layoutMetrics.layoutChanged();
+    this.#layoutMetrics.recordLayoutChange();
     this.#deps.log.info('Adopted layout', {
       epoch: layout.epoch,
       phase: layout.phase,
@@ -356,7 +356,7 @@ export class DhtNode implements NodeService {
     this.#parts.repair.onLayout(layout);
   }
 
-  #finish(end: NodeEnd): void {
+  #finish(end: NodeTermination): void {
     if (this.#end !== null) return;
     this.#end = end;
     this.#monitor.stop();

@@ -1,4 +1,4 @@
-import { memberById } from '../../cluster/ring/placement.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
@@ -40,7 +40,7 @@ export class MembershipCommands {
   joinAtStartup(layout: Layout | null): void {
     const { store } = this.#parts;
     const { driver } = this.#parts.member;
-    const { join, bootstrapExpect, isJoinOff } = this.#node.options;
+    const { join, bootstrapExpect, isAutoJoinDisabled } = this.#node.options;
     if (layout === null && store.rejoin.length > 0) {
       driver.dispatch({
         kind: 'join',
@@ -57,7 +57,7 @@ export class MembershipCommands {
         whenMember: 'stay',
         timeoutMs: null,
       });
-    } else if (layout === null && !isJoinOff) {
+    } else if (layout === null && !isAutoJoinDisabled) {
       driver.dispatch({ kind: 'bootstrap' });
     }
   }
@@ -104,7 +104,7 @@ export class MembershipCommands {
     const { store } = this.#parts;
     if (this.#isLeaving) return { kind: 'leaving' };
     const layout = driver.current()?.layout ?? null;
-    const member = layout === null ? undefined : memberById(layout, store.nodeId);
+    const member = layout === null ? undefined : findMember(layout, store.nodeId);
     if (this.#node.end() !== null || layout === null || member === undefined) {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
     }

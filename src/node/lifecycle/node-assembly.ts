@@ -3,36 +3,36 @@
  * so it depends on the core and the core depends on it. The reference to the core is therefore resolved lazily.
  */
 import { must } from '../../common/domain/assert.ts';
-import { addressText, type NodeAddress } from '../../common/domain/node-address.ts';
+import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
 import type { Coordinator } from '../../kv/replication/coordinator.ts';
-import { capacityReply } from '../status/capacity.ts';
+import { buildCapacityReply } from '../status/capacity.ts';
 import { CapacityHistory } from '../status/capacity-history.ts';
 import { EventLog } from '../status/event-log.ts';
-import type { ObjectStore } from '../../storage/object-store.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
-import type { DiskWatch } from '../../storage/volume/disk-watch.ts';
+import type { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { connectPeers } from './node-peers.ts';
-import { Removals } from './removals.ts';
-import { nodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
+import { PendingRemovals } from './removals.ts';
+import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
 export interface NodeParts extends Omit<NodeCore, 'replication' | 'router'> {
   readonly address: NodeAddress;
-  readonly store: ObjectStore;
-  readonly diskWatch: DiskWatch;
+  readonly store: LocalStore;
+  readonly diskWatch: DiskMonitor;
   readonly scrub: Scrub;
   readonly coordinator: Coordinator;
   readonly caller: PeerCaller;
   readonly eventLog: EventLog;
-  readonly removals: Removals;
+  readonly removals: PendingRemovals;
   readonly history: CapacityHistory;
   /** Closes all connections and the store. */
   readonly close: () => Promise<void>;
@@ -45,11 +45,11 @@ export async function assembleNode(
   events: NodeEvents,
 ): Promise<NodeParts> {
   const address = await resolveAddress(deps, options);
-  const names = { name: addressText(address), advertise: options.advertise ?? addressText(address) };
+  const names = { name: formatAddress(address), advertise: options.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
   const lazy: { core?: NodeCore } = {};
 
-  const onCorrupt = (key: ObjectKey): void => lazy.core?.repair.corrupt(key);
+  const onCorrupt = (key: ObjectKey): void => lazy.core?.repair.onCorruption(key);
   const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
   const { store, diskWatch, operations } = storage;
   const handler: RequestHandler = {
@@ -59,20 +59,20 @@ export async function assembleNode(
   const member = (): RingMember | null => lazy.core?.member ?? null;
   const peers = connectPeers(deps, options, names, { meters, store, handler, member });
   const { caller } = peers;
-  const { onReleased } = events;
-  const directory = nodeDirectory(options.dataDirectory, address);
+  const { onCleanupDone } = events;
+  const directory = getNodeDirectory(options.dataDirectory, address);
   const measure = (): Omit<CapacitySample, 'atMs'> => {
     const { totalBytes, freeBytes } = store.spaceView();
     return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
   };
   const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure });
   const capacity = (): Promise<CapacityReply> =>
-    capacityReply(store, must(lazy.core ?? null, 'node core').repair, history);
-  const core = buildCore({ ...deps, store, operations, caller, events, onReleased, capacity }, options, names);
+    buildCapacityReply(store, must(lazy.core ?? null, 'node core').repair, history);
+  const core = buildCore({ ...deps, store, operations, caller, events, onCleanupDone, capacity }, options, names);
   lazy.core = core;
   const { replication, repair } = core;
   const scrub = new Scrub(
-    { disk: diskWatch.disk, clock: deps.clock, store, onVerified: counters.scrubbed, onCorrupt: repair.corrupt },
+    { disk: diskWatch.disk, clock: deps.clock, store, onVerified: counters.onScrubbed, onCorrupt: repair.onCorruption },
     { ...options.tuning.scrub, directory },
   );
 
@@ -90,11 +90,11 @@ export async function assembleNode(
     caller,
     coordinator: replication.coordinator,
     eventLog: new EventLog(store.incarnation),
-    removals: new Removals(core.member.driver),
+    removals: new PendingRemovals(core.member.driver),
     history,
     close: async () => {
       // On a full volume, the components stopped below may be blocked on a log write.
-      await store.endWaiting();
+      await store.abortSpaceWaits();
       await Promise.all([caller.stop(), peers.server.stop(), replication.close()]);
       await Promise.all([scrub.stop(), history.close()]);
       await closeStorage(storage);

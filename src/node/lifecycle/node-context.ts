@@ -1,5 +1,5 @@
 import type { NodeParts } from './node-assembly.ts';
-import type { NodeDeps, NodeEnd, NodeOptions } from './node-options.ts';
+import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 
 /** State that `DhtNode` shares with the classes it delegates to. */
 export interface NodeContext {
@@ -8,5 +8,5 @@ export interface NodeContext {
   /** Returns the node's components. @throws If the node has not been assembled yet. */
   readonly parts: () => NodeParts;
   /** Returns the reason why the node terminated, or null while it is running. */
-  readonly end: () => NodeEnd | null;
+  readonly end: () => NodeTermination | null;
 }

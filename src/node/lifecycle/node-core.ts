@@ -19,7 +19,7 @@ import { RequestRouter } from './request-router.ts';
 export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
   readonly operations: StoreOperations;
-  readonly onReleased: () => void;
+  readonly onCleanupDone: () => void;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
 }
@@ -48,7 +48,7 @@ export function buildCore(
   options: NodeCoreOptions,
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
 ): NodeCore {
-  const { clock, meter, rules, log, random, caller, store, operations, onReleased, capacity } = deps;
+  const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, capacity } = deps;
   const { tuning } = options;
   const member = new RingMember(deps, options, names);
   const shared = { clock, meter, rules, caller, store, views: member.driver };
@@ -58,10 +58,13 @@ export function buildCore(
     tuning,
   );
   const { coordinator } = replication;
-  const onCaught: RepairDeps['onCaught'] = (epoch, rangeEnds) => {
-    member.driver.dispatch({ kind: 'caught', epoch, arcEnds: rangeEnds });
+  const onCaughtUp: RepairDeps['onCaughtUp'] = (epoch, rangeEnds) => {
+    member.driver.dispatch({ kind: 'caught', epoch, rangeEnds });
   };
-  const repair: Repair = new Repair({ ...shared, log, random, transfers, coordinator, onReleased, onCaught }, tuning);
+  const repair: Repair = new Repair(
+    { ...shared, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },
+    tuning,
+  );
   const router = new RequestRouter({ member, replication, repair, capacity });
   const halt = (): void => {
     transfers.pauses.stop();

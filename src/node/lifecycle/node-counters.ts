@@ -8,7 +8,7 @@ export interface NodeCounters {
   /** Detected corruptions, labeled by `stage`. */
   readonly corruptions: Counter;
   /** Records the result of scrubbing one register. */
-  readonly scrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
+  readonly onScrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
   /** Records the membership changes in a newly adopted layout. */
   readonly onLayout: (layout: Layout) => void;
   readonly timeAtRisk: TimeAtRisk;
@@ -29,7 +29,7 @@ export function registerNodeCounters(meter: Meter): NodeCounters {
   });
   return {
     corruptions,
-    scrubbed: (result) => {
+    onScrubbed: (result) => {
       scrubResults.add(1, { result });
       if (result === 'corrupt') corruptions.add(1, { stage: 'scrub' });
     },

@@ -1,11 +1,11 @@
 /** Gauges for cluster state, ownership, storage and rebalancing, computed on each scrape. */
 import type { Meter } from '../../common/ports/meter.ts';
-import { majorityOf } from '../../kv/register/joint-quorum.ts';
+import { majoritySize } from '../../kv/register/joint-quorum.ts';
 import type { NodeState, NodeView, RingView, StorageView } from '../status/node-service.ts';
 import type { StoreTotals } from '../../storage/register-store.ts';
 
 /** The node state at one scrape. */
-export interface NodeLook {
+export interface NodeGaugeSnapshot {
   readonly node: NodeView;
   readonly ring: RingView;
   readonly space: StorageView;
@@ -17,7 +17,7 @@ export interface NodeLook {
 interface Gauge {
   readonly name: string;
   readonly help: string;
-  readonly value: (snapshot: NodeLook) => number;
+  readonly value: (snapshot: NodeGaugeSnapshot) => number;
 }
 
 /** A gauge with one series per label value. */
@@ -26,7 +26,7 @@ interface LabeledGauge<T extends string> {
   readonly help: string;
   readonly label: string;
   readonly values: readonly T[];
-  readonly value: (snapshot: NodeLook, labelValue: T) => number;
+  readonly value: (snapshot: NodeGaugeSnapshot, labelValue: T) => number;
 }
 
 const RING: readonly Gauge[] = [
@@ -174,11 +174,11 @@ const QUORUM: LabeledGauge<'read' | 'write'> = {
   help: 'Number of replicas in a quorum. Reads and writes both need a majority.',
   label: 'op',
   values: ['read', 'write'],
-  value: ({ ring }) => (ring.replicationFactor === 0 ? 0 : majorityOf(ring.replicationFactor)),
+  value: ({ ring }) => (ring.replicationFactor === 0 ? 0 : majoritySize(ring.replicationFactor)),
 };
 
 /** @param getSnapshot - Returns null until the node is assembled. */
-export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeLook | null): void {
+export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeGaugeSnapshot | null): void {
   const refreshers = [
     ...[...RING, ...STORE, ...VOLUME].map((gauge) => registerGauge(meter, gauge)),
     registerLabeledGauge(meter, STATE),
@@ -192,7 +192,7 @@ export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeLook | n
   });
 }
 
-function registerGauge(meter: Meter, { name, help, value }: Gauge): (snapshot: NodeLook) => void {
+function registerGauge(meter: Meter, { name, help, value }: Gauge): (snapshot: NodeGaugeSnapshot) => void {
   const gauge = meter.gauge({ name, help });
   return (snapshot) => {
     gauge.set(value(snapshot));
@@ -202,7 +202,7 @@ function registerGauge(meter: Meter, { name, help, value }: Gauge): (snapshot: N
 function registerLabeledGauge<T extends string>(
   meter: Meter,
   { name, help, label, values, value }: LabeledGauge<T>,
-): (snapshot: NodeLook) => void {
+): (snapshot: NodeGaugeSnapshot) => void {
   const gauge = meter.gauge({
     name,
     help,
@@ -214,6 +214,6 @@ function registerLabeledGauge<T extends string>(
   };
 }
 
-function findLocalMember({ node, ring }: NodeLook): RingView['members'][number] | undefined {
+function findLocalMember({ node, ring }: NodeGaugeSnapshot): RingView['members'][number] | undefined {
   return ring.members.find((member) => member.nodeId === node.nodeId);
 }

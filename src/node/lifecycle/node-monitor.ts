@@ -2,12 +2,12 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
-import { NO_LOOK, ringChanges, type RingLook } from '../status/ring-events.ts';
+import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../status/ring-events.ts';
 import { isLive } from '../status/ring-report.ts';
 import type { NodeParts } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import type { NodeCounters } from './node-counters.ts';
-import type { RingProgressMetrics } from './ring-progress-metrics.ts';
+import type { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
 const TICK_INTERVAL_MS = 1_000;
@@ -20,13 +20,13 @@ export class NodeMonitor {
   readonly #node: NodeContext;
   readonly #status: StatusReporter;
   readonly #counters: NodeCounters;
-  readonly #layoutMetrics: RingProgressMetrics;
-  #snapshot: RingLook = NO_LOOK;
+  readonly #layoutMetrics: JoinAndLayoutMetrics;
+  #snapshot: ClusterSnapshot = EMPTY_CLUSTER_SNAPSHOT;
   #timer: Timer | null = null;
   #lastTickAt: MonotonicMs;
   #wasPartitioned = false;
 
-  constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, layoutMetrics: RingProgressMetrics) {
+  constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, layoutMetrics: JoinAndLayoutMetrics) {
     this.#node = node;
     this.#status = status;
     this.#counters = counters;
@@ -45,22 +45,22 @@ export class NodeMonitor {
 
   /** Takes a cluster snapshot and publishes the changes since the previous one as events. */
   publishChanges(): void {
-    if (this.#status.state().state === 'serving') this.#layoutMetrics.serves();
+    if (this.#status.state().state === 'serving') this.#layoutMetrics.recordServing();
     const layout = this.#parts.member.driver.current()?.layout ?? null;
     const { underReplicatedObjects, comparisonsLeft } = this.#status.repair();
-    const snapshot: RingLook = {
+    const snapshot: ClusterSnapshot = {
       layout,
       liveness: new Map(layout?.members.map(({ nodeId }) => [nodeId, this.#status.liveness(nodeId)])),
       unrepaired: underReplicatedObjects + comparisonsLeft,
     };
     const isUp = (nodeId: NodeId): boolean => isLive(snapshot.liveness.get(nodeId) ?? 'unknown');
-    this.#counters.timeAtRisk.look(
+    this.#counters.timeAtRisk.sample(
       { self: this.#parts.store.nodeId, layout, isUp, underReplicatedObjects },
       this.#lastTickAt,
     );
     const previous = this.#snapshot;
     this.#snapshot = snapshot;
-    for (const change of ringChanges(previous, snapshot))
+    for (const change of diffSnapshots(previous, snapshot))
       this.#parts.eventLog.add(change, this.#node.deps.clock.wallNow());
   }
 
@@ -75,13 +75,13 @@ export class NodeMonitor {
     const now = clock.monotonicNow();
     const wasPaused = elapsedMs(this.#lastTickAt, now) > TICK_INTERVAL_MS + this.#node.options.tuning.stallMs;
     this.#lastTickAt = now;
-    const slowdown = this.#parts.transfers.rate.adjust(this.#parts.member.membership.neighbourSlowdown(now));
-    this.#parts.removals.repeat(now);
-    this.#parts.history.look();
+    const slowdown = this.#parts.transfers.rate.adjust(this.#parts.member.membership.getNeighborSlowdown(now));
+    this.#parts.removals.resend(now);
+    this.#parts.history.sampleIfDue();
     const view = this.#parts.member.driver.current();
     const isPartitioned = view !== null && view.unreachable.size >= view.layout.members.length / 2;
     // After a process pause or a healed partition, this node may have missed writes.
-    if (wasPaused || (this.#wasPartitioned && !isPartitioned)) this.#parts.repair.antiEntropy.returned();
+    if (wasPaused || (this.#wasPartitioned && !isPartitioned)) this.#parts.repair.antiEntropy.startAfterOutage();
     this.#wasPartitioned = isPartitioned;
     this.publishChanges();
     this.#parts.member.driver.dispatch({

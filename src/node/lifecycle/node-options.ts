@@ -2,13 +2,13 @@
  * Configuration and dependencies of a node. There are no defaults here: production derives the values from the
  * settings, and the simulator supplies its own.
  */
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ByteNetwork } from '../../common/ports/byte-network.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { FoundingPermit } from '../../common/ports/cluster-info.ts';
+import type { BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
@@ -26,7 +26,7 @@ export interface NodeDeps {
   /** Returns the p99 event-loop delay since the previous call. */
   readonly loopDelayMs: () => number;
   /** Must authorize this node before it bootstraps a cluster. Null if no authorization is required. */
-  readonly mayFound: ((nodeId: NodeId) => Promise<FoundingPermit>) | null;
+  readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
   /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;
 }
@@ -54,7 +54,7 @@ export interface NodeOptions {
   /** Number of leading `join` entries that bootstrap the cluster together. */
   readonly bootstrapExpect: number;
   /** Wait for an explicit join command instead of bootstrapping a cluster. */
-  readonly isJoinOff: boolean;
+  readonly isAutoJoinDisabled: boolean;
   readonly ring: RingOptions;
   readonly zone: string;
   readonly weight: number;
@@ -69,7 +69,7 @@ export interface NodeOptions {
 }
 
 /** The reason why a node terminated. */
-export type NodeEnd =
+export type NodeTermination =
   /** Graceful shutdown. The node remains a member. */
   | { readonly kind: 'stopped' }
   /** The node left the cluster after handing off all data. */

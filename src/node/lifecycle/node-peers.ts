@@ -6,7 +6,7 @@ import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { PeerServer } from '../../rpc/peer/peer-server.ts';
-import type { ObjectStore } from '../../storage/object-store.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 
 export interface NodePeers {
@@ -16,7 +16,7 @@ export interface NodePeers {
 
 export interface NodePeersDeps {
   readonly meters: PeerMeters;
-  readonly store: ObjectStore;
+  readonly store: LocalStore;
   readonly handler: RequestHandler;
   /** Returns null until the node is assembled. */
   readonly member: () => RingMember | null;
@@ -37,7 +37,7 @@ export function connectPeers(
     epoch: () => member()?.driver.current()?.layout.epoch ?? 0,
     isMember: (nodeId) => store.layout()?.members.some((member) => member.nodeId === nodeId) === true,
     onPeerSeen: (peer, epoch, boot) => {
-      member()?.peerSeen(peer, epoch, boot);
+      member()?.onPeerSeen(peer, epoch, boot);
     },
   };
   return {

@@ -2,14 +2,14 @@
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
-import { codeOf, diskErrorText } from '../../storage/bodies/body-disk.ts';
-import type { ObjectStore } from '../../storage/object-store.ts';
+import { getDiskErrorCode, formatDiskError } from '../../storage/bodies/disk-errors.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
 import { StoreOperations } from '../../storage/store-operations.ts';
-import { DiskWatch } from '../../storage/volume/disk-watch.ts';
+import { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
-import { openNodeStore } from './store-opening.ts';
+import { openNodeStore } from './open-store.ts';
 
 export interface NodeStorageDeps {
   readonly counters: NodeCounters;
@@ -20,8 +20,8 @@ export interface NodeStorageDeps {
 }
 
 export interface NodeStorage {
-  readonly store: ObjectStore;
-  readonly diskWatch: DiskWatch;
+  readonly store: LocalStore;
+  readonly diskWatch: DiskMonitor;
   readonly operations: StoreOperations;
 }
 
@@ -31,22 +31,22 @@ export async function openStorage(
   address: NodeAddress,
   { counters, events, meters, onCorrupt }: NodeStorageDeps,
 ): Promise<NodeStorage> {
-  const directory = nodeDirectory(options.dataDirectory, address);
+  const directory = getNodeDirectory(options.dataDirectory, address);
   const operations = new StoreOperations(deps.meter, deps.clock);
   const { watch: diskWatch, fail: onFailure } = watchDisk(deps, options, directory, operations, events);
   const { disk } = diskWatch;
-  const { onHeldUp } = events;
-  const opening = { deps, options, address, directory, disk, meters, counters, onFailure, onCorrupt, onHeldUp };
+  const { onStartupBlocked } = events;
+  const opening = { deps, options, address, directory, disk, meters, counters, onFailure, onCorrupt, onStartupBlocked };
   const store = await openNodeStore(opening).catch(async (error: unknown) => {
     await diskWatch.stop();
     throw error;
   });
-  diskWatch.probeIn(directory);
+  diskWatch.enableProbe(directory);
   return { store, diskWatch, operations };
 }
 
 /** Returns the node's `<host>_<port>` subdirectory of the data directory. */
-export function nodeDirectory(dataDirectory: string, address: NodeAddress): string {
+export function getNodeDirectory(dataDirectory: string, address: NodeAddress): string {
   return `${dataDirectory}/${address.host.replaceAll(':', '-')}_${address.port}`;
 }
 
@@ -57,28 +57,28 @@ function watchDisk(
   directory: string,
   operations: StoreOperations,
   events: NodeEvents,
-): { readonly watch: DiskWatch; readonly fail: (error: unknown) => void } {
+): { readonly watch: DiskMonitor; readonly fail: (error: unknown) => void } {
   const fail = (error: unknown): void => {
-    const detail = `data directory ${directory} is no longer usable: ${diskErrorText(error)}`;
-    const isInUse = codeOf(error) === 'DHT_ERR_DATA_DIR_IN_USE';
+    const detail = `data directory ${directory} is no longer usable: ${formatDiskError(error)}`;
+    const isInUse = getDiskErrorCode(error) === 'DHT_ERR_DATA_DIR_IN_USE';
     events.onEnd({ kind: 'failed', code: isInUse ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
   };
   const stallMessage = `I/O on data directory ${directory} is stalled; check its volume`;
-  const watch = new DiskWatch(
+  const watch = new DiskMonitor(
     {
       disk,
       clock,
       onFailure: fail,
       onSync: (durationMs, isOk) => {
-        operations.took('fsync', durationMs, isOk);
+        operations.observe('fsync', durationMs, isOk);
       },
-      onSilence: (stall) => {
-        events.onHeldUp(stall === null ? null : stallMessage);
+      onStall: (stall) => {
+        events.onStartupBlocked(stall === null ? null : stallMessage);
         if (stall === null) {
           log.info('Data directory I/O resumed', { directory });
           return;
         }
-        const exitAfterMs = tuning.diskWatch.silentMaxMs;
+        const exitAfterMs = tuning.diskWatch.stallTimeoutMs;
         log.warn('Data directory I/O is stalled; check its volume', {
           directory,
           waitsFor: stall.path,
@@ -93,7 +93,7 @@ function watchDisk(
     help: 'How long pending I/O on the data volume has made no progress; 0 if it is not stalled.',
   });
   meter.onScrape(() => {
-    stalledSeconds.set((watch.silence?.forMs ?? 0) / 1000);
+    stalledSeconds.set((watch.stall?.forMs ?? 0) / 1000);
   });
   return { watch, fail };
 }

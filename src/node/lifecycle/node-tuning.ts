@@ -2,40 +2,40 @@
  * Internal sizes and timeouts, deliberately not exposed as settings. The simulator uses smaller sizes so that short
  * runs still roll over segments, paginate and exhaust pools.
  */
-import type { BusyNamesOptions } from '../../kv/replication/busy-names.ts';
+import type { HotKeyHistoryOptions } from '../../kv/replication/hot-key-history.ts';
 import type { BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
 import { BODY_LIMITS, type BodyLimits } from '../../common/domain/body-limits.ts';
 import { MEMBERSHIP_TIMES, type MembershipTimes } from '../../cluster/membership/membership-options.ts';
 import type { PeerOptions } from '../../rpc/peer/peer-options.ts';
 import type { AntiEntropyOptions } from '../../kv/repair/anti-entropy.ts';
 import type { CorruptionRepairOptions } from '../../kv/repair/corruption-repair.ts';
-import type { ArcCopyOptions } from '../../kv/repair/arc-copy.ts';
-import type { HintBookOptions } from '../../kv/repair/hint-book.ts';
+import type { RangeSyncOptions } from '../../kv/repair/range-sync.ts';
+import type { HintStoreOptions } from '../../kv/repair/hint-store.ts';
 import type { HintSenderOptions } from '../../kv/repair/hint-sender.ts';
 import type { KeyRepairOptions } from '../../kv/repair/key-repair.ts';
-import type { TombstoneEraserOptions } from '../../kv/repair/tombstone-eraser.ts';
+import type { TombstoneGcOptions } from '../../kv/repair/tombstone-gc.ts';
 import type { UploadSessionsOptions } from '../../kv/bodies/upload-sessions.ts';
 import type { CoordinatorOptions } from '../../kv/replication/coordinator.ts';
 import type { PendingDownloadsOptions } from '../../kv/bodies/pending-downloads.ts';
 import type { ListSourceOptions } from '../../kv/replication/list-source.ts';
-import type { DiskWatchOptions } from '../../storage/volume/disk-watch.ts';
-import type { ObjectStoreOptions } from '../../storage/object-store.ts';
+import type { DiskMonitorOptions } from '../../storage/volume/disk-monitor.ts';
+import type { LocalStoreOptions } from '../../storage/local-store.ts';
 import type { ScrubTuning } from '../../storage/scrub.ts';
 import type { BodyDownloadOptions } from '../../kv/bodies/download.ts';
 import type { RemoteBodyReaderOptions } from '../../kv/bodies/body-reader.ts';
-import type { DamagedStartOptions } from './damaged-start.ts';
+import type { CorruptLogStartupOptions } from './corrupt-log-startup.ts';
 import type { LockWaitOptions } from './lock-wait.ts';
 
 export type StoreTuning = Pick<
-  ObjectStoreOptions,
-  'segmentBytes' | 'recordCacheBytes' | 'bodyCacheBytes' | 'stagedBodiesMax' | 'indexBytesMax' | 'upkeep' | 'space'
+  LocalStoreOptions,
+  'segmentBytes' | 'recordCacheBytes' | 'bodyCacheBytes' | 'stagedBodiesMax' | 'indexBytesMax' | 'maintenance' | 'space'
 >;
 
 export interface NodeTuning extends BackgroundRateOptions {
-  readonly busyNames: BusyNamesOptions;
-  readonly diskWatch: DiskWatchOptions;
+  readonly hotKeys: HotKeyHistoryOptions;
+  readonly diskWatch: DiskMonitorOptions;
   readonly lockWait: LockWaitOptions;
-  readonly damagedStart: DamagedStartOptions;
+  readonly corruptLogStartup: CorruptLogStartupOptions;
   readonly scrub: ScrubTuning;
   readonly corruptions: CorruptionRepairOptions;
   /** Inline and chunk sizes, shared by storage, replication and repair. */
@@ -46,8 +46,8 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressMs'>;
   readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
   readonly pendingDownloads: PendingDownloadsOptions;
-  readonly keyRepair: Omit<KeyRepairOptions, keyof ArcCopyOptions>;
-  readonly hints: HintBookOptions & Pick<HintSenderOptions, 'lookMs'>;
+  readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
+  readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
   /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
   readonly tickMs: number;
   readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
@@ -62,9 +62,9 @@ export interface NodeTuning extends BackgroundRateOptions {
    */
   readonly minorityRecordsMax: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
-  readonly erasure: Omit<TombstoneEraserOptions, 'callTimeoutMs'>;
+  readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
   /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
-  readonly arcsAtOnce: number;
+  readonly rangeConcurrency: number;
   /** Timeout of one streaming request. */
   readonly copyTimeoutMs: number;
   /** Delay before retrying failed token ranges or missing acknowledgments. */
@@ -78,25 +78,25 @@ export interface NodeTuning extends BackgroundRateOptions {
   /** A process pause longer than this (three ping intervals) means that the node may have missed writes. */
   readonly stallMs: number;
   /** How long a stopping node waits for its restart announcement to reach its peers. */
-  readonly farewellMs: number;
+  readonly restartAnnounceMs: number;
   /** Maximum peer requests in flight on this node. */
   readonly peerRequestsMax: number;
 }
 
 export const NODE_TUNING: NodeTuning = {
-  busyNames: { perNameMax: 1_000, totalMax: 50_000 },
+  hotKeys: { perNameMax: 1_000, totalMax: 50_000 },
   diskWatch: {
     slowMs: 1_000,
-    calmMs: 10_000,
+    recoveryMs: 10_000,
     stuckMs: 10_000,
-    lookMs: 500,
+    checkIntervalMs: 500,
     probeMs: 5_000,
-    silentMs: 3_000,
-    silentMaxMs: 60_000,
+    stallMs: 3_000,
+    stallTimeoutMs: 60_000,
   },
   lockWait: { waitMs: 30_000, retryMs: 250 },
-  damagedStart: { waitMs: 20_000, retryMs: 500, callTimeoutMs: 2_000 },
-  scrub: { passMs: 14 * 24 * 60 * 60_000, pieceMs: 50, noteMs: 60_000 },
+  corruptLogStartup: { waitMs: 20_000, retryMs: 500, callTimeoutMs: 2_000 },
+  scrub: { passMs: 14 * 24 * 60 * 60_000, chunkDelayMs: 50, saveIntervalMs: 60_000 },
   corruptions: { pendingMax: 10_000, delayMinMs: 1_000, delayMaxMs: 600_000 },
   bodies: BODY_LIMITS,
   store: {
@@ -106,11 +106,11 @@ export const NODE_TUNING: NodeTuning = {
     stagedBodiesMax: 100_000,
     // Suits a 1 GiB container. Production derives the value from the settings.
     indexBytesMax: 512 * 1024 * 1024,
-    upkeep: { checkpointBytes: 256 * 1024 * 1024, liveShareMin: 0.5, bytesPerSecond: 64 * 1024 * 1024 },
+    maintenance: { checkpointBytes: 256 * 1024 * 1024, liveShareMin: 0.5, bytesPerSecond: 64 * 1024 * 1024 },
     space: {
       sampleMs: 2_000,
       ballastBytes: 256 * 1024 * 1024,
-      ballastPieceBytes: 1024 * 1024,
+      ballastChunkBytes: 1024 * 1024,
       ballastPauseMs: 250,
       ballastDelayMs: 60_000,
       retryMs: 1_000,
@@ -125,13 +125,13 @@ export const NODE_TUNING: NodeTuning = {
     spreadCallsMin: 64,
     callsPerConnectionMax: 4_096,
     queuedBytesMax: 64 * 1024 * 1024,
-    silenceMs: 5_000,
+    unresponsiveMs: 5_000,
     stallMs: 10_000,
     idleMs: 60_000,
     acceptedConnectionsMax: 2_048,
-    requestsInWorkMax: 1_024,
-    bodyRequestsInWorkMax: 32,
-    requestBytesInWorkMax: 64 * 1024 * 1024,
+    requestsInFlightMax: 1_024,
+    bodyRequestsInFlightMax: 32,
+    requestBytesInFlightMax: 64 * 1024 * 1024,
     sweepIntervalMs: 2_500,
   },
   operations: {
@@ -150,21 +150,21 @@ export const NODE_TUNING: NodeTuning = {
     fanOutsMax: 256,
     fanOutBytesMax: 32 * 1024 * 1024,
     readAheadBytesMax: 32 * 1024 * 1024,
-    senderGiveUpMs: 10_000,
+    senderRetryTimeoutMs: 10_000,
     senderRetryMs: 100,
   },
-  staging: { sessionsMax: 1_024, wantedSilenceMs: 2_000 },
+  staging: { sessionsMax: 1_024, awaitedIdleMs: 2_000 },
   downloads: { downloadsMax: 8, waitingMax: 10_000 },
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
   // The maximum backoff equals the anti-entropy interval, after which anti-entropy finds the same differences.
   keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
   // At most 50 MiB. Beyond this many keys or one hour, anti-entropy is cheaper than hinted handoff.
-  hints: { entriesMax: 200_000, ageMaxMs: 3_600_000, lookMs: 500 },
+  hints: { entriesMax: 200_000, ageMaxMs: 3_600_000, intervalMs: 500 },
   tickMs: 100,
   membership: MEMBERSHIP_TIMES,
   pageEntriesMax: 512,
   recordKeysMax: 256,
-  listing: { entriesMax: 4_096, looksMax: 8_192 },
+  listing: { entriesMax: 4_096, scanLimit: 8_192 },
   minorityRecordsMax: 64,
   // The minimum rate re-replicates 10 GiB per hour. The maximum is effectively unlimited.
   pacing: {
@@ -176,22 +176,22 @@ export const NODE_TUNING: NodeTuning = {
   },
   clientLatency: { samplesMax: 2_000, samplesMin: 20, noiseMs: 5 },
   antiEntropy: { intervalMs: 600_000, retryMs: 500, retryMaxMs: 30_000 },
-  erasure: {
+  tombstoneGc: {
     ageMs: 24 * 3_600_000,
     settledMs: 60_000,
-    turnMs: 3_600_000,
+    staggerMs: 3_600_000,
     passMs: 600_000,
     stepMs: 50,
-    looksPerStep: 512,
+    scanBatchSize: 512,
     reconciledPerPass: 256,
   },
-  arcsAtOnce: 8,
+  rangeConcurrency: 8,
   copyTimeoutMs: 3_000,
   repairRetryMs: 500,
   confirmRetryMs: 500,
   rememberIntervalMs: 1_000,
   joinTimeoutMs: 30_000,
   stallMs: 1_500,
-  farewellMs: 100,
+  restartAnnounceMs: 100,
   peerRequestsMax: 4_096,
 };

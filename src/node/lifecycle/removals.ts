@@ -5,12 +5,12 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { MembershipDriver } from '../../cluster/membership/driver/membership-driver.ts';
-import { memberById } from '../../cluster/ring/placement.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
 
 /** Allows for several voting rounds, even with one voter down. */
 const REMOVAL_TIMEOUT_MS = 60_000;
 
-export class Removals {
+export class PendingRemovals {
   readonly #driver: Pick<MembershipDriver, 'current' | 'dispatch'>;
   readonly #requestedAt = new Map<NodeId, MonotonicMs>();
 
@@ -24,15 +24,15 @@ export class Removals {
   begin(nodeId: NodeId, now: MonotonicMs): boolean {
     if ([...this.#requestedAt.keys()].some((other) => other !== nodeId)) return false;
     this.#requestedAt.set(nodeId, now);
-    this.repeat(now);
+    this.resend(now);
     return true;
   }
 
   /** Resends pending removals. Call about once per second. */
-  repeat(now: MonotonicMs): void {
+  resend(now: MonotonicMs): void {
     const layout = this.#driver.current()?.layout ?? null;
     for (const [nodeId, requestedAt] of this.#requestedAt) {
-      const isMember = layout !== null && memberById(layout, nodeId)?.state === 'member';
+      const isMember = layout !== null && findMember(layout, nodeId)?.state === 'member';
       if (isMember && elapsedMs(requestedAt, now) < REMOVAL_TIMEOUT_MS)
         this.#driver.dispatch({ kind: 'remove', nodeId });
       else this.#requestedAt.delete(nodeId);

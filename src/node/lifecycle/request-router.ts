@@ -1,6 +1,6 @@
 /** Routes each peer request to the component that handles it. The exhaustive switch catches unhandled message kinds. */
 import { assertNever } from '../../common/domain/assert.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
@@ -80,7 +80,7 @@ export class RequestRouter implements RequestHandler {
       case 'recover-adopt':
       case 'caught':
       case 'position-check':
-        return member.answer(from, request, epoch);
+        return member.handle(from, request, epoch);
       case 'prepare':
       case 'accept':
       case 'read':
@@ -93,7 +93,7 @@ export class RequestRouter implements RequestHandler {
       case 'inspect':
       case 'list':
       case 'describe':
-        return replication.answer(request, deadlineMs);
+        return replication.handle(request, deadlineMs);
       case 'page':
       case 'records':
       case 'receipts':
@@ -101,7 +101,7 @@ export class RequestRouter implements RequestHandler {
       case 'missed':
       case 'tombstones':
       case 'erase':
-        return repair.answer(from.nodeId, request);
+        return repair.handle(from.nodeId, request);
       case 'capacity':
         return capacity();
       default:

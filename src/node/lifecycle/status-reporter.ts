@@ -1,18 +1,18 @@
 import { hash } from 'node:crypto';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { ownerOf } from '../../cluster/ring/owner.ts';
-import { effectiveReplicas, memberById } from '../../cluster/ring/placement.ts';
-import { pointers } from '../../cluster/ring/pointers.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { findOwner } from '../../cluster/ring/owner.ts';
+import { getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
+import { computePointers } from '../../cluster/ring/pointers.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { hasher, nodeKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { FILES_PAGE_MAX, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
+import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import { ringSize } from '../../common/domain/ring-position.ts';
-import { addressView } from '../status/address-view.ts';
-import { askCapacity, capacityView } from '../status/capacity.ts';
-import { plannedChange, previewChange } from '../status/change-preview.ts';
+import { toAddressView } from '../status/address-view.ts';
+import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
+import { planChange, previewChange } from '../status/change-preview.ts';
 import { explain } from '../status/explain.ts';
-import { filesPage } from '../status/files-listing.ts';
+import { listFilesPage } from '../status/files-listing.ts';
 import type {
   AddressView,
   CapacityView,
@@ -26,14 +26,14 @@ import type {
   RepairView,
   RingView,
   StorageView,
-  WantedChange,
+  ChangeRequest,
 } from '../status/node-service.ts';
-import { repairReport } from '../status/repair-report.ts';
-import { isLive, ringReport } from '../status/ring-report.ts';
-import { storageView } from '../status/storage-view.ts';
+import { buildRepairReport } from '../status/repair-report.ts';
+import { isLive, buildRingReport } from '../status/ring-report.ts';
+import { buildStorageView } from '../status/storage-view.ts';
 import type { NodeParts } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
-import { upkeepText } from './upkeep-metrics.ts';
+import { formatLogSummary } from './maintenance-metrics.ts';
 
 /** Builds the read-only status views of a running node. `NodeService` documents their contracts. */
 export class StatusReporter {
@@ -49,7 +49,7 @@ export class StatusReporter {
     const { store } = this.#parts;
     const { keyBits } = this.#node.options.ring;
     const view = this.#parts.member.driver.current();
-    const neighbors = view === null ? null : pointers(view.layout, view.self, view.unreachable);
+    const neighbors = view === null ? null : computePointers(view.layout, view.self, view.unreachable);
     const { state, detail } = this.state();
     // A node outside any cluster is its own successor and predecessor.
     const self: AddressView = { ...this.#parts.address, key: nodeKey(this.#parts.address, keyBits) };
@@ -69,21 +69,21 @@ export class StatusReporter {
       state,
       stateDetail: detail,
       epoch: view?.layout.epoch ?? 0,
-      successor: neighbors === null ? self : addressView(neighbors.successor),
-      predecessor: neighbors === null ? self : addressView(neighbors.predecessor),
-      successors: neighbors === null ? [self] : neighbors.successors.map(addressView),
-      replicationFactor: view === null ? 0 : effectiveReplicas(view.layout),
+      successor: neighbors === null ? self : toAddressView(neighbors.successor),
+      predecessor: neighbors === null ? self : toAddressView(neighbors.predecessor),
+      successors: neighbors === null ? [self] : neighbors.successors.map(toAddressView),
+      replicationFactor: view === null ? 0 : getEffectiveReplicas(view.layout),
       storage: this.storage(),
       transport: this.#node.options.transport,
       progress: this.#progress(),
-      log: upkeepText(store.totals().logBytes, store.upkeep()),
+      log: formatLogSummary(store.totals().logBytes, store.maintenanceStats()),
     };
   }
 
   async files(cursor: string | null, limit: number): Promise<FilesPage> {
     const view = this.#parts.member.driver.current();
     if (view === null) return { files: [], backUpFiles: [], cursor: null };
-    return filesPage(this.#parts.store, view, cursor, Math.min(Math.max(limit, 1), FILES_PAGE_MAX));
+    return listFilesPage(this.#parts.store, view, cursor, Math.min(Math.max(limit, 1), MAX_FILES_PAGE_SIZE));
   }
 
   ring(): RingView {
@@ -91,7 +91,7 @@ export class StatusReporter {
     const catchUp = this.#parts.repair.catchUp.progress();
     const release = this.#parts.repair.release.progress();
     const { detail } = this.storage();
-    return ringReport({
+    return buildRingReport({
       layout,
       keyBits: this.#node.options.ring.keyBits,
       self: this.#parts.store.nodeId,
@@ -99,9 +99,9 @@ export class StatusReporter {
       down: this.#parts.member.membership.downMembers,
       fork: this.#parts.member.membership.fork,
       overload: this.#parts.member.driver.current()?.overload ?? NO_OVERLOAD,
-      storageTrouble: detail === 'ok' ? null : detail,
+      storageProblem: detail === 'ok' ? null : detail,
       moves: {
-        arcs: catchUp?.arcsLeft ?? 0,
+        arcs: catchUp?.rangesLeft ?? 0,
         keysLeft: release?.keysLeft ?? 0,
         bytesLeft: (release?.bytesLeft ?? 0) + (catchUp?.bytesLeft ?? 0),
         estimatedSeconds: catchUp?.estimatedSeconds ?? null,
@@ -118,17 +118,17 @@ export class StatusReporter {
       member: { driver },
       repair: { hints, keys, antiEntropy },
     } = this.#parts;
-    return repairReport({
+    return buildRepairReport({
       layout: driver.current()?.layout ?? null,
       self: store.nodeId,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       nowMs: this.#node.deps.clock.wallNow(),
-      objectsIn: (ranges) => store.objectsIn(ranges),
+      objectsIn: (ranges) => store.countObjects(ranges),
       hints: {
         count: hints.count,
         oldestAt: hints.oldestAt,
         nodes: () => hints.nodes(),
-        countOf: (nodeId) => hints.countOf(nodeId),
+        countOf: (nodeId) => hints.countForNode(nodeId),
       },
       keys,
       peersLeft: antiEntropy.progress()?.peersLeft ?? 0,
@@ -149,13 +149,13 @@ export class StatusReporter {
 
   async capacity(): Promise<CapacityView> {
     const view = this.requireClusterView();
-    return capacityView(view, await askCapacity(this.#parts.caller, view));
+    return buildCapacityView(view, await fetchCapacity(this.#parts.caller, view));
   }
 
-  async preview(request: WantedChange): Promise<ChangePreview> {
+  async preview(request: ChangeRequest): Promise<ChangePreview> {
     const view = this.requireClusterView();
-    const change = plannedChange(request, view.layout);
-    const capacity = await askCapacity(this.#parts.caller, view);
+    const change = planChange(request, view.layout);
+    const capacity = await fetchCapacity(this.#parts.caller, view);
     return previewChange(change, {
       layout: view.layout,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
@@ -171,7 +171,7 @@ export class StatusReporter {
 
   owns(name: string): boolean {
     const view = this.#parts.member.driver.current();
-    return view !== null && ownerOf(view, hasher(name, view.layout.keyBits)) === view.self;
+    return view !== null && findOwner(view, hasher(name, view.layout.keyBits)) === view.self;
   }
 
   readiness(): HealthView {
@@ -198,7 +198,7 @@ export class StatusReporter {
       return { state: 'damaged', detail: end.detail };
     }
     const view = driver.current();
-    const member = view === null ? undefined : memberById(view.layout, view.self);
+    const member = view === null ? undefined : findMember(view.layout, view.self);
     // The membership state covers a removal that another node initiated.
     if (this.#isLeaving() || membership.state.kind === 'leaving') {
       const remaining = this.#parts.repair.release.progress();
@@ -216,13 +216,13 @@ export class StatusReporter {
         detail: membership.state.detail,
       };
     if (driver.gate() !== null && !confirmation.isConfirmed)
-      return { state: 'starting', detail: confirmation.waitsFor };
+      return { state: 'starting', detail: confirmation.waitReason };
     return { state: 'serving', detail: `serving in epoch ${view.layout.epoch}` };
   }
 
   storage(): StorageView {
     const { store, diskWatch, scrub, repair } = this.#parts;
-    return storageView(store.spaceView(), store.indexMemory(), diskWatch.isSlow, {
+    return buildStorageView(store.spaceView(), store.indexMemory(), diskWatch.isSlow, {
       ...scrub.view(),
       unhealed: repair.corruptions.pendingCount,
     });
@@ -240,7 +240,7 @@ export class StatusReporter {
   }
 
   #isAwaitingJoinCommand(): boolean {
-    return this.#node.options.isJoinOff && this.#node.options.join.length === 0;
+    return this.#node.options.isAutoJoinDisabled && this.#node.options.join.length === 0;
   }
 
   get #parts(): NodeParts {

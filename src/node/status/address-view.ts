@@ -4,7 +4,7 @@ import type { LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { AddressView } from './node-service.ts';
 
-export function addressView(member: LayoutMember): AddressView {
+export function toAddressView(member: LayoutMember): AddressView {
   const { host, port } = must(parseAddress(member.name), `address in member name ${member.name}`);
   return { host, port, key: must(member.tokens[0], 'first token') };
 }

@@ -28,7 +28,7 @@ const MAX_FILE_BYTES = 256 * 1024;
  * Keeps the first sample of each step. Input and output are sorted oldest first. Drops samples with future timestamps,
  * which were taken with a wrong clock.
  */
-export function thinned(samples: readonly CapacitySample[], nowMs: number): readonly CapacitySample[] {
+export function downsample(samples: readonly CapacitySample[], nowMs: number): readonly CapacitySample[] {
   let last = '';
   return samples.filter(({ atMs }) => {
     const tier = atMs > nowMs ? undefined : TIERS.find(({ ageMs }) => nowMs - atMs < ageMs);
@@ -61,11 +61,11 @@ export class CapacityHistory {
   }
 
   /** Takes a sample if one is due. Call frequently. */
-  look(): void {
+  sampleIfDue(): void {
     const nowMs = Math.floor(this.#deps.clock.wallNow());
     const last = this.#samples.findLast(({ atMs }) => atMs <= nowMs)?.atMs ?? -Infinity;
     if (Math.floor(nowMs / SAMPLE_INTERVAL_MS) <= Math.floor(last / SAMPLE_INTERVAL_MS)) return;
-    this.#samples = thinned([...this.#samples, { atMs: nowMs, ...this.#deps.measure() }], nowMs);
+    this.#samples = downsample([...this.#samples, { atMs: nowMs, ...this.#deps.measure() }], nowMs);
     if (Math.abs(nowMs - this.#savedAtMs) < HOUR_MS) return;
     this.#savedAtMs = nowMs;
     this.#saving = this.#saving
@@ -89,7 +89,7 @@ export class CapacityHistory {
     const storedSamples = await this.#read().catch(() => []);
     const first = this.#samples[0]?.atMs ?? Infinity;
     const nowMs = this.#deps.clock.wallNow();
-    this.#samples = thinned([...storedSamples.filter(({ atMs }) => atMs < first), ...this.#samples], nowMs);
+    this.#samples = downsample([...storedSamples.filter(({ atMs }) => atMs < first), ...this.#samples], nowMs);
   }
 
   async #read(): Promise<readonly CapacitySample[]> {

@@ -3,9 +3,9 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import type { ObjectStore } from '../../storage/object-store.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
 import type { CapacityHistory } from './capacity-history.ts';
-import { firstFull, usedOverTime } from './growth.ts';
+import { predictFirstFull, sumUsageHistory } from './growth.ts';
 import type { CapacityView } from './node-service.ts';
 
 /** Short, because a user is waiting for the result. */
@@ -14,15 +14,15 @@ const CAPACITY_TIMEOUT_MS = 2_000;
 /** Progress of data transfers to and from this node. */
 interface TransferProgress {
   readonly catchUp: {
-    readonly pace: number | null;
-    progress(): { readonly arcsLeft: number; readonly bytesLeft: number } | null;
+    readonly throughput: number | null;
+    progress(): { readonly rangesLeft: number; readonly bytesLeft: number } | null;
   };
   readonly release: { progress(): { readonly bytesLeft: number } | null };
 }
 
 /** Builds this node's reply to a `capacity` request. */
-export async function capacityReply(
-  store: ObjectStore,
+export async function buildCapacityReply(
+  store: LocalStore,
   { catchUp, release }: TransferProgress,
   history: CapacityHistory,
 ): Promise<CapacityReply> {
@@ -33,21 +33,21 @@ export async function capacityReply(
     totalBytes,
     freeBytes,
     bodyBytes: store.totals().bodyBytes,
-    arcsLeft: incoming?.arcsLeft ?? 0,
+    arcsLeft: incoming?.rangesLeft ?? 0,
     bytesLeft: (incoming?.bytesLeft ?? 0) + (release.progress()?.bytesLeft ?? 0),
-    copyBytesPerSecond: Math.round(catchUp.pace ?? 0),
+    copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
     samples: await history.samples(),
   };
 }
 
-export function capacityView({ layout }: ClusterView, capacity: ReadonlyMap<NodeId, CapacityReply>): CapacityView {
+export function buildCapacityView({ layout }: ClusterView, capacity: ReadonlyMap<NodeId, CapacityReply>): CapacityView {
   const replies = layout.members.flatMap(({ nodeId, name }) => {
     const reply = capacity.get(nodeId);
     return reply === undefined ? [] : [{ name, ...reply }];
   });
   return {
-    history: usedOverTime(replies),
-    firstFull: firstFull(replies),
+    history: sumUsageHistory(replies),
+    firstFull: predictFirstFull(replies),
     members: layout.members.map(({ nodeId, name }) => {
       const reply = capacity.get(nodeId);
       if (reply === undefined) return { name, capacity: null };
@@ -58,7 +58,7 @@ export function capacityView({ layout }: ClusterView, capacity: ReadonlyMap<Node
 }
 
 /** Queries all reachable members. Members that do not reply are omitted. */
-export async function askCapacity(
+export async function fetchCapacity(
   caller: PeerCaller,
   { layout, unreachable }: ClusterView,
 ): Promise<ReadonlyMap<NodeId, CapacityReply>> {

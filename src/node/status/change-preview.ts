@@ -1,30 +1,30 @@
 /**
  * Dry run of adding or removing a node. Reports which data would move, for how long, and the effect of one more
- * failure, or why the change would be rejected. Range movements come from `nextLayout`, which also computes the real
+ * failure, or why the change would be rejected. Range movements come from `planNextLayout`, which also computes the real
  * layout.
  *
  * Byte counts are estimates that assume keys are uniformly distributed over the ring.
  * In the public field names, `arcs` counts token ranges and `refusal` is the reason for a rejection.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { MEMBERS_MAX } from '../../common/domain/limits.ts';
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
-import { isAtLeast, spaceLevel } from '../../common/domain/space-level.ts';
-import type { Joiner } from '../../cluster/layout/founding-layout.ts';
-import { hasLiveMajorities, nextLayout, type Situation } from '../../cluster/layout/next-layout.ts';
-import { allReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import { arcShare, shares } from '../../cluster/ring/shares.ts';
-import type { ChangePreview, MemberCapacity, WantedChange } from './node-service.ts';
+import { isAtLeast, computeSpaceLevel } from '../../common/domain/space-level.ts';
+import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
+import { hasLiveMajorities, planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
+import { getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getRangeShare, computeRingShares } from '../../cluster/ring/shares.ts';
+import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
 
 /** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
-export const COPY_BYTES_PER_SECOND = 20 * 2 ** 20;
+export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
 
 export type PlannedChange =
-  { readonly kind: 'add'; readonly joiner: Joiner } | { readonly kind: 'remove'; readonly member: LayoutMember };
+  { readonly kind: 'add'; readonly joiner: JoiningNode } | { readonly kind: 'remove'; readonly member: LayoutMember };
 
-export interface ChangeSituation {
+export interface ChangePreviewInput {
   readonly layout: Layout;
   readonly isUp: (nodeId: NodeId) => boolean;
   /** Capacity of the members that replied. */
@@ -40,12 +40,12 @@ const EMPTY_PREVIEW: Omit<ChangePreview, 'name' | 'refusal'> = {
   receivers: [],
   seconds: 0,
   isPaceMeasured: false,
-  bytesPerSecond: COPY_BYTES_PER_SECOND,
+  bytesPerSecond: DEFAULT_STREAM_BYTES_PER_SECOND,
   risks: [],
 };
 
 /** @throws DhtError if the address to add is invalid or the member to remove does not exist. */
-export function plannedChange({ kind, name }: WantedChange, { members }: Layout): PlannedChange {
+export function planChange({ kind, name }: ChangeRequest, { members }: Layout): PlannedChange {
   if (kind === 'add') {
     if ((parseAddress(name)?.port ?? 0) === 0)
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid node address "${name}"; expected host:port.`);
@@ -59,7 +59,7 @@ export function plannedChange({ kind, name }: WantedChange, { members }: Layout)
   return { kind, member };
 }
 
-export function previewChange(change: PlannedChange, situation: ChangeSituation): ChangePreview {
+export function previewChange(change: PlannedChange, situation: ChangePreviewInput): ChangePreview {
   const { name } = change.kind === 'add' ? change.joiner : change.member;
   const reject = (reason: string): ChangePreview => ({ ...EMPTY_PREVIEW, name, refusal: reason });
   const rejection =
@@ -79,7 +79,7 @@ export function previewChange(change: PlannedChange, situation: ChangeSituation)
     return reject(`${full.join(', ')} would run out of space. Expand the volume or add a node first.`);
 
   const rates = [...capacity.values()].map((member) => member.copyBytesPerSecond).filter((rate) => rate > 0);
-  const bytesPerSecond = rates.length === 0 ? COPY_BYTES_PER_SECOND : Math.min(...rates);
+  const bytesPerSecond = rates.length === 0 ? DEFAULT_STREAM_BYTES_PER_SECOND : Math.min(...rates);
   return {
     name,
     refusal: null,
@@ -94,13 +94,13 @@ export function previewChange(change: PlannedChange, situation: ChangeSituation)
   };
 }
 
-function validateAdd({ name }: Joiner, { layout }: ChangeSituation): string | null {
+function validateAdd({ name }: JoiningNode, { layout }: ChangePreviewInput): string | null {
   if (layout.members.some((member) => member.name === name)) return `${name} is already a member.`;
-  if (layout.members.length >= MEMBERS_MAX) return `The cluster already has the maximum of ${MEMBERS_MAX} members.`;
+  if (layout.members.length >= MAX_MEMBERS) return `The cluster already has the maximum of ${MAX_MEMBERS} members.`;
   return layout.phase === 'moving' ? 'A rebalance is in progress. A new node cannot join until it finishes.' : null;
 }
 
-function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangeSituation): string | null {
+function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePreviewInput): string | null {
   const others = layout.members.filter(({ nodeId }) => nodeId !== leavingMember.nodeId);
   if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
   if (others.length < layout.replicas)
@@ -115,24 +115,24 @@ function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangeSit
 }
 
 /** Returns the transitional layout that the change would produce now, or null if it cannot proceed. */
-function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangeSituation): Layout | null {
+function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangePreviewInput): Layout | null {
   const live = new Set(layout.members.map(({ nodeId }) => nodeId).filter(isUp));
   if (change.kind === 'add') live.add(change.joiner.nodeId);
-  const situation: Situation = {
+  const situation: LayoutPlanInput = {
     joins: change.kind === 'add' ? [change.joiner] : [],
     leaves: new Set(change.kind === 'remove' ? [change.member.nodeId] : []),
-    outs: new Set(),
+    removals: new Set(),
     live,
     seen: new Map(layout.members.map(({ nodeId }) => [nodeId, layout.epoch])),
-    caught: new Map(),
+    caughtUp: new Map(),
     layoutAgeMs: 0,
-    caughtForMs: 0,
+    caughtUpForMs: 0,
   };
-  return nextLayout(layout, situation, { abortAfterMs: Infinity, settleMs: 0 });
+  return planNextLayout(layout, situation, { abortAfterMs: Infinity, settleMs: 0 });
 }
 
-function estimateLogicalBytes({ layout, capacity }: ChangeSituation): number {
-  const sharesByNode = shares(layout);
+function estimateLogicalBytes({ layout, capacity }: ChangePreviewInput): number {
+  const sharesByNode = computeRingShares(layout);
   let bytes = 0;
   let replicas = 0;
   for (const [nodeId, { bodyBytes }] of capacity) {
@@ -156,14 +156,14 @@ function computeReceivers(
 ): { readonly arcs: number; readonly receivers: Receiver[] } {
   const receivers = new Map<NodeId, Receiver>();
   let rangeCount = 0;
-  for (const sets of allReplicaSets(transitional)) {
+  for (const sets of getAllReplicaSets(transitional)) {
     const newReplicas = sets.new.filter((nodeId) => !sets.old.includes(nodeId));
     if (newReplicas.length > 0) rangeCount += 1;
     for (const nodeId of newReplicas) {
       const name = transitional.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
       const receiver = receivers.get(nodeId) ?? { nodeId, name, arcs: 0, bytes: 0 };
       receiver.arcs += 1;
-      receiver.bytes += arcShare(sets, transitional.keyBits) * logicalBytes;
+      receiver.bytes += getRangeShare(sets, transitional.keyBits) * logicalBytes;
       receivers.set(nodeId, receiver);
     }
   }
@@ -173,16 +173,17 @@ function computeReceivers(
 /** Whether the volume would reject client writes after receiving `bytes` more. */
 function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): boolean {
   return (
-    totalBytes > 0 && isAtLeast(spaceLevel('bytes', { total: totalBytes, free: freeBytes - bytes }, 'ample'), 'full')
+    totalBytes > 0 &&
+    isAtLeast(computeSpaceLevel('bytes', { total: totalBytes, free: freeBytes - bytes }, 'ample'), 'full')
   );
 }
 
 function describeRisks(
   change: PlannedChange,
   transitional: Layout,
-  { layout, isUp }: ChangeSituation,
+  { layout, isUp }: ChangePreviewInput,
 ): readonly string[] {
-  const sets = allReplicaSets(transitional);
+  const sets = getAllReplicaSets(transitional);
   const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
   const risks = [
     `During the rebalance, each object has at least ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}` +

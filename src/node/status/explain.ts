@@ -1,12 +1,12 @@
 /** Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. */
 import type { NodeId } from '../../common/domain/ids.ts';
-import { ballotText } from '../../common/domain/ballot.ts';
+import { formatBallot } from '../../common/domain/ballot.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { InspectReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { nextOwner, ownerOf } from '../../cluster/ring/owner.ts';
-import { memberById, replicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findNextOwner, findOwner } from '../../cluster/ring/owner.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ExplainView, Liveness } from './node-service.ts';
 
 export interface ExplainDeps {
@@ -24,12 +24,12 @@ export interface ExplainOptions {
 
 export async function explain(deps: ExplainDeps, options: ExplainOptions, name: string): Promise<ExplainView> {
   const { view, caller, position } = deps;
-  const sets = replicaSets(view.layout, position);
+  const sets = findReplicaSets(view.layout, position);
   const findMemberName = (nodeId: NodeId | null): string | null =>
-    nodeId === null ? null : (memberById(view.layout, nodeId)?.name ?? nodeId);
+    nodeId === null ? null : (findMember(view.layout, nodeId)?.name ?? nodeId);
   const preferenceList = await Promise.all(
     sets.all.map(async (nodeId) => {
-      const member = memberById(view.layout, nodeId);
+      const member = findMember(view.layout, nodeId);
       const outcome = await caller.call<'inspect'>(
         { nodeId, advertise: member?.advertise ?? '' },
         { kind: 'inspect', name },
@@ -51,9 +51,9 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
     key: position,
     arc: { from: sets.from, to: sets.end },
     epoch: view.layout.epoch,
-    owner: findMemberName(ownerOf(view, position)),
+    owner: findMemberName(findOwner(view, position)),
     preferenceList,
-    nextOwner: findMemberName(nextOwner(view, position)),
+    nextOwner: findMemberName(findNextOwner(view, position)),
     repairsPending: repairsPending(preferenceList),
   };
 }
@@ -61,7 +61,7 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
 function toReplicaState(reply: InspectReply): NonNullable<ExplainView['preferenceList'][number]['holds']> {
   const record = reply.accepted?.record ?? null;
   return {
-    version: record === null ? null : ballotText(record.version),
+    version: record === null ? null : formatBallot(record.version),
     kind: record?.kind ?? 'none',
     size: record?.kind === 'object' ? record.body.size : 0,
     sha256: reply.sha256,

@@ -6,9 +6,9 @@
  * Source: protocol#liveness.
  */
 import { isReservedName } from '../../common/domain/reserved-name.ts';
-import { positionOfKey, type ObjectKey } from '../../common/domain/ring-position.ts';
-import { ownerOf } from '../../cluster/ring/owner.ts';
-import { arcsHeldBy } from '../../cluster/ring/held-arcs.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { findOwner } from '../../cluster/ring/owner.ts';
+import { findRangesHeldBy } from '../../cluster/ring/replicated-ranges.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 import type { FilesPage } from './node-service.ts';
@@ -16,7 +16,7 @@ import type { FilesPage } from './node-service.ts';
 const RECORD_LOAD_CONCURRENCY = 64;
 
 /** Returns the page after `cursor`, which is null or the cursor of the previous page. */
-export async function filesPage(
+export async function listFilesPage(
   store: RegisterStore,
   view: ClusterView,
   cursor: string | null,
@@ -27,7 +27,7 @@ export async function filesPage(
   const entries: ScanEntry[] = [];
   let next: ObjectKey | null = null;
   let resume = parseCursor(cursor);
-  for (const [i, range] of arcsHeldBy(layout, self).entries()) {
+  for (const [i, range] of findRangesHeldBy(layout, self).entries()) {
     if (i < resume.rangeIndex) continue;
     let after = i === resume.rangeIndex ? resume.after : null;
     for (;;) {
@@ -47,7 +47,8 @@ export async function filesPage(
       break;
     }
   }
-  const hasMore = next !== null || (entries.length >= limit && resume.rangeIndex < arcsHeldBy(layout, self).length);
+  const hasMore =
+    next !== null || (entries.length >= limit && resume.rangeIndex < findRangesHeldBy(layout, self).length);
   const files: string[] = [];
   const backUpFiles: string[] = [];
   for (let offset = 0; offset < entries.length; offset += RECORD_LOAD_CONCURRENCY) {
@@ -59,7 +60,7 @@ export async function filesPage(
     );
     for (const object of objects) {
       if (object === null || isReservedName(object.name)) continue;
-      const isOwner = ownerOf(view, positionOfKey(object.key, layout.keyBits)) === self;
+      const isOwner = findOwner(view, getKeyPosition(object.key, layout.keyBits)) === self;
       (isOwner ? files : backUpFiles).push(object.name);
     }
   }

@@ -1,5 +1,5 @@
 /** Derives cluster growth and a disk-full forecast from the members' capacity samples. */
-import { fullAtFreeBytes } from '../../common/domain/space-level.ts';
+import { getFullThresholdBytes } from '../../common/domain/space-level.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
 import type { CapacityView } from './node-service.ts';
 
@@ -10,7 +10,7 @@ const MIN_RATE_WINDOW_MS = 3600_000;
 type Member = Pick<CapacityReply, 'totalBytes' | 'freeBytes' | 'samples'> & { readonly name: string };
 
 /** Returns the total object bytes of all members over time, including replicas. */
-export function usedOverTime(members: readonly Pick<Member, 'samples'>[]): CapacityView['history'] {
+export function sumUsageHistory(members: readonly Pick<Member, 'samples'>[]): CapacityView['history'] {
   const steps = members.flatMap(({ samples }, member) => samples.map((sample) => ({ ...sample, member })));
   steps.sort((a, b) => a.atMs - b.atMs);
   const bytesByMember = new Map<number, number>();
@@ -31,11 +31,11 @@ const MERGE_WINDOW_MS = 60_000;
  * Predicts which member fills up first at its current growth rate. Returns null if none is growing or there is too
  * little history.
  */
-export function firstFull(members: readonly Member[]): CapacityView['firstFull'] {
+export function predictFirstFull(members: readonly Member[]): CapacityView['firstFull'] {
   const forecasts = members.flatMap(({ name, totalBytes, freeBytes, samples }) => {
     const rate = measureGrowthRate(samples);
     if (rate === null || rate.bytesPerMs <= 0) return [];
-    const headroom = Math.max(0, freeBytes - fullAtFreeBytes(totalBytes));
+    const headroom = Math.max(0, freeBytes - getFullThresholdBytes(totalBytes));
     return [{ name, seconds: headroom / rate.bytesPerMs / 1000, measuredSeconds: rate.windowMs / 1000 }];
   });
   return forecasts.sort((a, b) => a.seconds - b.seconds)[0] ?? null;

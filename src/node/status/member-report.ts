@@ -1,31 +1,34 @@
 /** User-facing status messages about down members, node removal and recoveries. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { railInWords, type DownMember, type OutVerdict } from '../../cluster/layout/automatic-out.ts';
+import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
 import { isMajority } from '../../cluster/layout/next-layout.ts';
-import type { Fork } from '../../cluster/membership/fork-watch.ts';
-import { allReplicaSets } from '../../cluster/ring/placement.ts';
+import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
-export type DownMembers = ReadonlyMap<NodeId, DownMember & { readonly verdict: OutVerdict }>;
+export type DownMembers = ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }>;
 
 /** Describes how long a member has been down and whether it will be removed automatically. */
-export function downInWords({ downForMs, verdict }: DownMember & { readonly verdict: OutVerdict }): string {
-  return `down for ${formatDuration(downForMs)}; ${describeAutomaticRemoval(verdict)}`;
+export function describeDownMember({
+  downForMs,
+  decision,
+}: DownMember & { readonly decision: RemovalDecision }): string {
+  return `down for ${formatDuration(downForMs)}; ${describeAutomaticRemoval(decision)}`;
 }
 
-function describeAutomaticRemoval(verdict: OutVerdict): string {
-  switch (verdict.kind) {
+function describeAutomaticRemoval(decision: RemovalDecision): string {
+  switch (decision.kind) {
     case 'due':
       return 'is being removed from the cluster';
     case 'scheduled':
-      return `will be removed in ${formatDuration(verdict.leftMs)} unless it returns`;
+      return `will be removed in ${formatDuration(decision.remainingMs)} unless it returns`;
     case 'blocked':
-      return `will not be removed: ${railInWords(verdict.reason)}`;
+      return `will not be removed: ${describeRemovalGuard(decision.reason)}`;
   }
 }
 
 /** Reports whether this node can be removed permanently without loss of data or availability, with an explanation. */
-export function removalInWords(
+export function assessRemoval(
   layout: Layout,
   self: NodeId,
   isUp: (nodeId: NodeId) => boolean,
@@ -44,7 +47,7 @@ export function removalInWords(
   const isOtherNodeUp = (nodeId: NodeId): boolean => nodeId !== self && isUp(nodeId);
   const down = others.filter((member) => !isUp(member.nodeId)).map((member) => member.name);
   const keepsQuorum =
-    allReplicaSets(layout).every((sets) => isMajority(sets.old, isOtherNodeUp)) &&
+    getAllReplicaSets(layout).every((sets) => isMajority(sets.old, isOtherNodeUp)) &&
     isMajority(layout.voters, isOtherNodeUp);
   if (down.length > 0)
     return reject(
@@ -62,7 +65,7 @@ export function removalInWords(
   };
 }
 
-export function recoveryWarnings(layout: Layout, fork: Fork | null): string[] {
+export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): string[] {
   const warnings: string[] = [];
   const last = layout.recoveries.at(-1);
   if (last !== undefined) {

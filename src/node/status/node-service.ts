@@ -3,7 +3,7 @@
  * commands. The views are serialized as the JSON API responses, so their field names are public. In these names, `arc`
  * means token range and `move` means rebalance.
  */
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 
@@ -206,7 +206,7 @@ export type RecoverOutcome =
   | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
 
 /** A request to add or remove the node with this name (`host:port`). */
-export interface WantedChange {
+export interface ChangeRequest {
   readonly kind: 'add' | 'remove';
   readonly name: string;
 }
@@ -312,7 +312,7 @@ export interface NodeService {
   join(seeds: readonly string[]): Promise<JoinOutcome>;
   /** Collects the capacity of all members. */
   capacity(): Promise<CapacityView>;
-  preview(change: WantedChange): Promise<ChangePreview>;
+  preview(change: ChangeRequest): Promise<ChangePreview>;
   /** Starts the permanent removal of a member. A live member hands off its data first. */
   remove(name: string): Promise<LeaveOutcome>;
   /**

@@ -4,8 +4,8 @@
  */
 import type { Layout } from '../../common/domain/layout.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { RingArc } from '../../common/domain/ring-position.ts';
-import { arcsWhere } from '../../cluster/ring/held-arcs.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
+import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import type { RepairView } from './node-service.ts';
 
 export interface RepairReportInput {
@@ -15,7 +15,7 @@ export interface RepairReportInput {
   readonly isUp: (nodeId: NodeId) => boolean;
   readonly nowMs: number;
   /** Counts the live local objects in the given token ranges. */
-  readonly objectsIn: (ranges: readonly RingArc[]) => number;
+  readonly objectsIn: (ranges: readonly TokenRange[]) => number;
   readonly hints: {
     readonly count: number;
     readonly oldestAt: number | null;
@@ -29,7 +29,7 @@ export interface RepairReportInput {
   readonly bytesPerSecond: number;
 }
 
-export function repairReport({
+export function buildRepairReport({
   layout,
   self,
   isUp,
@@ -40,7 +40,8 @@ export function repairReport({
   peersLeft,
   bytesPerSecond,
 }: RepairReportInput): RepairView {
-  const degradedRanges = layout === null ? [] : arcsWhere(layout, ({ all }) => all.includes(self) && !all.every(isUp));
+  const degradedRanges =
+    layout === null ? [] : filterRanges(layout, ({ all }) => all.includes(self) && !all.every(isUp));
   const degradedObjects = degradedRanges.length === 0 ? 0 : objectsIn(degradedRanges);
   // Skip hints for down nodes, whose objects are already counted above.
   const missedWrites = hints

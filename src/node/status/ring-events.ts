@@ -2,10 +2,10 @@
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { allReplicaSets } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import type { Liveness, RingEventKind } from './node-service.ts';
 
-export interface RingLook {
+export interface ClusterSnapshot {
   /** Null if the node has no cluster. */
   readonly layout: Layout | null;
   readonly liveness: ReadonlyMap<NodeId, Liveness>;
@@ -13,7 +13,7 @@ export interface RingLook {
   readonly unrepaired: number;
 }
 
-export const NO_LOOK: RingLook = { layout: null, liveness: new Map(), unrepaired: 0 };
+export const EMPTY_CLUSTER_SNAPSHOT: ClusterSnapshot = { layout: null, liveness: new Map(), unrepaired: 0 };
 
 /** An event without its ID and timestamp. */
 export interface RingChange {
@@ -26,7 +26,7 @@ export interface RingChange {
   readonly message: string;
 }
 
-export function ringChanges(before: RingLook, after: RingLook): readonly RingChange[] {
+export function diffSnapshots(before: ClusterSnapshot, after: ClusterSnapshot): readonly RingChange[] {
   return [...diffLayouts(before.layout, after.layout), ...diffLiveness(before, after), ...diffRepair(before, after)];
 }
 
@@ -77,7 +77,7 @@ function diffLayouts(before: Layout | null, after: Layout | null): readonly Ring
   }
   const movedRanges =
     before.phase === 'moving' && after.phase === 'stable'
-      ? allReplicaSets(before).filter(({ old, new: next }) => old.join() !== next.join()).length
+      ? getAllReplicaSets(before).filter(({ old, new: next }) => old.join() !== next.join()).length
       : 0;
   if (movedRanges > 0)
     changes.push({
@@ -90,7 +90,7 @@ function diffLayouts(before: Layout | null, after: Layout | null): readonly Ring
   return changes;
 }
 
-function diffLiveness(before: RingLook, after: RingLook): readonly RingChange[] {
+function diffLiveness(before: ClusterSnapshot, after: ClusterSnapshot): readonly RingChange[] {
   const epoch = after.layout?.epoch ?? 0;
   return (after.layout?.members ?? []).flatMap(({ nodeId, name }): readonly RingChange[] => {
     const previous = before.liveness.get(nodeId) ?? 'alive';
@@ -119,7 +119,7 @@ function diffLiveness(before: RingLook, after: RingLook): readonly RingChange[] 
   });
 }
 
-function diffRepair(before: RingLook, after: RingLook): readonly RingChange[] {
+function diffRepair(before: ClusterSnapshot, after: ClusterSnapshot): readonly RingChange[] {
   if (before.unrepaired === 0 || after.unrepaired > 0) return [];
   return [
     {

@@ -5,10 +5,10 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
-import { allReplicaSets, effectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import { shares } from '../../cluster/ring/shares.ts';
-import type { Fork } from '../../cluster/membership/fork-watch.ts';
-import { downInWords, recoveryWarnings, removalInWords, type DownMembers } from './member-report.ts';
+import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { computeRingShares } from '../../cluster/ring/shares.ts';
+import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
+import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, RepairView, RingView } from './node-service.ts';
 
 export interface RingReportInput {
@@ -17,17 +17,17 @@ export interface RingReportInput {
   readonly self: NodeId;
   readonly liveness: (nodeId: NodeId) => Liveness;
   readonly down: DownMembers;
-  readonly fork: Fork | null;
+  readonly fork: ClusterFork | null;
   readonly overload: Overload;
   /** Description of a problem with the local disk, or null. */
-  readonly storageTrouble: string | null;
+  readonly storageProblem: string | null;
   readonly moves: RingView['moves'];
   readonly repair: RepairView;
 }
 
-export type ArcHealth = 'healthy' | 'degraded' | 'unavailable';
+export type TokenRangeHealth = 'healthy' | 'degraded' | 'unavailable';
 
-export function ringReport({
+export function buildRingReport({
   layout,
   keyBits,
   self,
@@ -35,7 +35,7 @@ export function ringReport({
   down: downMembers,
   fork,
   overload,
-  storageTrouble,
+  storageProblem,
   moves,
   repair,
 }: RingReportInput): RingView {
@@ -43,14 +43,14 @@ export function ringReport({
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
   const ranges = countRangesByHealth(layout, isUp);
   const { isSafe, safety } = summarizeHealth(layout, ranges, isUp, repair);
-  const { isRemovable, removal } = removalInWords(layout, self, isUp, repair.underReplicatedObjects);
+  const { isRemovable, removal } = assessRemoval(layout, self, isUp, repair.underReplicatedObjects);
   return {
     clusterId: layout.clusterId,
     epoch: layout.epoch,
     phase: layout.phase,
     M: layout.keyBits,
     replicas: layout.replicas,
-    replicationFactor: effectiveReplicas(layout),
+    replicationFactor: getEffectiveReplicas(layout),
     members: buildMemberViews({ layout, liveness, down: downMembers, overload }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     arcs: ranges,
@@ -63,11 +63,11 @@ export function ringReport({
     recoveries: layout.recoveries,
     warnings: [
       ...warnings(layout, isUp),
-      ...recoveryWarnings(layout, fork),
+      ...listRecoveryWarnings(layout, fork),
       ...listOverloadWarnings(layout, overload),
-      ...(storageTrouble === null
+      ...(storageProblem === null
         ? []
-        : [`${layout.members.find(({ nodeId }) => nodeId === self)?.name ?? 'This node'}: ${storageTrouble}`]),
+        : [`${layout.members.find(({ nodeId }) => nodeId === self)?.name ?? 'This node'}: ${storageProblem}`]),
     ],
   };
 }
@@ -100,7 +100,7 @@ function buildMemberViews({
   down,
   overload,
 }: Pick<RingReportInput, 'liveness' | 'down' | 'overload'> & { readonly layout: Layout }): RingView['members'] {
-  const share = shares(layout);
+  const share = computeRingShares(layout);
   return layout.members.map((m) => {
     const trouble = down.get(m.nodeId);
     return {
@@ -114,7 +114,7 @@ function buildMemberViews({
       state: m.state,
       liveness: liveness(m.nodeId),
       downForMs: trouble?.downForMs ?? 0,
-      trouble: trouble === undefined ? null : downInWords(trouble),
+      trouble: trouble === undefined ? null : describeDownMember(trouble),
       disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
       isVoter: layout.voters.includes(m.nodeId),
       ownedShare: share.get(m.nodeId)?.ownedShare ?? 0,
@@ -132,16 +132,16 @@ export function isLive(liveness: Liveness): boolean {
  * A token range is healthy if all replicas are up, degraded if each replica set has a quorum, and otherwise
  * unavailable.
  */
-export function healthOfArc(sets: ReplicaSets, isUp: (nodeId: NodeId) => boolean): ArcHealth {
+export function classifyRangeHealth(sets: ReplicaSets, isUp: (nodeId: NodeId) => boolean): TokenRangeHealth {
   if (sets.all.every(isUp)) return 'healthy';
   return hasMajority(sets.old, isUp) && hasMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
 }
 
 function countRangesByHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean): RingView['arcs'] {
   const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
-  for (const sets of allReplicaSets(layout)) {
+  for (const sets of getAllReplicaSets(layout)) {
     count.total += 1;
-    count[healthOfArc(sets, isUp)] += 1;
+    count[classifyRangeHealth(sets, isUp)] += 1;
   }
   return count;
 }
@@ -169,7 +169,7 @@ function summarizeHealth(
     return unsafe(`Degraded: ${outage}. All data is available with ${formatLiveReplicas(layout, isUp)}.`);
   if (repair.underReplicatedObjects > 0 || repair.comparisonsLeft > 0)
     return unsafe(`Degraded: all nodes are up and all data is available. ${repair.summary}`);
-  const replicas = effectiveReplicas(layout);
+  const replicas = getEffectiveReplicas(layout);
   if (replicas === 1) return unsafe('At risk: each object has only one replica. A single disk failure can lose data.');
   if (replicas < layout.replicas)
     return unsafe(`At risk: each object has only ${replicas} of ${layout.replicas} replicas.`);
@@ -180,7 +180,7 @@ function summarizeHealth(
 
 /** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */
 function formatLiveReplicas(layout: Layout, isUp: (nodeId: NodeId) => boolean): string {
-  const counts = allReplicaSets(layout)
+  const counts = getAllReplicaSets(layout)
     .flatMap((sets) => [sets.old, sets.new])
     .map((set) => ({ live: set.filter(isUp).length, total: set.length }));
   const worst = counts.reduce((min, count) => (count.live < min.live ? count : min));
@@ -190,7 +190,7 @@ function formatLiveReplicas(layout: Layout, isUp: (nodeId: NodeId) => boolean): 
 
 function warnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {
   const messages: string[] = [];
-  const replicas = effectiveReplicas(layout);
+  const replicas = getEffectiveReplicas(layout);
   if (replicas === 1) messages.push('All data has only one replica. Add two nodes.');
   if (replicas === 2)
     messages.push(

@@ -1,7 +1,7 @@
 /** Builds the storage status of a node, with a description and remedy for each disk or index memory problem. */
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { IndexMemory } from '../../storage/index/index-budget.ts';
-import { scarcityText, type SpaceView } from '../../storage/volume/space-guard.ts';
+import { formatFreeSpace, type SpaceView } from '../../storage/volume/space-guard.ts';
 import type { StorageView } from './node-service.ts';
 
 const LEVEL_MESSAGES: Readonly<Record<SpaceLevel, string>> = {
@@ -25,20 +25,21 @@ const INDEX_FULL_MESSAGE =
   'The key index is nearly out of memory. Writes to new keys fail with 507 if too many of their replicas are ' +
   'affected; reads, overwrites and deletes still work. Raise --index-memory, add a node, or delete objects.';
 
-export function storageView(
+export function buildStorageView(
   space: SpaceView,
   index: IndexMemory,
   isSlow: boolean,
   scrub: StorageView['scrub'],
 ): StorageView {
-  const { totalBytes, freeBytes, totalInodes, freeInodes, level, scarce, isStalled, ballastBytes, refusal } = space;
+  const { totalBytes, freeBytes, totalInodes, freeInodes, level, scarce, isStalled, ballastBytes, lastRejection } =
+    space;
   const problems = [
     ...(isStalled
       ? [STALLED_MESSAGE]
       : level === 'ample'
         ? []
-        : [`${LEVEL_MESSAGES[level]}: ${scarcityText(space)}. ${REMEDIES[scarce]}`]),
-    ...(refusal === null ? [] : [`A recent write ran out of space: ${refusal}.`]),
+        : [`${LEVEL_MESSAGES[level]}: ${formatFreeSpace(space)}. ${REMEDIES[scarce]}`]),
+    ...(lastRejection === null ? [] : [`A recent write ran out of space: ${lastRejection}.`]),
     ...(index.isFull ? [INDEX_FULL_MESSAGE] : []),
     ...(isSlow ? [SLOW_MESSAGE] : []),
     ...(scrub.unhealed > 0

@@ -6,9 +6,9 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Counter, Meter } from '../../common/ports/meter.ts';
-import { allReplicaSets } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
-export interface RiskLook {
+export interface RiskSample {
   readonly self: NodeId;
   readonly layout: Layout | null;
   readonly isUp: (nodeId: NodeId) => boolean;
@@ -29,7 +29,7 @@ export class TimeAtRisk {
   }
 
   /** Call periodically. The time since the previous sample is attributed to the state at that sample. */
-  look({ self, layout, isUp, underReplicatedObjects }: RiskLook, now: MonotonicMs): void {
+  sample({ self, layout, isUp, underReplicatedObjects }: RiskSample, now: MonotonicMs): void {
     if (this.#wasUnderReplicated && this.#sampledAt !== null) this.#seconds.add(elapsedMs(this.#sampledAt, now) / 1000);
     this.#sampledAt = now;
     this.#wasUnderReplicated =
@@ -39,7 +39,7 @@ export class TimeAtRisk {
   #getReplicaPeers(layout: Layout, self: NodeId): readonly NodeId[] {
     if (this.#cache?.layout !== layout) {
       const replicas = new Set(
-        allReplicaSets(layout)
+        getAllReplicaSets(layout)
           .filter(({ all }) => all.includes(self))
           .flatMap(({ all }) => all),
       );

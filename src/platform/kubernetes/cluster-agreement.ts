@@ -18,10 +18,10 @@
  */
 import type { Clock } from '../../common/ports/clock.ts';
 import {
-  EVERYBODY,
+  ANONYMOUS_ACCESS,
   type ClusterInfo,
   type ClusterRecord,
-  type FoundingPermit,
+  type BootstrapAuthorization,
 } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -49,7 +49,7 @@ export class ClusterAgreement {
   }
 
   /** Returns the cluster secret, generating it if no node has yet. */
-  async secret(): Promise<string> {
+  async ensureSecret(): Promise<string> {
     const record = await this.#getOrCreate('secret', () => this.#deps.random.hex(SECRET_BYTES));
     return record.secret ?? '';
   }
@@ -62,7 +62,7 @@ export class ClusterAgreement {
    *
    * @param statefulSetUid - The caller's StatefulSet, or null if it could not be read.
    */
-  async claimBootstrap(clusterId: string, statefulSetUid: string | null): Promise<FoundingPermit> {
+  async claimBootstrap(clusterId: string, statefulSetUid: string | null): Promise<BootstrapAuthorization> {
     let reason = '';
     const record = await this.#update('clusterId', async (current) => {
       if (current.clusterId === clusterId) return null;
@@ -104,10 +104,10 @@ export class ClusterAgreement {
    *
    * @param allowLegacyAnonymous - Keep anonymous access for an existing cluster that predates tokens.
    */
-  async tokens(allowLegacyAnonymous: boolean): Promise<string> {
+  async ensureTokens(allowLegacyAnonymous: boolean): Promise<string> {
     const generateToken = (): string => `first:${this.#deps.random.hex(TOKEN_BYTES)}`;
     const record = await this.#getOrCreate('tokens', ({ clusterId }) =>
-      clusterId !== null && allowLegacyAnonymous ? EVERYBODY : generateToken(),
+      clusterId !== null && allowLegacyAnonymous ? ANONYMOUS_ACCESS : generateToken(),
     );
     return record.tokens ?? '';
   }

@@ -6,12 +6,12 @@
  * initial secret, bootstrapping and leaving are delayed or skipped.
  */
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { ClusterInfo, DesiredNodes, FoundingPermit } from '../../common/ports/cluster-info.ts';
+import type { ClusterInfo, DesiredNodes, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { ClusterAgreement } from './cluster-agreement.ts';
-import { ordinalOf } from './ordinal.ts';
-import { READS_APART_MS, orphanMembers, type OrphanEvidence } from './orphan-members.ts';
+import { parseOrdinal } from './ordinal.ts';
+import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanEvidence } from './orphan-members.ts';
 import { decideShutdown, type LeavePolicy, type ShutdownDecision } from './shutdown-decision.ts';
 
 export interface InstallationDeps {
@@ -51,17 +51,17 @@ export class Installation {
   }
 
   /** Returns the cluster secret, waiting until it is recorded. */
-  secret(): Promise<string> {
-    return this.#agreement.secret();
+  ensureSecret(): Promise<string> {
+    return this.#agreement.ensureSecret();
   }
 
   /** Returns the gateway tokens, waiting until they are recorded. */
-  tokens(allowLegacyAnonymous: boolean): Promise<string> {
-    return this.#agreement.tokens(allowLegacyAnonymous);
+  ensureTokens(allowLegacyAnonymous: boolean): Promise<string> {
+    return this.#agreement.ensureTokens(allowLegacyAnonymous);
   }
 
   /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */
-  async founderCount(): Promise<number | null> {
+  async readBootstrapCount(): Promise<number | null> {
     const desired = await this.#readWithRetry(MAX_STARTUP_READ_ATTEMPTS);
     if (desired.kind !== 'known') return null;
     this.#uidAtStart = desired.uid;
@@ -69,12 +69,12 @@ export class Installation {
   }
 
   /** Requests permission to bootstrap a cluster, whose ID is that of the bootstrap node. */
-  mayFound(nodeId: string): Promise<FoundingPermit> {
+  claimBootstrap(nodeId: string): Promise<BootstrapAuthorization> {
     return this.#agreement.claimBootstrap(nodeId, this.#uidAtStart);
   }
 
   /** Returns null if the cluster on this node's disk is the installation's, and otherwise describes the mismatch. */
-  async foreignRing(clusterId: string): Promise<string | null> {
+  async checkClusterId(clusterId: string): Promise<string | null> {
     const recordedId = await this.#agreement.recordMember(clusterId, this.#uidAtStart);
     return recordedId === clusterId
       ? null
@@ -86,13 +86,13 @@ export class Installation {
    * The desired replica count at the last read, or null if that read failed. Refreshed once a minute by orphan
    * detection.
    */
-  get wantedMembers(): number | null {
+  get desiredMembers(): number | null {
     return this.#desiredMembers;
   }
 
   /** Decides whether to leave the cluster or restart, based on a fresh read of the StatefulSet. */
   async decide(ring: {
-    readonly isEveryArcAvailable: boolean;
+    readonly isEveryRangeAvailable: boolean;
     readonly memberCount: number;
   }): Promise<ShutdownDecision> {
     const { podName, statefulSet, leavePolicy } = this.#options;
@@ -102,7 +102,7 @@ export class Installation {
         : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
     return decideShutdown({
       policy: leavePolicy,
-      ordinal: ordinalOf(podName, statefulSet),
+      ordinal: parseOrdinal(podName, statefulSet),
       uidAtStart: this.#uidAtStart,
       desired,
       ...ring,
@@ -111,7 +111,7 @@ export class Installation {
 
   /** Checks for orphaned members periodically until `stop` is called. */
   watchOrphans(members: () => OrphanEvidence['members'], onOrphans: (names: readonly string[]) => void): void {
-    this.#timer = this.#deps.clock.after(READS_APART_MS, () => {
+    this.#timer = this.#deps.clock.after(ORPHAN_CHECK_INTERVAL_MS, () => {
       void this.#checkForOrphans(members, onOrphans).then(() => {
         if (this.#timer !== null) this.watchOrphans(members, onOrphans);
       });
@@ -129,7 +129,7 @@ export class Installation {
   ): Promise<void> {
     const { statefulSet, reapAfterMs } = this.#options;
     const now = await this.#readDesired();
-    const orphans = orphanMembers({
+    const orphans = findOrphanMembers({
       statefulSet,
       reapAfterMs,
       now,

@@ -13,12 +13,12 @@ import type {
   ClusterRecord,
   ClusterRecordOutcome,
   DesiredNodes,
-  FillOutcome,
+  RecordUpdateOutcome,
   RetainedClaims,
 } from '../../common/ports/cluster-info.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Counter, Gauge, Meter } from '../../common/ports/meter.ts';
-import { ordinalOf } from './ordinal.ts';
+import { parseOrdinal } from './ordinal.ts';
 
 export interface KubernetesClusterInfoDeps {
   readonly clock: Clock;
@@ -143,7 +143,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     const names = claims.body.items
       .filter(({ metadata }) => metadata?.creationTimestamp === undefined || metadata.creationTimestamp < createdAt)
       .map(({ metadata }) => metadata?.name ?? '')
-      .filter((name) => templates.some((template) => ordinalOf(name, `${template ?? ''}-${statefulSet}`) !== null));
+      .filter((name) => templates.some((template) => parseOrdinal(name, `${template ?? ''}-${statefulSet}`) !== null));
     return { kind: 'known', statefulSetUid: uid, names };
   }
 
@@ -162,7 +162,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     return { kind: 'record', record, version };
   }
 
-  async fill(entries: Partial<ClusterRecord>, version: string): Promise<FillOutcome> {
+  async fill(entries: Partial<ClusterRecord>, version: string): Promise<RecordUpdateOutcome> {
     const { namespace, secret } = this.#options;
     const secretResult = await this.#readSecret();
     if (secretResult.kind !== 'ok') return { kind: 'unknown', detail: secretResult.detail };

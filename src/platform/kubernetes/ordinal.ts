@@ -1,5 +1,5 @@
 /** Parses the ordinal from a pod name of the form `<statefulSet>-<ordinal>`. Returns null for any other name. */
-export function ordinalOf(podName: string, statefulSet: string): number | null {
+export function parseOrdinal(podName: string, statefulSet: string): number | null {
   const suffix = podName.startsWith(`${statefulSet}-`) ? podName.slice(statefulSet.length + 1) : '';
   return /^(?:0|[1-9]\d{0,8})$/.test(suffix) ? Number(suffix) : null;
 }

@@ -6,10 +6,10 @@
  * minute apart. Members within the replica count are subject to ordinary automatic removal. Source: protocol L11.
  */
 import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
-import { ordinalOf } from './ordinal.ts';
+import { parseOrdinal } from './ordinal.ts';
 
 /** Minimum interval between the two reads. */
-export const READS_APART_MS = 60_000;
+export const ORPHAN_CHECK_INTERVAL_MS = 60_000;
 
 export interface OrphanEvidence {
   readonly statefulSet: string;
@@ -22,7 +22,7 @@ export interface OrphanEvidence {
 }
 
 /** Returns the names of the members that may be removed now. */
-export function orphanMembers(evidence: OrphanEvidence): readonly string[] {
+export function findOrphanMembers(evidence: OrphanEvidence): readonly string[] {
   const { now, before, uidAtStart, statefulSet, reapAfterMs, members } = evidence;
   const ordinalLimits = [now, before].map((desired) => {
     if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
@@ -31,7 +31,7 @@ export function orphanMembers(evidence: OrphanEvidence): readonly string[] {
   });
   return members
     .filter(({ host, downMs }) => {
-      const ordinal = ordinalOf(host, statefulSet);
+      const ordinal = parseOrdinal(host, statefulSet);
       return (
         ordinal !== null &&
         downMs !== null &&

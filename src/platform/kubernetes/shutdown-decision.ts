@@ -23,7 +23,7 @@ export interface ShutdownEvidence {
   readonly uidAtStart: string | null;
   readonly desired: DesiredNodes;
   /** Whether every token range has a live quorum. */
-  readonly isEveryArcAvailable: boolean;
+  readonly isEveryRangeAvailable: boolean;
   readonly memberCount: number;
 }
 
@@ -33,7 +33,7 @@ export interface ShutdownDecision {
 }
 
 export function decideShutdown(evidence: ShutdownEvidence): ShutdownDecision {
-  const { policy, ordinal, uidAtStart, desired, isEveryArcAvailable, memberCount } = evidence;
+  const { policy, ordinal, uidAtStart, desired, isEveryRangeAvailable, memberCount } = evidence;
   if (policy === 'never') return restart('the leave policy is "never"');
   if (policy === 'auto') {
     if (ordinal === null) return restart('the pod name has no ordinal');
@@ -46,7 +46,7 @@ export function decideShutdown(evidence: ShutdownEvidence): ShutdownDecision {
       return restart(`ordinal ${ordinal} is within the ${desired.replicas} desired replicas`);
   }
   if (memberCount <= 1) return restart('this is the last member; the data is kept');
-  if (!isEveryArcAvailable) return restart('a token range has no quorum; the data stays on this volume');
+  if (!isEveryRangeAvailable) return restart('a token range has no quorum; the data stays on this volume');
   return {
     kind: 'leave',
     reason:

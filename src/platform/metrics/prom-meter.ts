@@ -63,7 +63,7 @@ export class PromMeter implements Meter {
     });
     return {
       add: (amount, labels) => {
-        series.of(labels).total += amount;
+        series.getOrCreate(labels).total += amount;
       },
     };
   }
@@ -101,7 +101,7 @@ export class PromMeter implements Meter {
     this.#registry.registerMetric(metric as unknown as prom.Histogram);
     return {
       observe: (value, labels) => {
-        const entry = series.of(labels);
+        const entry = series.getOrCreate(labels);
         let bucket = 0;
         while (bucket < buckets.length && value > (buckets[bucket] as number)) bucket++;
         entry.counts[bucket] = (entry.counts[bucket] as number) + 1;

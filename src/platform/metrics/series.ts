@@ -20,12 +20,12 @@ export class Series<T extends object> {
   constructor({ labelNames = [], initial = [] }: MetricOptions, create: (labels: Labels) => T) {
     this.#labelNames = labelNames;
     this.#create = create;
-    if (labelNames.length === 0) this.of();
-    for (const labels of initial) this.of(labels);
+    if (labelNames.length === 0) this.getOrCreate();
+    for (const labels of initial) this.getOrCreate(labels);
   }
 
   /** Returns the series for these labels, creating it if necessary. */
-  of(labels = NO_LABELS): T {
+  getOrCreate(labels = NO_LABELS): T {
     let branch = this.#root;
     for (const name of this.#labelNames) {
       const byValue = (branch.byValue ??= new Map<string | undefined, Branch<T>>());

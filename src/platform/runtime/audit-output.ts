@@ -4,7 +4,7 @@
  */
 import { closeSync, fstatSync, openSync, statSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { codeOf } from './error-code.ts';
+import { getErrnoCode } from './error-code.ts';
 import { openWithoutBlocking } from './log-output.ts';
 
 export interface AuditOutputEvents {
@@ -33,16 +33,16 @@ const ROTATION_CHECK_MS = 1_000;
  *
  * @throws Error if the file cannot be opened.
  */
-export function auditOutput(file: string, events: AuditOutputEvents): AuditOutput {
+export function openAuditOutput(file: string, events: AuditOutputEvents): AuditOutput {
   const fd = file === '-' ? STDOUT : openSync(file, 'a', 0o600);
   const isFile = fstatSync(fd).isFile();
-  if (isFile && file !== '-') return bufferedOutput(createRotatingWriter(file, fd), events);
+  if (isFile && file !== '-') return createBufferedOutput(createRotatingWriter(file, fd), events);
   const target = (isFile ? null : openWithoutBlocking(fd)) ?? (file === '-' ? process.stdout.fd : fd);
-  return bufferedOutput((bytes) => writeSync(target, bytes), events);
+  return createBufferedOutput((bytes) => writeSync(target, bytes), events);
 }
 
 /** @param write - Returns the number of bytes written, or throws. Unwritten bytes are retried. */
-export function bufferedOutput(
+export function createBufferedOutput(
   write: (bytes: Buffer) => number,
   { onFailure, onLost }: AuditOutputEvents,
   bufferBytesMax = MAX_BUFFER_BYTES,
@@ -72,7 +72,7 @@ export function bufferedOutput(
         doneCount++;
       }
     } catch (error) {
-      if (codeOf(error) !== 'EAGAIN') reportFailure(String(error));
+      if (getErrnoCode(error) !== 'EAGAIN') reportFailure(String(error));
     }
     pending.splice(0, doneCount);
     if (pending.length > 0) setTimeout(drain, RETRY_MS).unref();

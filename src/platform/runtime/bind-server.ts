@@ -6,7 +6,7 @@
  */
 import { lookup } from 'node:dns/promises';
 import { isIP, type Server } from 'node:net';
-import { codeOf } from './error-code.ts';
+import { getErrnoCode } from './error-code.ts';
 
 /** The address family is unsupported, or the address is not local. */
 const UNAVAILABLE_ADDRESS_CODES: readonly unknown[] = ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EPROTONOSUPPORT'];
@@ -21,7 +21,7 @@ export async function bindServer(server: Server, host: string, port: number): Pr
     try {
       return await listen(server, address, port);
     } catch (error) {
-      const code = codeOf(error);
+      const code = getErrnoCode(error);
       if (index + 1 < addresses.length && UNAVAILABLE_ADDRESS_CODES.includes(code)) continue;
       const reason = code === 'EADDRINUSE' ? `the port is already in use (${code})` : String(error);
       throw Object.assign(new Error(`cannot listen on port ${port} of ${host}: ${reason}`, { cause: error }), { code });
@@ -35,7 +35,7 @@ async function resolveBindAddresses(host: string): Promise<readonly string[]> {
   if (isIP(host) !== 0) return [host];
   const records = await lookup(host, { all: true, order: 'ipv4first' }).catch((error: unknown) => {
     const message = `cannot listen on "${host}": the name does not resolve; use a local IP address`;
-    throw Object.assign(new Error(message, { cause: error }), { code: codeOf(error) });
+    throw Object.assign(new Error(message, { cause: error }), { code: getErrnoCode(error) });
   });
   return records.map(({ address }) => address);
 }

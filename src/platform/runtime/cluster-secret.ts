@@ -7,9 +7,9 @@
  * nodes, then "new, old", then "new". Source: [RFC5869] "HKDF-Expand"; protocol#encryption.
  */
 import { hkdfSync } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isGuessable } from '../../common/domain/guessable-secret.ts';
-import { CLUSTER_SECRET_BYTES_MIN } from '../../common/domain/limits.ts';
+import { MIN_CLUSTER_SECRET_BYTES } from '../../common/domain/limits.ts';
 
 export interface ClusterSecret {
   /** Used for outgoing connections and to derive tokens. */
@@ -43,14 +43,14 @@ export function parseClusterSecret(text: string): ClusterSecret {
       `the cluster secret has ${secrets.length} lines; expected one, or two during a rotation`,
     );
   for (const secret of secrets) {
-    if (secret.length >= CLUSTER_SECRET_BYTES_MIN) continue;
+    if (secret.length >= MIN_CLUSTER_SECRET_BYTES) continue;
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
-      `the cluster secret has ${secret.length} bytes, but at least ${CLUSTER_SECRET_BYTES_MIN} are required; ` +
+      `the cluster secret has ${secret.length} bytes, but at least ${MIN_CLUSTER_SECRET_BYTES} are required; ` +
         `${GENERATE_HINT}`,
     );
   }
-  if (secrets.every((secret) => isGuessable(secret.toString('utf8'), CLUSTER_SECRET_BYTES_MIN / 2))) {
+  if (secrets.every((secret) => isGuessable(secret.toString('utf8'), MIN_CLUSTER_SECRET_BYTES / 2))) {
     const rotationHint = 'to rotate the secret of a running cluster, see docs/reference/cli.md';
     throw new DhtError('DHT_ERR_SETTING_INVALID', `the cluster secret is too weak; ${GENERATE_HINT} (${rotationHint})`);
   }
@@ -63,7 +63,7 @@ export function deriveSecret(secret: Uint8Array, label: string): Buffer {
 }
 
 /** The bearer token of the admin port. */
-export function adminToken(secret: ClusterSecret): string {
+export function deriveAdminToken(secret: ClusterSecret): string {
   return deriveSecret(secret.active, 'admin').toString('hex');
 }
 
@@ -73,7 +73,7 @@ export interface TransportKey {
   readonly psk: Buffer;
 }
 
-export function transportKey(secret: Uint8Array): TransportKey {
+export function deriveTransportKey(secret: Uint8Array): TransportKey {
   return {
     identity: deriveSecret(secret, 'transport key id').toString('hex', 0, 8),
     psk: deriveSecret(secret, 'transport'),

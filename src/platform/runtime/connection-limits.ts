@@ -18,7 +18,7 @@ const MIN_RESERVED_DESCRIPTORS = 96;
 const MIN_GATEWAY_CONNECTIONS = 8;
 
 /** Returns the configured limits, reduced to fit within `filesMax` descriptors. */
-export function connectionLimits(filesMax: number, configured: ConnectionLimits): ConnectionLimits {
+export function fitConnectionLimits(filesMax: number, configured: ConnectionLimits): ConnectionLimits {
   const allocate = (divisor: number, max: number): number => Math.max(1, Math.min(max, Math.floor(filesMax / divisor)));
   const admin = allocate(16, configured.admin);
   const consoleLimit = allocate(16, configured.console);
@@ -43,12 +43,12 @@ export function connectionLimits(filesMax: number, configured: ConnectionLimits)
  * Caps concurrent requests at 75% of the connection limit. The request limit, which evicts slow clients, is then
  * reached first, and there is always an idle connection to close for a new one.
  */
-export function requestsWithin(connections: number, configured: number): number {
+export function capConcurrentRequests(connections: number, configured: number): number {
   return Math.max(1, Math.min(configured, Math.floor(connections * 0.75)));
 }
 
 /** Returns the soft limit on open files (ulimit -n). */
-export function openFilesMax(): number {
+export function getOpenFileLimit(): number {
   // Without this, generating the report performs slow DNS lookups.
   const report = Object.assign(process.report, { excludeNetwork: true });
   const { userLimits } = report.getReport() as {

@@ -7,13 +7,13 @@ import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { promisify } from 'node:util';
 import type { Destination, OutputStream } from '../../common/ports/local-files.ts';
-import { NodeFilePlace } from './part-file.ts';
+import { NodeFileTarget } from './part-file.ts';
 
 /** Matches the Linux kernel's limit. */
 const MAX_SYMLINKS = 40;
 const STDOUT_FD = 1;
 
-export async function destinationOf(file: string): Promise<Destination> {
+export async function resolveDestination(file: string): Promise<Destination> {
   const target = await followLinks(file);
   const descriptor = parseDescriptorPath(target);
   if (descriptor === STDOUT_FD) return { kind: 'standard-output' };
@@ -23,7 +23,7 @@ export async function destinationOf(file: string): Promise<Destination> {
   if (stat?.isDirectory() === true || file.endsWith(path.sep))
     throw new Error(`${file} is a directory; specify a file name`);
   if (stat === null || stat.isFile())
-    return { kind: 'file', place: new NodeFilePlace(file, () => Promise.resolve(target)) };
+    return { kind: 'file', target: new NodeFileTarget(file, () => Promise.resolve(target)) };
   return {
     kind: 'stream',
     open: async () => {

@@ -66,7 +66,7 @@ async function* visitEntry(
       yield {
         path: file,
         skipped: 'it is a symlink to a directory',
-        isMissing: !isBelow(await fs.realpath(file), root),
+        isMissing: !isWithinDirectory(await fs.realpath(file), root),
       };
   } catch (error) {
     yield { path: file, skipped: getMessage(error), isMissing: true };
@@ -102,7 +102,7 @@ export async function isNodeDirectory(directory: string): Promise<boolean> {
   return names.includes('node.json') && names.some((name) => /^log(-[0-9a-f]{32})?$/.test(name));
 }
 
-export function isBelow(file: string, directory: string): boolean {
+export function isWithinDirectory(file: string, directory: string): boolean {
   return file === directory || file.startsWith(directory.endsWith(path.sep) ? directory : directory + path.sep);
 }
 

@@ -8,7 +8,7 @@
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import type { Place } from './connection-places.ts';
+import type { ConnectionSlot } from './connection-slots.ts';
 
 export interface HttpExchange {
   readonly req: IncomingMessage;
@@ -16,7 +16,7 @@ export interface HttpExchange {
 }
 
 /** Counts the queued pipelined requests across all connections of a server. */
-export class WaitingRequests {
+export class PipelinedRequests {
   readonly #max: number;
   #count = 0;
 
@@ -81,16 +81,16 @@ function stopParsing(socket: Socket): void {
 
 export class HttpConnection {
   readonly socket: Socket;
-  readonly place: Place;
+  readonly slot: ConnectionSlot;
   readonly #serve: RequestListener;
-  readonly #pipelined: WaitingRequests;
+  readonly #pipelined: PipelinedRequests;
   readonly #queue: HttpExchange[] = [];
   #exchange: HttpExchange | null = null;
   #errorResponse: Buffer | null = null;
 
-  constructor(socket: Socket, slot: Place, serve: RequestListener, pipelined: WaitingRequests) {
+  constructor(socket: Socket, slot: ConnectionSlot, serve: RequestListener, pipelined: PipelinedRequests) {
     this.socket = socket;
-    this.place = slot;
+    this.slot = slot;
     this.#serve = serve;
     this.#pipelined = pipelined;
     // The parser resumes the socket after each request.
@@ -111,7 +111,7 @@ export class HttpConnection {
   }
 
   /** Serves the request, or queues it behind the current one. */
-  take(exchange: HttpExchange): void {
+  enqueue(exchange: HttpExchange): void {
     if (this.socket.destroyed) return stopParsing(this.socket);
     if (this.#exchange === null) {
       this.#begin(exchange);
@@ -139,7 +139,7 @@ export class HttpConnection {
 
   #begin(exchange: HttpExchange): void {
     this.#exchange = exchange;
-    this.place.setBusy(true);
+    this.slot.setBusy(true);
     // The parse error was in this request's body.
     if (this.#errorResponse !== null && !exchange.req.complete) return this.endWith(this.#errorResponse);
     exchange.res.on('close', this.#onResponseClose);
@@ -157,7 +157,7 @@ export class HttpConnection {
       this.#begin(next);
       return;
     }
-    this.place.setBusy(false);
+    this.slot.setBusy(false);
     if (this.#errorResponse !== null) this.endWith(this.#errorResponse);
   };
 }

@@ -10,11 +10,11 @@
 import type * as http from 'node:http';
 import * as https from 'node:https';
 import type { Socket } from 'node:net';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
-import { clientAt } from '../../common/pacing/fair-shares.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getClientKey } from '../../common/pacing/fair-shares.ts';
 import { bindServer } from './bind-server.ts';
-import { ConnectionPlaces, remoteOf, type Place } from './connection-places.ts';
-import { DiscardedBodies, HttpConnection, WaitingRequests, type HttpExchange } from './http-connection.ts';
+import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
+import { DiscardedBodies, HttpConnection, PipelinedRequests, type HttpExchange } from './http-connection.ts';
 import { nodeHttp } from './node-http.ts';
 import { checkTls, type TlsIdentity } from './tls-identity.ts';
 import { ProgressWatchdog, type ProgressOptions } from './progress-watchdog.ts';
@@ -24,17 +24,17 @@ export interface HttpServerOptions {
   readonly host: string;
   /** 0 selects an ephemeral port. */
   readonly port: number;
-  /** Maximum concurrent connections. See connection-places.ts for the eviction policy. */
+  /** Maximum concurrent connections. See connection-slots.ts for the eviction policy. */
   readonly connectionsMax: number;
   /** Maximum queued pipelined requests across all connections. Each uses about 5 KiB. */
-  readonly waitingRequestsMax?: number;
+  readonly pipelinedRequestsMax?: number;
   /** Maximum requests whose body is still arriving after the response. Beyond it, the oldest is disconnected. */
   readonly discardedBodiesMax?: number;
   readonly progress: ProgressOptions;
   /** Null for plain HTTP. */
   readonly tls: TlsIdentity | null;
   /** Builds the raw response for a parser error code or TOO_MANY_CONNECTIONS. */
-  readonly errorAnswer: (code: string) => Buffer;
+  readonly formatErrorResponse: (code: string) => Buffer;
 }
 
 export const TOO_MANY_CONNECTIONS = 'ERR_TOO_MANY_CONNECTIONS';
@@ -47,7 +47,7 @@ const HEADERS_TIMEOUT_MS = 10_000;
 /**
  * Must exceed the idle timeout of any proxy in front, or the proxy occasionally sends a request on a closing
  * connection. Google load balancers use 600 s, Envoy one hour, and AWS up to 4000 s. Idle connections are evicted when
- * slots run out (connection-places.ts).
+ * slots run out (connection-slots.ts).
  */
 const KEEP_ALIVE_TIMEOUT_MS = 4_100_000;
 /** Idle time before TCP keepalive probes start. */
@@ -81,7 +81,7 @@ export class HttpServer {
     this.#state = state;
     this.port = port;
     const watchdog = new ProgressWatchdog(progress);
-    this.#watchdog = setInterval(() => watchdog.look(connections.values()), progress.intervalMs);
+    this.#watchdog = setInterval(() => watchdog.check(connections.values()), progress.intervalMs);
     server.on('connection', (socket: Socket) => {
       this.#sockets.add(socket);
       socket.on('close', () => this.#sockets.delete(socket));
@@ -96,7 +96,7 @@ export class HttpServer {
   static async start(app: http.RequestListener, options: HttpServerOptions): Promise<HttpServer> {
     const state = { isDraining: false };
     const connections = new Map<Socket, HttpConnection>();
-    const pipelined = new WaitingRequests(options.waitingRequestsMax ?? MAX_PIPELINED_REQUESTS);
+    const pipelined = new PipelinedRequests(options.pipelinedRequestsMax ?? MAX_PIPELINED_REQUESTS);
     const discarded = new DiscardedBodies(options.discardedBodiesMax ?? MAX_DISCARDED_BODIES);
     const unmetExpectations = new WeakSet<http.IncomingMessage>();
     const serve = batchRequests((req, res) => {
@@ -110,10 +110,10 @@ export class HttpServer {
       if (!server.listening || state.isDraining) res.shouldKeepAlive = false;
       app(req, res);
     });
-    const slotsByConnection = new Map<string, Place>();
-    const slots = new ConnectionPlaces(options.connectionsMax);
+    const slotsByConnection = new Map<string, ConnectionSlot>();
+    const slots = new ConnectionSlots(options.connectionsMax);
     const rejectConnection = createRejecter(options);
-    const listener: http.RequestListener = (req, res) => connections.get(req.socket)?.take({ req, res });
+    const listener: http.RequestListener = (req, res) => connections.get(req.socket)?.enqueue({ req, res });
     const server = createServer(options.tls, listener);
     // The app sends "100 Continue" itself, after it has admitted the request.
     server.on('checkContinue', listener);
@@ -122,14 +122,14 @@ export class HttpServer {
       listener(req, res);
     });
     server.on('connection', (socket: Socket) => {
-      const slot = slots.take(socket);
+      const slot = slots.acquire(socket);
       if (slot === null) return rejectConnection(socket);
-      const connectionKey = remoteOf(socket);
+      const connectionKey = getConnectionKey(socket);
       slotsByConnection.set(connectionKey, slot);
       socket.on('close', () => slotsByConnection.delete(connectionKey));
     });
     server.on(options.tls === null ? 'connection' : 'secureConnection', (socket: Socket) => {
-      const slot = slotsByConnection.get(remoteOf(socket));
+      const slot = slotsByConnection.get(getConnectionKey(socket));
       // The client disconnected during the handshake, so its address is no longer available.
       if (slot === undefined) return void socket.destroy();
       // Allow a client to half-close after its last request. During the handshake, a FIN means that it disconnected.
@@ -148,7 +148,7 @@ export class HttpServer {
       if (connection === undefined || code === 'ECONNRESET') socket.destroy();
       // Ignore a header timeout for the next request while the current one is still being served.
       else if (code !== 'ERR_HTTP_REQUEST_TIMEOUT' || connection.exchange === null)
-        connection.endWith(options.errorAnswer(code));
+        connection.endWith(options.formatErrorResponse(code));
     });
     const port = await bindServer(server, options.host, options.port);
     // A failed accept must not crash the process.
@@ -157,18 +157,18 @@ export class HttpServer {
   }
 
   /** Returns the fair-share identity of a connection: its address, or its user once authenticated. */
-  clientOf(socket: Socket): string {
-    return this.#connections.get(socket)?.place.client ?? '';
+  getClientId(socket: Socket): string {
+    return this.#connections.get(socket)?.slot.client ?? '';
   }
 
   /** Counts an authenticated connection toward its user's share instead of its address's. */
-  belongsTo(socket: Socket, user: string): void {
-    this.#connections.get(socket)?.place.belongsTo(`user ${user}`);
+  assignToUser(socket: Socket, user: string): void {
+    this.#connections.get(socket)?.slot.assignTo(`user ${user}`);
   }
 
   /** Counts a trusted proxy's connection toward the share of the client whose request it now carries. */
   assignToAddress(socket: Socket, address: string | null): void {
-    this.#connections.get(socket)?.place.belongsTo(clientAt(address ?? undefined));
+    this.#connections.get(socket)?.slot.assignTo(getClientKey(address ?? undefined));
   }
 
   /**
@@ -247,7 +247,7 @@ function createServer(tls: TlsIdentity | null, listener: http.RequestListener): 
 }
 
 /** Returns a function that sends a "too many connections" response and closes the socket. */
-function createRejecter({ tls, errorAnswer }: HttpServerOptions): (socket: Socket) => void {
+function createRejecter({ tls, formatErrorResponse }: HttpServerOptions): (socket: Socket) => void {
   let lingeringCount = 0;
   return (socket) => {
     // No HTTP response is possible before the TLS handshake.
@@ -262,6 +262,6 @@ function createRejecter({ tls, errorAnswer }: HttpServerOptions): (socket: Socke
       clearTimeout(timer);
       lingeringCount--;
     });
-    socket.end(errorAnswer(TOO_MANY_CONNECTIONS));
+    socket.end(formatErrorResponse(TOO_MANY_CONNECTIONS));
   };
 }

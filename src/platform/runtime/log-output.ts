@@ -6,7 +6,7 @@
  * MAX_BUFFER_BYTES and then dropped. The number of dropped lines is reported once the output recovers.
  */
 import { constants, fstatSync, openSync, writeSync } from 'node:fs';
-import { codeOf } from './error-code.ts';
+import { getErrnoCode } from './error-code.ts';
 
 export interface LineWriterDeps {
   /** Returns the number of bytes written. Throws if none could be written. */
@@ -20,12 +20,12 @@ const MAX_BUFFER_BYTES = 1024 * 1024;
 const RETRY_MS = 100;
 
 /** @param fd - Standard error, standard output or an open file. */
-export function logOutput(onLost: (count: number) => void, fd = STDERR): (line: string) => void {
-  if (fstatSync(fd).isFile()) return lineWriter({ write: (bytes) => writeSync(fd, bytes), onLost });
+export function createLogSink(onLost: (count: number) => void, fd = STDERR): (line: string) => void {
+  if (fstatSync(fd).isFile()) return createLineWriter({ write: (bytes) => writeSync(fd, bytes), onLost });
   const output = openWithoutBlocking(fd);
-  if (output !== null) return waitingWriter({ write: (bytes) => writeSync(output, bytes), onLost });
+  if (output !== null) return createBufferedLineWriter({ write: (bytes) => writeSync(output, bytes), onLost });
   const stream = fd === STDERR ? process.stderr : process.stdout;
-  return lineWriter({
+  return createLineWriter({
     write: (bytes) => {
       if (stream.writableLength > MAX_BUFFER_BYTES) return 0;
       stream.write(bytes);
@@ -47,7 +47,7 @@ export function openWithoutBlocking(fd: number): number | null {
 }
 
 /** Returns a line writer that buffers on EAGAIN and never throws. Lines must include their newline. */
-export function waitingWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
+export function createBufferedLineWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
   let pending: Buffer[] = [];
   let pendingBytes = 0;
   let lostCount = 0;
@@ -60,7 +60,7 @@ export function waitingWriter({ write, onLost }: LineWriterDeps): (line: string)
         if (written < bytes.length) pending[0] = bytes.subarray(written);
         else pending.shift();
       } catch (error) {
-        if (codeOf(error) === 'EAGAIN') return void setTimeout(flush, RETRY_MS).unref();
+        if (getErrnoCode(error) === 'EAGAIN') return void setTimeout(flush, RETRY_MS).unref();
         lostCount += pending.length;
         pending = [];
         pendingBytes = 0;
@@ -83,7 +83,7 @@ export function waitingWriter({ write, onLost }: LineWriterDeps): (line: string)
 }
 
 /** Returns a line writer that drops lines on failure and never throws. Lines must include their newline. */
-export function lineWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
+export function createLineWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
   let lostCount = 0;
   const tryWrite = (bytes: Buffer): boolean => {
     try {

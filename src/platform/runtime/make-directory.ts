@@ -4,7 +4,7 @@
  */
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
-import { codeOf } from './error-code.ts';
+import { getErrnoCode } from './error-code.ts';
 
 /**
  * @returns The topmost directory created, or null if the path already existed.
@@ -18,13 +18,13 @@ export async function makeDirectory(directory: string): Promise<string | null> {
   try {
     await fs.mkdir(target);
   } catch (error) {
-    if (codeOf(error) === 'ENOENT')
+    if (getErrnoCode(error) === 'ENOENT')
       throw Object.assign(new Error(`${target}: cannot create a directory in ${parent}`, { cause: error }), {
         code: 'ENOENT',
         syscall: 'mkdir',
       });
     // Another process may have just created it.
-    if (codeOf(error) !== 'EEXIST' || !(await isDirectory(target))) throw error;
+    if (getErrnoCode(error) !== 'EEXIST' || !(await isDirectory(target))) throw error;
   }
   return firstCreated ?? target;
 }
@@ -33,7 +33,7 @@ async function isDirectory(file: string): Promise<boolean> {
   try {
     return (await fs.stat(file)).isDirectory();
   } catch (error) {
-    if (codeOf(error) === 'ENOENT') return false;
+    if (getErrnoCode(error) === 'ENOENT') return false;
     throw error;
   }
 }

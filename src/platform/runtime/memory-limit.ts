@@ -8,7 +8,7 @@ const MIB = 2 ** 20;
 /**
  * Returns the container's memory limit in bytes, or the machine's total memory if that is lower or there is no limit.
  */
-export function memoryLimit(constrainedBytes = process.constrainedMemory(), totalBytes = totalmem()): number {
+export function getMemoryLimit(constrainedBytes = process.constrainedMemory(), totalBytes = totalmem()): number {
   return constrainedBytes > 0 ? Math.min(constrainedBytes, totalBytes) : totalBytes;
 }
 
@@ -17,6 +17,6 @@ export function memoryLimit(constrainedBytes = process.constrainedMemory(), tota
  *
  * @param configuredMib - The value of --index-memory, or null to derive the budget from the memory limit.
  */
-export function indexBytesMax(configuredMib: number | null, limitBytes = memoryLimit()): number {
+export function getIndexMemoryBudget(configuredMib: number | null, limitBytes = getMemoryLimit()): number {
   return configuredMib === null ? Math.floor(INDEX_MEMORY_FRACTION * limitBytes) : configuredMib * MIB;
 }

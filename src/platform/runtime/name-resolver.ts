@@ -31,7 +31,7 @@ export function countLookups(meter: Meter): (result: LookupResult) => void {
 
 export class NameResolver {
   readonly #resolver = new Resolver({ timeout: QUERY_TIMEOUT_MS, tries: QUERY_ATTEMPTS });
-  readonly #cache = new Map<string, { readonly address: string; readonly untilMs: number }>();
+  readonly #cache = new Map<string, { readonly address: string; readonly expiresAtMs: number }>();
 
   readonly #onLookup: (result: LookupResult) => void;
 
@@ -48,15 +48,15 @@ export class NameResolver {
     if (isIP(host) !== 0) return host;
     if (host === 'localhost') return '127.0.0.1';
     const cached = this.#cache.get(host);
-    if (cached !== undefined && cached.untilMs > performance.now()) return cached.address;
+    if (cached !== undefined && cached.expiresAtMs > performance.now()) return cached.address;
     const address = await this.#queryAndCount(host);
     if (this.#cache.size >= MAX_CACHE_ENTRIES) this.#cache.clear();
-    this.#cache.set(host, { address, untilMs: performance.now() + CACHE_TTL_MS });
+    this.#cache.set(host, { address, expiresAtMs: performance.now() + CACHE_TTL_MS });
     return address;
   }
 
   /** Drops the cached address, for example after a failed connection attempt. */
-  forget(host: string): void {
+  invalidate(host: string): void {
     this.#cache.delete(host);
   }
 

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import type {
-  ChildEnd,
+  ChildExitStatus,
   ChildProcess,
   ChildProcesses,
   ChildProcessOptions,
@@ -14,14 +14,14 @@ export class NodeChildProcesses implements ChildProcesses {
     try {
       output = openSync(outputFile, 'a');
     } catch (error) {
-      return { pid: null, ended: Promise.resolve(`could not be started: ${String(error)}`), signal: () => undefined };
+      return { pid: null, exited: Promise.resolve(`could not be started: ${String(error)}`), signal: () => undefined };
     }
     const child = spawn(command, args, { env: environment, stdio: ['ignore', output, output] });
     closeSync(output);
-    const exit = new Promise<ChildEnd>((resolve) => {
+    const exit = new Promise<ChildExitStatus>((resolve) => {
       child.once('error', (error) => resolve(`could not be started: ${error.message}`));
       child.once('exit', (code, signal) => resolve(signal ?? `exit code ${String(code)}`));
     });
-    return { pid: child.pid ?? null, ended: exit, signal: (name) => void child.kill(name) };
+    return { pid: child.pid ?? null, exited: exit, signal: (name) => void child.kill(name) };
   }
 }

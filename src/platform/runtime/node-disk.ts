@@ -14,12 +14,12 @@ import { constants } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as net from 'node:net';
 import * as path from 'node:path';
-import { fillsPages, PAGE_BYTES } from '../../common/domain/body-memory.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { isPageAligned, PAGE_BYTES } from '../../common/domain/body-memory.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
-import { codeOf } from './error-code.ts';
+import { getErrnoCode } from './error-code.ts';
 import { makeDirectory } from './make-directory.ts';
-import { despiteShortage, shortageError } from './resource-shortage.ts';
+import { retryOnShortage, toShortageError } from './resource-shortage.ts';
 
 const LOCK_NAME = 'lock';
 const STALE_LOCK_NAME = 'lock.stale';
@@ -53,7 +53,7 @@ class NodeDiskFile implements DiskFile {
     const buffer = Buffer.allocUnsafe(length);
     let filled = 0;
     while (filled < length) {
-      const { bytesRead } = await despiteShortage(() =>
+      const { bytesRead } = await retryOnShortage(() =>
         this.#handle.read(buffer, filled, length - filled, position + filled),
       );
       if (bytesRead === 0) break;
@@ -63,13 +63,13 @@ class NodeDiskFile implements DiskFile {
   }
 
   async write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const firstUnaligned = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !fillsPages(chunk)) : 0;
+    const firstUnaligned = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !isPageAligned(chunk)) : 0;
     const written =
       firstUnaligned === 0
         ? 0
         : await this.#writeDirect(position, firstUnaligned < 0 ? chunks : chunks.slice(0, firstUnaligned));
     const rest = skipBytes(chunks, written);
-    if (rest.length > 0) await despiteShortage(() => writeAll(this.#handle, position + written, rest));
+    if (rest.length > 0) await retryOnShortage(() => writeAll(this.#handle, position + written, rest));
   }
 
   /**
@@ -91,10 +91,10 @@ class NodeDiskFile implements DiskFile {
 
   /** Must not be called concurrently. */
   async writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const syncHandle = (this.#syncHandle ??= await despiteShortage(() =>
+    const syncHandle = (this.#syncHandle ??= await retryOnShortage(() =>
       fs.open(this.#path, constants.O_WRONLY | constants.O_DSYNC),
     ));
-    await despiteShortage(() => writeAll(syncHandle, position, chunks));
+    await retryOnShortage(() => writeAll(syncHandle, position, chunks));
   }
 
   sync(): Promise<void> {
@@ -102,7 +102,7 @@ class NodeDiskFile implements DiskFile {
   }
 
   truncate(length: number): Promise<void> {
-    return despiteShortage(() => this.#handle.truncate(length));
+    return retryOnShortage(() => this.#handle.truncate(length));
   }
 
   async size(): Promise<number> {
@@ -127,7 +127,7 @@ async function syncOnce(sync: () => Promise<void>): Promise<void> {
   try {
     await sync();
   } catch (error) {
-    throw shortageError(error) ?? error;
+    throw toShortageError(error) ?? error;
   }
 }
 
@@ -154,7 +154,7 @@ function skipBytes(chunks: readonly Uint8Array[], byteCount: number): Uint8Array
 
 export class NodeDisk implements Disk {
   async makeDirectory(directory: string): Promise<void> {
-    const firstCreated = await despiteShortage(() => makeDirectory(directory));
+    const firstCreated = await retryOnShortage(() => makeDirectory(directory));
     if (firstCreated === null) return;
     let current = path.resolve(directory);
     const top = path.dirname(firstCreated);
@@ -166,32 +166,32 @@ export class NodeDisk implements Disk {
 
   async list(directory: string): Promise<string[]> {
     try {
-      return (await despiteShortage(() => fs.readdir(directory))).sort();
+      return (await retryOnShortage(() => fs.readdir(directory))).sort();
     } catch (error) {
-      if (codeOf(error) === 'ENOENT') return [];
+      if (getErrnoCode(error) === 'ENOENT') return [];
       throw error;
     }
   }
 
   async open(file: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    return new NodeDiskFile(file, await despiteShortage(() => fs.open(file, OPEN_FLAGS[mode], 0o640)));
+    return new NodeDiskFile(file, await retryOnShortage(() => fs.open(file, OPEN_FLAGS[mode], 0o640)));
   }
 
   rename(from: string, to: string): Promise<void> {
-    return despiteShortage(() => fs.rename(from, to));
+    return retryOnShortage(() => fs.rename(from, to));
   }
 
   remove(file: string): Promise<void> {
-    return despiteShortage(() => fs.unlink(file));
+    return retryOnShortage(() => fs.unlink(file));
   }
 
   async syncDirectory(directory: string): Promise<void> {
-    const handle = await despiteShortage(() => fs.open(directory, constants.O_RDONLY));
+    const handle = await retryOnShortage(() => fs.open(directory, constants.O_RDONLY));
     try {
       await syncOnce(() => handle.sync());
     } catch (error) {
       // Here EIO indicates a disk failure rather than an unsupported operation.
-      if (codeOf(error) === 'EIO' || !UNSUPPORTED_CODES.includes(codeOf(error))) throw error;
+      if (getErrnoCode(error) === 'EIO' || !UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
       throw createUnsupportedVolumeError(
         directory,
         'does not support fsync, so a power failure could lose new files',
@@ -203,7 +203,7 @@ export class NodeDisk implements Disk {
   }
 
   async space(directory: string): Promise<DiskSpace> {
-    const { blocks, bavail, bsize, files, ffree } = await despiteShortage(() => fs.statfs(directory));
+    const { blocks, bavail, bsize, files, ffree } = await retryOnShortage(() => fs.statfs(directory));
     return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, totalInodes: files, freeInodes: ffree };
   }
 
@@ -248,14 +248,14 @@ async function lockBySocket(directory: string, socketDir: string): Promise<net.S
   try {
     return (await listenOn(path.join(socketDir, LOCK_NAME))) ?? (await replaceStale(directory, socketDir));
   } catch (error) {
-    if (!UNSUPPORTED_CODES.includes(codeOf(error))) throw error;
+    if (!UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
     throw createUnsupportedVolumeError(directory, 'cannot be locked because it does not support Unix sockets', error);
   }
 }
 
 /** Builds the error for a volume that lacks a feature required for durability. */
 function createUnsupportedVolumeError(directory: string, problem: string, cause: unknown): DhtError {
-  const code = String(codeOf(cause));
+  const code = String(getErrnoCode(cause));
   const detail = `the directory ${problem} (${code}); move --data-dir from ${directory} to another volume`;
   return new DhtError('DHT_ERR_SETTING_INVALID', detail, { cause });
 }
@@ -267,7 +267,7 @@ function listenOn(socket: string): Promise<net.Server | null> {
       stream.destroy();
     });
     server.once('error', (error) => {
-      if (codeOf(error) === 'EADDRINUSE') resolve(null);
+      if (getErrnoCode(error) === 'EADDRINUSE') resolve(null);
       else reject(error);
     });
     server.listen(socket, () => {
@@ -294,7 +294,7 @@ function isListening(socket: string): Promise<boolean> {
       finish(true);
     });
     stream.once('error', (error) => {
-      finish(codeOf(error) !== 'ECONNREFUSED' && codeOf(error) !== 'ENOENT');
+      finish(getErrnoCode(error) !== 'ECONNREFUSED' && getErrnoCode(error) !== 'ENOENT');
     });
   });
 }
@@ -314,5 +314,5 @@ async function replaceStale(directory: string, socketDir: string): Promise<net.S
 }
 
 function ignoreMissing(error: unknown): void {
-  if (codeOf(error) !== 'ENOENT') throw error;
+  if (getErrnoCode(error) !== 'ENOENT') throw error;
 }

@@ -1,7 +1,7 @@
 import type { Readable } from 'node:stream';
 import type { Agent, buildConnector } from 'undici';
 import {
-  NoAnswer,
+  NoResponseError,
   type HttpClient,
   type HttpDownload,
   type HttpRequest,
@@ -66,9 +66,9 @@ export class NodeHttpClient implements HttpClient {
     body: Uint8Array | AsyncIterable<Uint8Array> | null,
   ): Promise<HttpDownload> {
     const [, origin = '', path = ''] = /^(https?:\/\/[^/?#]+)(.*)$/.exec(url) ?? [];
-    if (!URL.canParse(origin)) throw new NoAnswer(`invalid HTTP URL: ${url}`, false);
+    if (!URL.canParse(origin)) throw new NoResponseError(`invalid HTTP URL: ${url}`, false);
     const rethrow = (error: Error): never => {
-      throw new NoAnswer(`no response from ${origin} (${describeError(error)})`, this.#mayHaveArrived(error), {
+      throw new NoResponseError(`no response from ${origin} (${describeError(error)})`, this.#mayHaveArrived(error), {
         cause: error,
       });
     };
@@ -115,7 +115,7 @@ export class NodeHttpClient implements HttpClient {
       size += chunk.length;
       if (size > bytesMax) {
         body.cancel();
-        throw new NoAnswer(`response from ${new URL(url).origin} exceeds ${bytesMax} bytes`, true);
+        throw new NoResponseError(`response from ${new URL(url).origin} exceeds ${bytesMax} bytes`, true);
       }
       chunks.push(chunk);
     }

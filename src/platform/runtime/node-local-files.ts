@@ -3,20 +3,20 @@ import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import type {
   Destination,
-  FilePlace,
+  FileTarget,
   FoundFile,
   LocalFiles,
   OpenFile,
   SkippedFile,
 } from '../../common/ports/local-files.ts';
-import { destinationOf, followLinks } from './destination.ts';
-import { isBelow, walkFiles } from './file-walk.ts';
+import { resolveDestination, followLinks } from './destination.ts';
+import { isWithinDirectory, walkFiles } from './file-walk.ts';
 import { makeDirectory } from './make-directory.ts';
-import { readPiece } from './open-file.ts';
-import { NodeFilePlace } from './part-file.ts';
+import { readFileChunk } from './open-file.ts';
+import { NodeFileTarget } from './part-file.ts';
 import { readPipe } from './pipe.ts';
 import { SavedFiles } from './saved-files.ts';
-import { openSteadyFile } from './steady-file.ts';
+import { openConsistentFile } from './consistent-file.ts';
 
 export class NodeLocalFiles implements LocalFiles {
   readonly #savedFiles = new SavedFiles();
@@ -35,7 +35,7 @@ export class NodeLocalFiles implements LocalFiles {
     const stat = await fs.stat(file);
     if (stat.isDirectory()) throw new Error(`${file} is a directory; use -r to include all files in it`);
     if (!stat.isFile()) throw new Error(`${file} is not a regular file`);
-    return await openSteadyFile(file);
+    return await openConsistentFile(file);
   }
 
   async isDirectory(file: string): Promise<boolean> {
@@ -47,16 +47,16 @@ export class NodeLocalFiles implements LocalFiles {
   }
 
   destination(file: string): Promise<Destination> {
-    return destinationOf(file);
+    return resolveDestination(file);
   }
 
-  async placeBelow(segments: readonly string[]): Promise<FilePlace> {
+  async resolveTarget(segments: readonly string[]): Promise<FileTarget> {
     for (const segment of segments) {
       if (segment === '' || segment === '.' || segment === '..' || path.basename(segment) !== segment)
         throw new Error(`"${segment}" is not a valid file name; use -o FILE`);
     }
     const root = await fs.realpath('.');
-    return new NodeFilePlace(segments.join('/'), (mode) => resolveUnderRoot(root, segments, mode), this.#savedFiles);
+    return new NodeFileTarget(segments.join('/'), (mode) => resolveUnderRoot(root, segments, mode), this.#savedFiles);
   }
 
   async makeDirectory(directory: string): Promise<void> {
@@ -82,7 +82,7 @@ export class NodeLocalFiles implements LocalFiles {
 async function readStart(file: string, length: number): Promise<Buffer> {
   const handle = await fs.open(file, 'r');
   try {
-    return await readPiece(handle, null, length);
+    return await readFileChunk(handle, null, length);
   } finally {
     await handle.close();
   }
@@ -107,13 +107,13 @@ async function resolveUnderRoot(
       throw error;
     });
     if (realPath === null) return null;
-    if (!isBelow(realPath, root))
+    if (!isWithinDirectory(realPath, root))
       throw new Error(`${path.relative(root, next)} is a symlink to outside the current directory; use -o FILE`);
     directory = realPath;
   }
   const file = await followLinks(path.join(directory, segments.at(-1) ?? ''));
   const displayPath = segments.join('/');
-  if (!isBelow(file, root))
+  if (!isWithinDirectory(file, root))
     throw new Error(`${displayPath} is a symlink to outside the current directory; use -o FILE`);
   const stat = await fs.lstat(file).catch(() => null);
   if (stat?.isDirectory() === true) throw new Error(`${displayPath} is a directory; use -o FILE`);

@@ -6,7 +6,7 @@ import * as fs from 'node:fs/promises';
 import { createServer } from 'node:net';
 import type { BusyPort, LocalPorts } from '../../common/ports/local-ports.ts';
 import { bindServer } from './bind-server.ts';
-import { codeOf } from './error-code.ts';
+import { getErrnoCode } from './error-code.ts';
 
 const LISTENING = '0A';
 
@@ -31,7 +31,7 @@ async function tryBind(port: number): Promise<string | null> {
     });
     return null;
   } catch (error) {
-    return String(codeOf(error));
+    return String(getErrnoCode(error));
   }
 }
 

@@ -10,12 +10,12 @@
  */
 import * as net from 'node:net';
 import * as tls from 'node:tls';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
-import type { ByteNetwork, ByteStream, Listener, RefusedStream } from '../../common/ports/byte-network.ts';
+import type { ByteNetwork, ByteStream, Listener, RejectedConnection } from '../../common/ports/byte-network.ts';
 import { bindServer } from './bind-server.ts';
-import { ConnectionPlaces, remoteOf, type Place } from './connection-places.ts';
-import { transportKey, type ClusterSecret, type TransportKey } from './cluster-secret.ts';
+import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
+import { deriveTransportKey, type ClusterSecret, type TransportKey } from './cluster-secret.ts';
 import { NameResolver, type LookupResult } from './name-resolver.ts';
 import { NodeStream } from './node-stream.ts';
 
@@ -31,7 +31,7 @@ export interface NodeNetworkOptions {
   readonly secret: ClusterSecret | null;
   /** Called after each DNS lookup. */
   readonly onLookup?: (result: LookupResult) => void;
-  /** Maximum concurrent incoming TLS handshakes (see connection-places.ts). Unlimited by default. */
+  /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */
   readonly handshakesMax?: number;
 }
 
@@ -46,10 +46,10 @@ export class NodeNetwork implements ByteNetwork {
     const { secret, onLookup, handshakesMax = Infinity } = options;
     this.#handshakesMax = handshakesMax;
     this.#resolver = new NameResolver(onLookup);
-    this.#activeKey = secret === null ? null : transportKey(secret.active);
+    this.#activeKey = secret === null ? null : deriveTransportKey(secret.active);
     this.#acceptedKeys = new Map(
       secret?.accepted.map((accepted) => {
-        const { identity, psk } = transportKey(accepted);
+        const { identity, psk } = deriveTransportKey(accepted);
         return [identity, psk] as const;
       }),
     );
@@ -61,7 +61,7 @@ export class NodeNetwork implements ByteNetwork {
     try {
       return await this.#connect(host, address.port, timeoutMs - (performance.now() - startedAt));
     } catch (error) {
-      this.#resolver.forget(address.host);
+      this.#resolver.invalidate(address.host);
       throw error;
     }
   }
@@ -106,7 +106,7 @@ export class NodeNetwork implements ByteNetwork {
     host: string,
     port: number,
     onStream: (stream: ByteStream) => void,
-    onRejected?: (rejection: RefusedStream) => void,
+    onRejected?: (rejection: RejectedConnection) => void,
   ): Promise<Listener> {
     const server = this.#activeKey === null ? net.createServer() : this.#createTlsServer(onRejected);
     server.on(this.#activeKey === null ? 'connection' : 'secureConnection', (socket: net.Socket) => {
@@ -126,25 +126,25 @@ export class NodeNetwork implements ByteNetwork {
     };
   }
 
-  #createTlsServer(onRejected: ((rejection: RefusedStream) => void) | undefined): tls.Server {
+  #createTlsServer(onRejected: ((rejection: RejectedConnection) => void) | undefined): tls.Server {
     const server = tls.createServer({
       ...TLS_OPTIONS,
       handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
       pskCallback: (_socket, identity) => this.#acceptedKeys.get(identity) ?? null,
     });
-    const slots = new ConnectionPlaces(this.#handshakesMax);
-    const handshakes = new Map<string, Place>();
+    const slots = new ConnectionSlots(this.#handshakesMax);
+    const handshakes = new Map<string, ConnectionSlot>();
     server.on('connection', (socket: net.Socket) => {
-      const slot = slots.take(socket);
+      const slot = slots.acquire(socket);
       if (slot === null) {
         socket.destroy();
         return;
       }
-      const remote = remoteOf(socket);
+      const remote = getConnectionKey(socket);
       handshakes.set(remote, slot);
       socket.on('close', () => handshakes.delete(remote));
     });
-    server.on('secureConnection', (socket) => handshakes.get(remoteOf(socket))?.leave());
+    server.on('secureConnection', (socket) => handshakes.get(getConnectionKey(socket))?.release());
     server.on('tlsClientError', (error, socket) => {
       if (isHandshakeError(error))
         onRejected?.({

@@ -2,7 +2,7 @@
 import { open, type FileHandle } from 'node:fs/promises';
 import type { OpenFile } from '../../common/ports/local-files.ts';
 
-export const PIECE_BYTES = 256 * 1024;
+export const FILE_CHUNK_BYTES = 256 * 1024;
 
 /** Opens the first `size` bytes of a file for reading. The stream ends early if the file is shorter. */
 export async function openForReading(file: string, size: number): Promise<OpenFile> {
@@ -11,7 +11,7 @@ export async function openForReading(file: string, size: number): Promise<OpenFi
   return {
     size,
     next: async () => {
-      const chunk = await readPiece(handle, offset, Math.min(PIECE_BYTES, size - offset));
+      const chunk = await readFileChunk(handle, offset, Math.min(FILE_CHUNK_BYTES, size - offset));
       offset += chunk.length;
       return chunk.length === 0 ? null : chunk;
     },
@@ -20,7 +20,7 @@ export async function openForReading(file: string, size: number): Promise<OpenFi
 }
 
 /** Reads `length` bytes, or fewer at end of file. A null position reads from the current file offset. */
-export async function readPiece(handle: FileHandle, position: number | null, length: number): Promise<Buffer> {
+export async function readFileChunk(handle: FileHandle, position: number | null, length: number): Promise<Buffer> {
   const chunk = Buffer.allocUnsafe(length);
   let count = 0;
   while (count < length) {

@@ -14,8 +14,8 @@ import { hash, randomBytes } from 'node:crypto';
 import type { Stats } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
-import type { FilePlace, OpenFile, PartFile } from '../../common/ports/local-files.ts';
-import { openForReading, PIECE_BYTES, readPiece } from './open-file.ts';
+import type { FileTarget, OpenFile, PartFile } from '../../common/ports/local-files.ts';
+import { openForReading, FILE_CHUNK_BYTES, readFileChunk } from './open-file.ts';
 import { SavedFiles } from './saved-files.ts';
 
 const TAG_PATTERN = /^[0-9A-Za-z-]{1,80}$/;
@@ -30,15 +30,15 @@ const PERMISSION_MASK = 0o777;
  * Resolves the absolute target path. "create" creates missing parent directories; "lookup" returns null if one is
  * missing. Throws if the path is not a valid target.
  */
-export type Locate = (mode: 'lookup' | 'create') => Promise<string | null>;
+export type ResolveTargetPath = (mode: 'lookup' | 'create') => Promise<string | null>;
 
 export function isPartName(name: string): boolean {
   return name.startsWith('.') && name.endsWith(PART_SUFFIX);
 }
 
-export class NodeFilePlace implements FilePlace {
+export class NodeFileTarget implements FileTarget {
   readonly path: string;
-  readonly #locate: Locate;
+  readonly #locate: ResolveTargetPath;
   readonly #saved: SavedFiles;
   /** Common prefix of this target's part file names. */
   readonly #prefix: string;
@@ -47,7 +47,7 @@ export class NodeFilePlace implements FilePlace {
    * @param displayPath - The path as shown to the user.
    * @param saved - The files saved by the same command.
    */
-  constructor(displayPath: string, locate: Locate, saved = new SavedFiles()) {
+  constructor(displayPath: string, locate: ResolveTargetPath, saved = new SavedFiles()) {
     this.path = displayPath;
     this.#locate = locate;
     this.#saved = saved;
@@ -62,7 +62,7 @@ export class NodeFilePlace implements FilePlace {
     this.#prefix = `.${shortBase}.`;
   }
 
-  async unfinished(): Promise<string | null> {
+  async findPartialTag(): Promise<string | null> {
     const file = await this.#resolveTarget('lookup');
     return file === null ? null : ((await this.#listTags(path.dirname(file)))[0] ?? null);
   }
@@ -70,14 +70,14 @@ export class NodeFilePlace implements FilePlace {
   async begin(tag: string): Promise<PartFile> {
     const file = (await this.#resolveTarget('create')) ?? this.path;
     const directory = path.dirname(file);
-    return await this.#saved.inTurn(async () => {
+    return await this.#saved.runExclusive(async () => {
       for (const other of await this.#listTags(directory)) {
         if (other !== tag) await fs.rm(path.join(directory, this.#formatPartName(other)), { force: true });
       }
       let part = path.join(directory, this.#formatPartName(tag));
-      if (!TAG_PATTERN.test(tag) || (await this.#saved.pathOf(part)) !== null)
+      if (!TAG_PATTERN.test(tag) || (await this.#saved.findDisplayPath(part)) !== null)
         part = path.join(directory, this.#formatPartName(UNTAGGED_PREFIX + randomBytes(6).toString('hex')));
-      return await NodePartFile.open(part, { file, shown: this.path, saved: this.#saved });
+      return await NodePartFile.open(part, { file, displayPath: this.path, saved: this.#saved });
     });
   }
 
@@ -98,7 +98,8 @@ export class NodeFilePlace implements FilePlace {
     for (const name of await fs.readdir(directory)) {
       if (!name.startsWith(this.#prefix) || !name.endsWith(PART_SUFFIX)) continue;
       const tag = name.slice(this.#prefix.length, -PART_SUFFIX.length);
-      if (TAG_PATTERN.test(tag) && (await this.#saved.pathOf(path.join(directory, name))) === null) tags.push(tag);
+      if (TAG_PATTERN.test(tag) && (await this.#saved.findDisplayPath(path.join(directory, name))) === null)
+        tags.push(tag);
     }
     return tags;
   }
@@ -108,7 +109,7 @@ export class NodeFilePlace implements FilePlace {
 interface Target {
   readonly file: string;
   /** The path as shown to the user. */
-  readonly shown: string;
+  readonly displayPath: string;
   readonly saved: SavedFiles;
 }
 
@@ -121,7 +122,7 @@ class NodePartFile implements PartFile {
   readonly #handle: fs.FileHandle;
   #offset: number;
 
-  private constructor(part: string, { file, shown: displayPath, saved }: Target, handle: fs.FileHandle, size: number) {
+  private constructor(part: string, { file, displayPath, saved }: Target, handle: fs.FileHandle, size: number) {
     this.#part = part;
     this.#file = file;
     this.#displayPath = displayPath;
@@ -143,11 +144,11 @@ class NodePartFile implements PartFile {
       partStats === null ? 'wx+' : 'r+',
       (targetStats?.mode ?? 0o666) & PERMISSION_MASK,
     );
-    await target.saved.add(part, target.shown);
+    await target.saved.add(part, target.displayPath);
     return new NodePartFile(part, target, handle, (await handle.stat()).size);
   }
 
-  kept(): Promise<OpenFile> {
+  openExisting(): Promise<OpenFile> {
     return openForReading(this.#part, this.size);
   }
 
@@ -158,14 +159,14 @@ class NodePartFile implements PartFile {
 
   async finish(): Promise<void> {
     try {
-      await this.#saved.inTurn(() => this.#replace());
+      await this.#saved.runExclusive(() => this.#replace());
     } finally {
       await this.#handle.close();
     }
   }
 
   async #replace(): Promise<void> {
-    const other = await this.#saved.pathOf(this.#file);
+    const other = await this.#saved.findDisplayPath(this.#file);
     if (other !== null) {
       await this.#delete();
       throw new Error(
@@ -209,7 +210,7 @@ class NodePartFile implements PartFile {
     const target = await fs.open(this.#file, 'r+');
     try {
       for (let offset = 0; offset < this.#offset;) {
-        const chunk = await readPiece(this.#handle, offset, Math.min(PIECE_BYTES, this.#offset - offset));
+        const chunk = await readFileChunk(this.#handle, offset, Math.min(FILE_CHUNK_BYTES, this.#offset - offset));
         if (chunk.length === 0) throw new Error(`${this.#part} was truncated`);
         await writeChunk(target, offset, chunk);
         offset += chunk.length;

@@ -10,7 +10,7 @@
  * SIGUSR1 and SIGUSR2 are ignored. By default Node.js would start its debugger or exit.
  */
 import { constants } from 'node:os';
-import { endProcess } from './end-process.ts';
+import { exitProcess } from './exit-process.ts';
 
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const;
 const UNUSED_SIGNALS = ['SIGUSR1', 'SIGUSR2'] as const;
@@ -40,7 +40,7 @@ export function onHangUp(fn: () => void): void {
 
 function handleStopSignal(signal: StopSignal, fn: (signal: string) => void): void {
   process.once(signal, () => {
-    process.once(signal, () => endProcess(128 + constants.signals[signal]));
+    process.once(signal, () => exitProcess(128 + constants.signals[signal]));
     fn(signal);
   });
 }

@@ -26,7 +26,7 @@ export class ProcessTerminal implements Terminal {
     process.stdout.write(content);
   }
 
-  pour(bytes: Uint8Array): Promise<void> {
+  writeChunk(bytes: Uint8Array): Promise<void> {
     return new Promise((resolve) => {
       if (process.stdout.write(bytes)) resolve();
       else process.stdout.once('drain', resolve);

@@ -5,21 +5,21 @@
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 
-export interface ProgramBuild {
+export interface BuildInfo {
   readonly version: string;
   readonly revision: string;
   readonly nodeVersion: string;
 }
 
-export function programBuild(): ProgramBuild {
+export function getBuildInfo(): BuildInfo {
   return {
-    version: programVersion(),
+    version: readProgramVersion(),
     revision: process.env['SOURCE_REVISION'] || 'unknown',
     nodeVersion: process.versions.node,
   };
 }
 
-export function programVersion(): string {
+export function readProgramVersion(): string {
   const text = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
   return z.object({ version: z.string() }).parse(JSON.parse(text)).version;
 }

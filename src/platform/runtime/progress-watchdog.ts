@@ -16,7 +16,7 @@ export interface ProgressOptions {
   /** Minimum bytes that an uploading client must send per interval. */
   readonly sentBytesMin: number;
   /** Consecutive checks without progress after which a downloading client is disconnected. */
-  readonly takingLooksMax: number;
+  readonly stalledChecksMax: number;
 }
 
 export interface WatchedConnection {
@@ -28,9 +28,9 @@ interface Progress {
   /** Total bytes transferred at the last check. */
   readonly bytes: number;
   /** The transfer phase at the last check. */
-  readonly awaited: TransferPhase;
+  readonly phase: TransferPhase;
   /** Consecutive checks without download progress. */
-  readonly takingLooks: number;
+  readonly stalledChecks: number;
 }
 
 type TransferPhase = 'upload' | 'download' | 'idle';
@@ -44,19 +44,19 @@ export class ProgressWatchdog {
   }
 
   /** Disconnects clients that have stayed in the same phase since the last check and made too little progress. */
-  look(connections: Iterable<WatchedConnection>): void {
+  check(connections: Iterable<WatchedConnection>): void {
     for (const connection of connections) {
       const { socket, exchange } = connection;
-      const previous = this.#progress.get(connection) ?? { bytes: 0, awaited: 'idle', takingLooks: 0 };
+      const previous = this.#progress.get(connection) ?? { bytes: 0, phase: 'idle', stalledChecks: 0 };
       const phase = exchange === null ? 'idle' : getTransferPhase(exchange);
       const bytes = socket.bytesRead + socket.bytesWritten - socket.writableLength;
       const transferredBytes = bytes - previous.bytes;
-      const isSamePhase = phase === previous.awaited;
+      const isSamePhase = phase === previous.phase;
       const stalledChecks =
-        phase === 'download' && isSamePhase && transferredBytes === 0 ? previous.takingLooks + 1 : 0;
+        phase === 'download' && isSamePhase && transferredBytes === 0 ? previous.stalledChecks + 1 : 0;
       const isTooSlow = phase === 'upload' && isSamePhase && transferredBytes < this.#options.sentBytesMin;
-      if (isTooSlow || stalledChecks >= this.#options.takingLooksMax) socket.destroy();
-      this.#progress.set(connection, { bytes, awaited: phase, takingLooks: stalledChecks });
+      if (isTooSlow || stalledChecks >= this.#options.stalledChecksMax) socket.destroy();
+      this.#progress.set(connection, { bytes, phase, stalledChecks });
     }
   }
 }

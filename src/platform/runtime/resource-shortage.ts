@@ -3,7 +3,7 @@
  * calls. The failed call had no effect, so it is retried briefly and then reported as overload.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 
 const SHORTAGE_CODES: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EAGAIN', 'EINTR']);
 /** A short delay is enough, because closing connections free descriptors continually. */
@@ -12,7 +12,7 @@ const RETRY_MS = 50;
 const MAX_WAIT_MS = 1000;
 
 /** Converts a resource exhaustion error to DHT_ERR_OVERLOADED. Returns null for any other error. */
-export function shortageError(error: unknown): DhtError | null {
+export function toShortageError(error: unknown): DhtError | null {
   const code = typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined;
   if (!SHORTAGE_CODES.has(code)) return null;
   return new DhtError('DHT_ERR_OVERLOADED', `the process is out of file descriptors or memory (${String(code)})`, {
@@ -25,12 +25,12 @@ export function shortageError(error: unknown): DhtError | null {
  *
  * @throws DhtError DHT_ERR_OVERLOADED if the exhaustion persists.
  */
-export async function despiteShortage<T>(operation: () => Promise<T>): Promise<T> {
+export async function retryOnShortage<T>(operation: () => Promise<T>): Promise<T> {
   for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
     try {
       return await operation();
     } catch (error) {
-      const shortage = shortageError(error);
+      const shortage = toShortageError(error);
       if (shortage === null) throw error;
       if (waitedMs >= MAX_WAIT_MS) throw shortage;
     }

@@ -10,14 +10,14 @@ export class SavedFiles {
   #queueTail: Promise<unknown> = Promise.resolve();
 
   /** Runs tasks sequentially, so that a check and the action based on it are atomic within this command. */
-  inTurn<T>(task: () => Promise<T>): Promise<T> {
+  runExclusive<T>(task: () => Promise<T>): Promise<T> {
     const result = this.#queueTail.then(task);
     this.#queueTail = result.catch(() => undefined);
     return result;
   }
 
   /** Returns the display path under which this file was saved, or null if it was not saved or does not exist. */
-  async pathOf(file: string): Promise<string | null> {
+  async findDisplayPath(file: string): Promise<string | null> {
     return this.#paths.get(await getFileId(file)) ?? null;
   }
 

@@ -1,6 +1,6 @@
 /** Reads the files that settings refer to. Errors name the corresponding flag. */
 import { stat } from 'node:fs/promises';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log } from '../../common/ports/log.ts';
 

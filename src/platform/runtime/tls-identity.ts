@@ -1,7 +1,7 @@
 /** Validates a server's TLS certificate and private key. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 
 /** A certificate chain and its private key, both in PEM format. */
 export interface TlsIdentity {

@@ -4,7 +4,7 @@
  * It moves from dialing through the HELLO handshake to ready, and finally to closed. Every call that was sent settles:
  * on its reply, at its deadline, or when the connection closes.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
@@ -34,7 +34,7 @@ export interface ClientConnectionEvents {
   /** Called once. `wasReady` is false if the handshake never completed. */
   onClosed(connection: ClientConnection, reason: CloseReason, wasReady: boolean): void;
   /** Called once, last, when the underlying stream has been released. */
-  onGone(connection: ClientConnection): void;
+  onReleased(connection: ClientConnection): void;
 }
 
 export class ClientConnection {
@@ -93,7 +93,7 @@ export class ClientConnection {
             onBytes: () => {},
             onDrain: () => {},
             onClose: () => {
-              this.#events.onGone(this);
+              this.#events.onReleased(this);
             },
           });
           stream.destroy();
@@ -119,8 +119,8 @@ export class ClientConnection {
             onClosed: (reason) => {
               this.#handleClose(reason);
             },
-            onGone: () => {
-              this.#events.onGone(this);
+            onReleased: () => {
+              this.#events.onReleased(this);
             },
           },
         );
@@ -132,7 +132,7 @@ export class ClientConnection {
         if (isAuthFailure) this.#deps.meters.handshakeFailures.add('auth', 1);
         this.#deps.meters.connectionFailures.add(classifyDialError(error, isAuthFailure), 1);
         this.#handleClose({ kind: 'network', code: isAuthFailure ? 'DHT_ERR_PEER_UNAUTHENTICATED' : null, detail });
-        this.#events.onGone(this);
+        this.#events.onReleased(this);
       },
     );
   }
@@ -193,7 +193,7 @@ export class ClientConnection {
     const { clock, meters } = this.#deps;
     if (
       this.#awaitingReplySince === null ||
-      elapsedMs(this.#awaitingReplySince, clock.monotonicNow()) < this.#options.silenceMs
+      elapsedMs(this.#awaitingReplySince, clock.monotonicNow()) < this.#options.unresponsiveMs
     )
       return;
     meters.connectionFailures.add('timeout', 1);

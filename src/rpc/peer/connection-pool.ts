@@ -3,7 +3,7 @@
  * call order, which the chunks of a large body rely on.
  */
 import { crc32 } from 'node:zlib';
-import { channelOf, laneOf, type Channel, type PeerRequest } from '../protocol/message.ts';
+import { getChannel, getLane, type Channel, type PeerRequest } from '../protocol/message.ts';
 import type { ClientConnection } from './client-connection.ts';
 import type { PendingCall } from './pending-call.ts';
 import type { PeerOptions } from './peer-options.ts';
@@ -18,7 +18,7 @@ export interface ConnectionPool {
 export type PoolsByChannel = Readonly<Record<Channel, readonly [ConnectionPool, ...ConnectionPool[]]>>;
 
 /** Creates one control connection, one multi-connection data pool, and several single-connection body pools. */
-export function connectionPools({ dataConnectionsMax, bodyConnectionsMax }: PeerOptions): PoolsByChannel {
+export function createConnectionPools({ dataConnectionsMax, bodyConnectionsMax }: PeerOptions): PoolsByChannel {
   const pool = (channel: Channel, connectionsMax: number): ConnectionPool => ({
     channel,
     connectionsMax,
@@ -36,10 +36,10 @@ export function connectionPools({ dataConnectionsMax, bodyConnectionsMax }: Peer
  * Selects the pool for a request by hashing its lane. Without a lane, selects the least loaded pool, preferring one
  * with an open connection.
  */
-export function poolFor(request: PeerRequest, pools: PoolsByChannel, mayDial: boolean): ConnectionPool {
-  const candidates = pools[channelOf(request.kind)];
+export function selectPool(request: PeerRequest, pools: PoolsByChannel, mayDial: boolean): ConnectionPool {
+  const candidates = pools[getChannel(request.kind)];
   if (candidates.length === 1) return candidates[0];
-  const lane = laneOf(request);
+  const lane = getLane(request);
   const lanePool = lane === null ? undefined : candidates[crc32(lane) % candidates.length];
   if (lanePool !== undefined) return lanePool;
   let best: ConnectionPool | null = null;
@@ -55,7 +55,7 @@ export function poolFor(request: PeerRequest, pools: PoolsByChannel, mayDial: bo
 /**
  * Returns the ready connection with the fewest calls in flight, preferring one that is not busy. Null if none is ready.
  */
-export function leastLoaded(pool: ConnectionPool): ClientConnection | null {
+export function findLeastLoaded(pool: ConnectionPool): ClientConnection | null {
   let best: ClientConnection | null = null;
   for (const connection of pool.connections) {
     if (!connection.isReady) continue;

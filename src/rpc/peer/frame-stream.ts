@@ -12,29 +12,29 @@
  *
  * Source: protocol#hello.
  */
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { encodeMessage, FRAME_LIMITS, ringKindOf } from '../protocol/codec.ts';
+import { encodeMessage, FRAME_LIMITS, findMembershipKind } from '../protocol/codec.ts';
 import { FRAME_HEADER_BYTES, FrameDecoder, type Envelope, type Frame } from '../protocol/frame.ts';
 import {
   decodeHello,
   encodeHello,
-  encodeRefusal,
+  encodeRejection,
   HELLO_TYPE,
-  judgeHello,
-  REFUSAL_TYPE,
+  negotiateHello,
+  REJECTION_TYPE,
   type Hello,
-  type Refusal,
+  type HelloRejection,
 } from '../protocol/hello.ts';
 import type { Channel, PeerMessage } from '../protocol/message.ts';
-import { sinceVersion } from '../protocol/message.ts';
-import { helloOf, type LocalNode } from './local-node.ts';
+import { getMinProtocolVersion } from '../protocol/message.ts';
+import { buildHello, type LocalNode } from './local-node.ts';
 import type { PeerMeters } from './peer-meters.ts';
-import { STALL_BYTES_MIN } from './peer-options.ts';
+import { MIN_PROGRESS_BYTES } from './peer-options.ts';
 
 export type CloseKind =
   /** Closed by the peer or by a network error. */
@@ -62,7 +62,7 @@ export interface FrameStreamEvents {
   /** Called once. No frames are delivered afterward. */
   onClosed(reason: CloseReason): void;
   /** Called once, after `onClosed`, when the underlying stream has been released. */
-  onGone(): void;
+  onReleased(): void;
 }
 
 export interface FrameStreamDeps {
@@ -112,7 +112,7 @@ export class FrameStream {
   start(): void {
     const { stream, meters } = this.#deps;
     const direction = this.#options.side === 'outbound' ? 'out' : 'in';
-    meters.opened(direction);
+    meters.recordOpen(direction);
     stream.start({
       onBytes: (bytes) => {
         this.#receive(bytes);
@@ -122,14 +122,14 @@ export class FrameStream {
         if (this.#state === 'ready') this.#events.onDrain();
       },
       onClose: (error) => {
-        meters.closed(direction);
+        meters.recordClose(direction);
         this.#handleClose({
           kind: 'network',
           code: null,
           detail: error === null ? 'the connection was closed' : error.message,
         });
         this.#state = 'released';
-        this.#events.onGone();
+        this.#events.onReleased();
       },
     });
     if (this.#options.side === 'outbound') this.#sendHello();
@@ -157,8 +157,8 @@ export class FrameStream {
   }
 
   /** Whether the negotiated protocol version includes this message kind. */
-  speaks(kind: PeerMessage['kind']): boolean {
-    return sinceVersion(kind) <= this.#version;
+  supports(kind: PeerMessage['kind']): boolean {
+    return getMinProtocolVersion(kind) <= this.#version;
   }
 
   get isBlocked(): boolean {
@@ -176,7 +176,7 @@ export class FrameStream {
   /** Sends one message. `not-sent` guarantees that no byte of it was written. */
   send(message: PeerMessage, reqId: number, deadlineMs: number): SendOutcome {
     if (this.#state !== 'ready') return { kind: 'not-sent', detail: 'the connection is not open' };
-    if (!this.speaks(message.kind))
+    if (!this.supports(message.kind))
       return {
         kind: 'not-sent',
         detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
@@ -187,19 +187,19 @@ export class FrameStream {
     if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
     if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();
     meters.frames.add('out', 1);
-    meters.gossip.passed('out', message.kind, outcome.bytes);
+    meters.gossip.record('out', message.kind, outcome.bytes);
     this.#write(outcome.chunks, outcome.bytes);
     return SENT;
   }
 
   /** Pauses reading and frame delivery until `resume`. */
-  hold(): void {
+  pause(): void {
     if (this.#isPaused) return;
     this.#isPaused = true;
     this.#deps.stream.pause();
   }
 
-  release(): void {
+  resume(): void {
     if (!this.#isPaused) return;
     this.#isPaused = false;
     this.#deps.stream.resume();
@@ -217,7 +217,7 @@ export class FrameStream {
   isStalled(now: MonotonicMs, stallMs: number): boolean {
     const queuedBytes = this.queuedBytes;
     const flushedBytes = this.#writtenBytes - queuedBytes;
-    if (queuedBytes === 0 || flushedBytes - this.#progress.flushedBytes >= STALL_BYTES_MIN) {
+    if (queuedBytes === 0 || flushedBytes - this.#progress.flushedBytes >= MIN_PROGRESS_BYTES) {
       this.#progress = { at: now, flushedBytes };
       return false;
     }
@@ -231,7 +231,7 @@ export class FrameStream {
   }
 
   #sendHello(): void {
-    const hello = helloOf(this.#deps.local, this.channel);
+    const hello = buildHello(this.#deps.local, this.channel);
     this.#announcedClusterId = hello.clusterId;
     const bytes = encodeHello(hello);
     this.#write([bytes], bytes.length);
@@ -243,7 +243,7 @@ export class FrameStream {
     this.#deps.meters.bytes.add('in', bytes.length);
     this.#decoder.push(bytes);
     this.#processFrames();
-    this.#decoder.giveBack();
+    this.#decoder.detach();
   }
 
   #processFrames(): void {
@@ -263,7 +263,7 @@ export class FrameStream {
   }
 
   #handleFrame(frame: Frame): void {
-    if (this.#peerHello === null || frame.type === HELLO_TYPE || frame.type === REFUSAL_TYPE) {
+    if (this.#peerHello === null || frame.type === HELLO_TYPE || frame.type === REJECTION_TYPE) {
       this.#handleHelloFrame(frame);
       return;
     }
@@ -271,9 +271,9 @@ export class FrameStream {
       this.#seenEpoch = frame.epoch;
       this.#deps.local.onPeerSeen(this.#peerHello.identity, frame.epoch, this.#peerHello.position);
     }
-    const kind = ringKindOf(frame.type);
+    const kind = findMembershipKind(frame.type);
     if (kind !== null)
-      this.#deps.meters.gossip.passed('in', kind, FRAME_HEADER_BYTES + frame.head.length + frame.body.length);
+      this.#deps.meters.gossip.record('in', kind, FRAME_HEADER_BYTES + frame.head.length + frame.body.length);
     this.#events.onFrame(frame);
   }
 
@@ -284,7 +284,7 @@ export class FrameStream {
         this.close({ kind: 'protocol', code: 'DHT_ERR_PEER_PROTOCOL', detail: outcome.detail });
         return;
       case 'rejection':
-        this.#deps.meters.refused(outcome.rejection.code);
+        this.#deps.meters.recordRejection(outcome.rejection.code);
         this.close({ kind: 'rejected', ...outcome.rejection });
         return;
       case 'hello':
@@ -303,7 +303,7 @@ export class FrameStream {
       });
       return;
     }
-    const result = judgeHello(helloOf(local, this.channel), remote);
+    const result = negotiateHello(buildHello(local, this.channel), remote);
     if (result.kind === 'rejected') {
       this.#reject(result.rejection);
       return;
@@ -319,9 +319,9 @@ export class FrameStream {
   }
 
   /** Sends the reason for the rejection, then closes gracefully. */
-  #reject(rejection: Refusal): void {
-    this.#deps.meters.refused(rejection.code);
-    const bytes = encodeRefusal(rejection);
+  #reject(rejection: HelloRejection): void {
+    this.#deps.meters.recordRejection(rejection.code);
+    const bytes = encodeRejection(rejection);
     this.#write([bytes], bytes.length);
     this.#handleClose({ kind: 'rejected', ...rejection });
     this.#deps.stream.end();

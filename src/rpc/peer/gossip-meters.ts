@@ -1,6 +1,6 @@
 /** Metrics for membership traffic (pings, gossip, joins and layouts). Excludes HELLO and calls to the local node. */
 import type { Counter, Labels, Meter } from '../../common/ports/meter.ts';
-import { RING_KINDS, type MessageKind } from '../protocol/message.ts';
+import { CONTROL_MESSAGE_KINDS, type MessageKind } from '../protocol/message.ts';
 
 const DIRECTIONS = ['in', 'out'] as const;
 type Direction = (typeof DIRECTIONS)[number];
@@ -13,7 +13,7 @@ export class GossipMeters {
 
   constructor(meter: Meter) {
     const labels = (direction: Direction): ReadonlyMap<MessageKind, Labels> =>
-      new Map(RING_KINDS.map((type) => [type, { direction, type }]));
+      new Map(CONTROL_MESSAGE_KINDS.map((type) => [type, { direction, type }]));
     this.#labels = { in: labels('in'), out: labels('out') };
     this.#messages = meter.counter({
       name: 'dht_gossip_messages_total',
@@ -30,7 +30,7 @@ export class GossipMeters {
   }
 
   /** Records a sent or received message. Ignores messages that are not membership traffic. */
-  passed(direction: Direction, kind: MessageKind, bytes: number): void {
+  record(direction: Direction, kind: MessageKind, bytes: number): void {
     const labels = this.#labels[direction].get(kind);
     if (labels === undefined) return;
     this.#messages.add(1, labels);

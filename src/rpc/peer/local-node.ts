@@ -24,7 +24,7 @@ export interface LocalNode {
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, boot: BootPosition): void;
 }
 
-export function helloOf(local: LocalNode, channel: Channel): Hello {
+export function buildHello(local: LocalNode, channel: Channel): Hello {
   return {
     versionMin: local.versions.min,
     versionMax: local.versions.max,

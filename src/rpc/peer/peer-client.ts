@@ -112,7 +112,7 @@ export class PeerClient implements PeerCaller {
     const now = this.#deps.clock.monotonicNow();
     for (const [advertise, peer] of [...this.#peers]) {
       peer.sweep(now);
-      if (peer.isForgettable(now)) this.#peers.delete(advertise);
+      if (peer.isEvictable(now)) this.#peers.delete(advertise);
     }
     this.#sweepTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
       this.#sweep();

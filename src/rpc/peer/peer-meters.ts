@@ -1,7 +1,7 @@
 /** Metrics for peer connections and requests. */
 import { GossipMeters } from './gossip-meters.ts';
 import type { CallOutcome } from './peer-caller.ts';
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Counter, Histogram, Labels, Meter } from '../../common/ports/meter.ts';
 import { REQUEST_KINDS } from '../protocol/message.ts';
 import type { RequestKind } from '../protocol/message.ts';
@@ -119,21 +119,21 @@ export class PeerMeters {
     });
   }
 
-  opened(direction: Direction): void {
+  recordOpen(direction: Direction): void {
     this.#open[direction]++;
   }
 
-  closed(direction: Direction): void {
+  recordClose(direction: Direction): void {
     this.#open[direction]--;
   }
 
-  callEnded(kind: RequestKind, outcome: CallOutcome<RequestKind>, durationMs: number): void {
+  recordCall(kind: RequestKind, outcome: CallOutcome<RequestKind>, durationMs: number): void {
     this.#requests.add(1, { op: kind, result: toResultLabel(outcome) });
     this.#durations.observe(durationMs / 1000, { op: kind });
   }
 
   /** Records a HELLO rejected by either side. */
-  refused(code: ErrorCode): void {
+  recordRejection(code: ErrorCode): void {
     this.handshakeFailures.add(
       code === 'DHT_ERR_CLUSTER_FOREIGN' ? 'cluster_id' : code === 'DHT_ERR_PEER_VERSION' ? 'version' : 'protocol',
       1,

@@ -25,7 +25,7 @@ export interface PeerOptions {
    */
   readonly queuedBytesMax: number;
   /** If a call times out and the peer has sent no reply for this long, the connection is closed. */
-  readonly silenceMs: number;
+  readonly unresponsiveMs: number;
   /** A connection with queued data must flush `MIN_PROGRESS_BYTES` within this time. */
   readonly stallMs: number;
   /** Idle timeout of outbound connections. Inbound connections use `LISTENER_IDLE_FACTOR` times this value. */
@@ -33,16 +33,16 @@ export interface PeerOptions {
   /** Maximum inbound connections. See peer-server.ts for the eviction order. */
   readonly acceptedConnectionsMax: number;
   /** Maximum requests in flight per inbound connection. Reading pauses at the limit. */
-  readonly requestsInWorkMax: number;
+  readonly requestsInFlightMax: number;
   /** The same limit for body connections. It is lower because each request or reply can hold 1 MiB. */
-  readonly bodyRequestsInWorkMax: number;
+  readonly bodyRequestsInFlightMax: number;
   /** Maximum total size of the requests in flight per inbound connection. Reading pauses at the limit. */
-  readonly requestBytesInWorkMax: number;
+  readonly requestBytesInFlightMax: number;
   /** Interval between checks for idle and stalled connections. */
   readonly sweepIntervalMs: number;
 }
 
 /** A connection that flushes less than this within `stallMs` is stalled (protocol#connections). */
-export const STALL_BYTES_MIN = 64 * 1024;
+export const MIN_PROGRESS_BYTES = 64 * 1024;
 /** Makes the server's idle timeout longer than the client's, so that the client normally closes first. */
 export const LISTENER_IDLE_FACTOR = 5;

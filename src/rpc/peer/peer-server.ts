@@ -70,7 +70,7 @@ export class PeerServer {
         this.#open.delete(closedConnection);
         this.#reportClose(closedConnection, reason);
       },
-      onGone: (releasedConnection) => {
+      onReleased: (releasedConnection) => {
         this.#connections.delete(releasedConnection);
         if (this.#connections.size === 0) this.#stopping?.resolve();
       },

@@ -76,7 +76,7 @@ export class CallDeadlines {
     const { clock, meters } = this.#deps;
     this.#open.delete(call.number);
     meters.callsInFlight--;
-    meters.callEnded(call.request.kind, outcome, elapsedMs(call.startedAt, clock.monotonicNow()));
+    meters.recordCall(call.request.kind, outcome, elapsedMs(call.startedAt, clock.monotonicNow()));
     call.resolve(outcome);
   }
 

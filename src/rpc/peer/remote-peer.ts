@@ -10,7 +10,13 @@ import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant
 import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { ClientConnection, type ClientConnectionDeps } from './client-connection.ts';
-import { connectionPools, leastLoaded, poolFor, type ConnectionPool, type PoolsByChannel } from './connection-pool.ts';
+import {
+  createConnectionPools,
+  findLeastLoaded,
+  selectPool,
+  type ConnectionPool,
+  type PoolsByChannel,
+} from './connection-pool.ts';
 import type { CloseReason } from './frame-stream.ts';
 import type { PendingCall } from './pending-call.ts';
 import type { PeerOptions } from './peer-options.ts';
@@ -37,7 +43,7 @@ export class RemotePeer {
     this.#options = options;
     this.#onEmpty = onEmpty;
     this.#address = parseAddress(advertise);
-    this.#pools = connectionPools(options);
+    this.#pools = createConnectionPools(options);
     this.#allPools = Object.values(this.#pools).flat();
   }
 
@@ -48,8 +54,8 @@ export class RemotePeer {
 
   /** Sends the call, queues it until a connection is ready, or fails it. */
   submit(call: PendingCall): void {
-    const pool = poolFor(call.request, this.#pools, this.#mayDial());
-    const best = leastLoaded(pool);
+    const pool = selectPool(call.request, this.#pools, this.#mayDial());
+    const best = findLeastLoaded(pool);
     // This cannot overtake queued calls, because calls are queued only while no connection can accept them.
     if (best !== null && canAcceptCall(pool, best)) {
       this.#sendOn(best, pool, call);
@@ -81,7 +87,7 @@ export class RemotePeer {
   /** Sends queued calls in order while a connection can accept them. */
   #sendWaiting(pool: ConnectionPool): void {
     for (const call of pool.waiting) {
-      const best = leastLoaded(pool);
+      const best = findLeastLoaded(pool);
       if (best === null || !canAcceptCall(pool, best)) return;
       pool.waiting.delete(call);
       this.#sendOn(best, pool, call);
@@ -89,7 +95,7 @@ export class RemotePeer {
   }
 
   /** Whether the peer has no connections and no backoff state worth keeping. */
-  isForgettable(now: MonotonicMs): boolean {
+  isEvictable(now: MonotonicMs): boolean {
     return (
       this.isEmpty &&
       (this.#dialNotBefore === null || elapsedMs(this.#dialNotBefore, now) >= this.#options.dialBackoffMaxMs)
@@ -143,7 +149,7 @@ export class RemotePeer {
         if (!wasReady) this.#backOff(reason);
         if (pool.connections.size === 0) this.#failWaiting(pool, reason);
       },
-      onGone: () => {
+      onReleased: () => {
         this.#closing.delete(connection);
         if (this.isEmpty) this.#onEmpty();
       },

@@ -7,7 +7,7 @@
  *
  * Source: protocol#overload.
  */
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteStream } from '../../common/ports/byte-network.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -15,8 +15,8 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
 import {
-  channelOf,
-  isBodyDone,
+  getChannel,
+  canFreeBody,
   isRequest,
   type FaultReply,
   type PeerReply,
@@ -38,7 +38,7 @@ export interface ServerConnectionDeps {
 
 export interface ServerConnectionEvents {
   onClosed(connection: ServerConnection, reason: CloseReason): void;
-  onGone(connection: ServerConnection): void;
+  onReleased(connection: ServerConnection): void;
 }
 
 export class ServerConnection {
@@ -70,8 +70,8 @@ export class ServerConnection {
         onClosed: (reason) => {
           events.onClosed(this, reason);
         },
-        onGone: () => {
-          events.onGone(this);
+        onReleased: () => {
+          events.onReleased(this);
         },
       },
     );
@@ -125,7 +125,7 @@ export class ServerConnection {
       });
       return;
     }
-    if (!this.#frames.speaks(request.kind)) {
+    if (!this.#frames.supports(request.kind)) {
       this.#reply(
         frame.reqId,
         buildFault('DHT_ERR_PEER_VERSION', `${request.kind} is not supported by the negotiated protocol version`),
@@ -138,12 +138,12 @@ export class ServerConnection {
       meters.drops.add('expired', 1);
       return;
     }
-    if (this.#frames.peerCluster === null && channelOf(request.kind) !== 'control') {
+    if (this.#frames.peerCluster === null && getChannel(request.kind) !== 'control') {
       this.#reply(frame.reqId, buildFault('DHT_ERR_CLUSTER_FOREIGN', 'data requests require cluster membership'));
       return;
     }
     void this.#processRequest(request, frame, remainingMs);
-    if (this.#isFull()) this.#frames.hold();
+    if (this.#isFull()) this.#frames.pause();
   }
 
   async #processRequest(request: PeerRequest, { reqId, epoch, head, body }: Frame, remainingMs: number): Promise<void> {
@@ -155,7 +155,7 @@ export class ServerConnection {
     const reply: PeerReply = await this.#deps.handler.handle<RequestKind>(peer, request, remainingMs, epoch);
     this.#requestsInFlight--;
     this.#bytesInFlight -= bytes;
-    if (isBodyDone(request.kind) && reply.kind !== 'fault') freeBody(body);
+    if (canFreeBody(request.kind) && reply.kind !== 'fault') freeBody(body);
     this.#reply(reqId, reply);
     this.#resumeIfBelowLimits();
   }
@@ -167,18 +167,18 @@ export class ServerConnection {
   }
 
   #isFull(): boolean {
-    const { requestsInWorkMax, bodyRequestsInWorkMax, requestBytesInWorkMax, queuedBytesMax } = this.#options;
+    const { requestsInFlightMax, bodyRequestsInFlightMax, requestBytesInFlightMax, queuedBytesMax } = this.#options;
     const isBody = this.#frames.channel === 'body';
     if (
-      this.#requestsInFlight >= (isBody ? bodyRequestsInWorkMax : requestsInWorkMax) ||
-      this.#bytesInFlight >= requestBytesInWorkMax
+      this.#requestsInFlight >= (isBody ? bodyRequestsInFlightMax : requestsInFlightMax) ||
+      this.#bytesInFlight >= requestBytesInFlightMax
     )
       return true;
     return this.#frames.isBlocked && (isBody || this.#frames.queuedBytes > queuedBytesMax);
   }
 
   #resumeIfBelowLimits(): void {
-    if (!this.#isFull()) this.#frames.release();
+    if (!this.#isFull()) this.#frames.resume();
   }
 }
 

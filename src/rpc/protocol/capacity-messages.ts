@@ -1,5 +1,5 @@
 /** Messages that report a node's disk usage and rebalance progress, for display to operators. */
-import { FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
 import { reply, request } from './message-entry.ts';
 import { NO_BODY } from './message-fields.ts';
 
@@ -33,10 +33,10 @@ export interface CapacityReply {
 }
 
 /** Maximum samples per reply. They fill less than half of a frame head. */
-export const CAPACITY_SAMPLES_MAX = 1_000;
+export const MAX_CAPACITY_SAMPLES = 1_000;
 const SAMPLE_BYTES = 24;
 
-const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
+const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as const;
 
 export const CAPACITY_MESSAGES = {
   capacity: request<CapacityRequest, CapacityReply>({
@@ -68,7 +68,7 @@ export const CAPACITY_MESSAGES = {
       arcsLeft: r.u64(),
       bytesLeft: r.u64(),
       copyBytesPerSecond: r.u64(),
-      samples: r.list(CAPACITY_SAMPLES_MAX, SAMPLE_BYTES, (reader) => ({
+      samples: r.list(MAX_CAPACITY_SAMPLES, SAMPLE_BYTES, (reader) => ({
         atMs: reader.u64(),
         usedBytes: reader.u64(),
         bodyBytes: reader.u64(),

@@ -6,17 +6,17 @@
  */
 import { DecodeError, BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { FRAME_HEADER_BYTES, sealFrame, type Envelope, type Frame, type FrameLimits } from './frame.ts';
-import { HELLO_LIMITS, HELLO_TYPE, REFUSAL_TYPE } from './hello.ts';
+import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
+import { HELLO_LIMITS, HELLO_TYPE, REJECTION_TYPE } from './hello.ts';
 import type { MessageEntry } from './message-entry.ts';
-import { MESSAGES, RING_KINDS, type MessageKind, type PeerMessage } from './message.ts';
+import { MESSAGES, CONTROL_MESSAGE_KINDS, type MessageKind, type PeerMessage } from './message.ts';
 
 const MEMBERSHIP_KINDS_BY_TYPE: ReadonlyMap<number, MessageKind> = new Map(
-  RING_KINDS.map((kind) => [MESSAGES[kind].type, kind]),
+  CONTROL_MESSAGE_KINDS.map((kind) => [MESSAGES[kind].type, kind]),
 );
 
 /** Returns the message kind for a frame type, or null if it is not a membership message. */
-export function ringKindOf(type: number): MessageKind | null {
+export function findMembershipKind(type: number): MessageKind | null {
   return MEMBERSHIP_KINDS_BY_TYPE.get(type) ?? null;
 }
 
@@ -26,7 +26,7 @@ const INITIAL_BUFFER_BYTES = 512;
 
 /** Size limits for the frame decoder, indexed by frame type. */
 export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = BY_TYPE.map((codec, type) =>
-  type === HELLO_TYPE || type === REFUSAL_TYPE ? HELLO_LIMITS : codec,
+  type === HELLO_TYPE || type === REJECTION_TYPE ? HELLO_LIMITS : codec,
 );
 
 function indexCodecsByType(): (MessageEntry<PeerMessage> | undefined)[] {
@@ -55,7 +55,7 @@ export function encodeMessage(message: PeerMessage, envelope: Envelope): EncodeO
       detail: `${message.kind} is too large (head ${headBytes} bytes, body ${body.length} bytes)`,
     };
   }
-  sealFrame(headerAndHead, body, codec.type, envelope);
+  writeFrameHeader(headerAndHead, body, codec.type, envelope);
   return {
     kind: 'encoded',
     chunks: body.length === 0 ? [headerAndHead] : [headerAndHead, body],

@@ -14,9 +14,9 @@
  *
  * Source: protocol#frames, I24.
  */
-import { pooledCopy, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
-import { joinedChecksum } from '../../common/encoding/checksum.ts';
-import { chunkMemory, OWN_MEMORY_BYTES_MIN } from '../../common/domain/body-memory.ts';
+import { copyToPooledBuffer, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
+import { combineChecksum } from '../../common/encoding/checksum.ts';
+import { allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/body-memory.ts';
 
 export const FRAME_HEADER_BYTES = 40;
 
@@ -73,7 +73,7 @@ const NEED_MORE: FrameResult = { kind: 'need-more' };
  *
  * @param headerAndHead - `FRAME_HEADER_BYTES` of space for the header, followed by the encoded head.
  */
-export function sealFrame(headerAndHead: Buffer, body: Uint8Array, type: number, envelope: Envelope): void {
+export function writeFrameHeader(headerAndHead: Buffer, body: Uint8Array, type: number, envelope: Envelope): void {
   headerAndHead.writeUInt16BE(MAGIC, 0);
   headerAndHead[2] = FRAME_VERSION;
   headerAndHead[3] = type;
@@ -84,7 +84,7 @@ export function sealFrame(headerAndHead: Buffer, body: Uint8Array, type: number,
   setU32(headerAndHead, HEAD_LENGTH_OFFSET, headerAndHead.length - FRAME_HEADER_BYTES);
   setU32(headerAndHead, BODY_LENGTH_OFFSET, body.length);
   setU32(headerAndHead, CRC_OFFSET, 0);
-  setU32(headerAndHead, CRC_OFFSET, joinedChecksum(headerAndHead, body));
+  setU32(headerAndHead, CRC_OFFSET, combineChecksum(headerAndHead, body));
 }
 
 interface PartialFrame {
@@ -114,7 +114,7 @@ export class FrameDecoder {
   }
 
   /** Number of unprocessed input bytes. */
-  get heldBytes(): number {
+  get bufferedBytes(): number {
     return this.#bufferedBytes;
   }
 
@@ -127,9 +127,9 @@ export class FrameDecoder {
   }
 
   /** Copies any unprocessed bytes of the last pushed chunk, so that the caller can reuse its buffer. */
-  giveBack(): void {
+  detach(): void {
     const last = this.#isBorrowed ? this.#chunks.pop() : undefined;
-    if (last !== undefined) this.#chunks.push(pooledCopy(last));
+    if (last !== undefined) this.#chunks.push(copyToPooledBuffer(last));
     this.#isBorrowed = false;
   }
 
@@ -163,13 +163,13 @@ export class FrameDecoder {
       const bytes = this.#validateHeader(chunk, this.#offset);
       if (bytes === null) break;
       const bodyBytes = getU32(chunk, this.#offset + BODY_LENGTH_OFFSET);
-      if (available < bytes || bodyBytes >= OWN_MEMORY_BYTES_MIN) {
+      if (available < bytes || bodyBytes >= MIN_UNSHARED_BUFFER_BYTES) {
         this.#partial = this.#allocatePartial(chunk, this.#offset);
         continue;
       }
       const end = this.#offset + bytes;
       const headerAndHead = chunk.subarray(this.#offset, end - bodyBytes);
-      const body = bodyBytes === 0 ? EMPTY : pooledCopy(chunk.subarray(end - bodyBytes, end));
+      const body = bodyBytes === 0 ? EMPTY : copyToPooledBuffer(chunk.subarray(end - bodyBytes, end));
       this.#advance(chunk, bytes);
       return this.#finishFrame(headerAndHead, body);
     }
@@ -180,7 +180,7 @@ export class FrameDecoder {
   #allocatePartial(buffer: Buffer, offset: number): PartialFrame {
     const headerAndHeadBytes = FRAME_HEADER_BYTES + getU32(buffer, offset + HEAD_LENGTH_OFFSET);
     const bodyBytes = getU32(buffer, offset + BODY_LENGTH_OFFSET);
-    if (bodyBytes < OWN_MEMORY_BYTES_MIN) {
+    if (bodyBytes < MIN_UNSHARED_BUFFER_BYTES) {
       const frameBuffer = Buffer.allocUnsafe(headerAndHeadBytes + bodyBytes);
       return {
         headerAndHead: frameBuffer.subarray(0, headerAndHeadBytes),
@@ -189,7 +189,7 @@ export class FrameDecoder {
       };
     }
     const isPooled = this.#limits[buffer[offset + 3] ?? 0]?.isBodyDone === true;
-    const body = isPooled ? chunkMemory(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
+    const body = isPooled ? allocateChunk(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
     return { headerAndHead: Buffer.allocUnsafe(headerAndHeadBytes), body, filled: 0 };
   }
 
@@ -246,7 +246,7 @@ export class FrameDecoder {
   #finishFrame(headerAndHead: Buffer, body: Buffer): FrameResult {
     const crc = getU32(headerAndHead, CRC_OFFSET);
     setU32(headerAndHead, CRC_OFFSET, 0);
-    if (joinedChecksum(headerAndHead, body) !== crc) {
+    if (combineChecksum(headerAndHead, body) !== crc) {
       this.#fail('crc', 'frame checksum mismatch');
       return this.#failure ?? NEED_MORE;
     }

@@ -10,28 +10,28 @@
  *
  * Source: protocol#identities, protocol#hello.
  */
-import type { ErrorCode } from '../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { readErrorCode } from './copy-messages.ts';
-import { FRAME_HEADER_BYTES, sealFrame, type Envelope, type Frame, type FrameLimits } from './frame.ts';
+import { readErrorCode } from './transfer-messages.ts';
+import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
 import {
   NO_BODY,
   readAddressText,
   readBoot,
   readClusterId,
   readNodeId,
-  readWord,
+  readEnum,
   writeBoot,
   writeClusterId,
-  writeWord,
+  writeEnum,
 } from './message-fields.ts';
 import type { BootPosition, Channel } from './message.ts';
 
 export const HELLO_TYPE = 1;
-export const REFUSAL_TYPE = 2;
+export const REJECTION_TYPE = 2;
 export const HELLO_LIMITS: FrameLimits = { headBytesMax: 4096, bodyBytesMax: 0 };
 
 const CHANNELS: readonly Channel[] = ['control', 'data', 'body'];
@@ -54,7 +54,7 @@ export interface Hello {
 }
 
 /** The reason why a HELLO was rejected. */
-export interface Refusal {
+export interface HelloRejection {
   readonly code: ErrorCode;
   readonly detail: string;
 }
@@ -71,27 +71,27 @@ export function encodeHello(hello: Hello): Buffer {
   writer.text(hello.identity.advertise);
   writer.u64(hello.identity.incarnation);
   writeBoot(writer, hello.position);
-  writeWord(writer, CHANNELS, hello.channel);
+  writeEnum(writer, CHANNELS, hello.channel);
   return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, deadlineMs: 0 });
 }
 
-export function encodeRefusal(rejection: Refusal): Buffer {
+export function encodeRejection(rejection: HelloRejection): Buffer {
   const writer = new BinaryWriter();
   writer.raw(HEADER_SPACE);
   writer.text(rejection.code);
   writer.text(rejection.detail.slice(0, MAX_DETAIL_CHARS));
-  return finishFrame(writer, REFUSAL_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });
+  return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });
 }
 
 function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
   const frame = writer.finish();
-  sealFrame(frame, NO_BODY, type, envelope);
+  writeFrameHeader(frame, NO_BODY, type, envelope);
   return frame;
 }
 
 export type HelloOutcome =
   | { readonly kind: 'hello'; readonly hello: Hello }
-  | { readonly kind: 'rejection'; readonly rejection: Refusal }
+  | { readonly kind: 'rejection'; readonly rejection: HelloRejection }
   | { readonly kind: 'malformed'; readonly detail: string };
 
 /** Decodes a HELLO or a rejection. Any other frame type is reported as malformed. */
@@ -99,7 +99,7 @@ export function decodeHello(frame: Frame): HelloOutcome {
   const reader = new BinaryReader(frame.head);
   try {
     if (frame.type === HELLO_TYPE) return { kind: 'hello', hello: readHello(reader, frame.epoch) };
-    if (frame.type === REFUSAL_TYPE)
+    if (frame.type === REJECTION_TYPE)
       return { kind: 'rejection', rejection: { code: readErrorCode(reader), detail: reader.text() } };
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
@@ -127,15 +127,16 @@ function readHello(reader: BinaryReader, epoch: Epoch): Hello {
     identity,
     position: readBoot(reader),
     epoch,
-    channel: readWord(reader, CHANNELS),
+    channel: readEnum(reader, CHANNELS),
   };
 }
 
-export type HelloVerdict =
-  { readonly kind: 'accepted'; readonly version: number } | { readonly kind: 'rejected'; readonly rejection: Refusal };
+export type HelloNegotiation =
+  | { readonly kind: 'accepted'; readonly version: number }
+  | { readonly kind: 'rejected'; readonly rejection: HelloRejection };
 
 /** Checks that two nodes are compatible and negotiates the protocol version. Both sides reach the same result. */
-export function judgeHello(local: Hello, remote: Hello): HelloVerdict {
+export function negotiateHello(local: Hello, remote: Hello): HelloNegotiation {
   const version = Math.min(local.versionMax, remote.versionMax);
   if (version < local.versionMin || version < remote.versionMin) {
     const [older, newer] = version < local.versionMin ? [remote, local] : [local, remote];

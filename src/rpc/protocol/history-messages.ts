@@ -1,5 +1,5 @@
 /** Messages that fetch the recent operations on an object key, used to deduplicate retries. */
-import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { OP_BYTES, readOp, writeOp } from '../../common/encoding/record-encoding.ts';
@@ -20,14 +20,14 @@ export interface HistoryReply {
 }
 
 /** Maximum operations per reply, chosen to fit in a frame body. */
-export const HISTORY_OPS_MAX = 16_384;
+export const MAX_HISTORY_OPS = 16_384;
 
 export const HISTORY_MESSAGES = {
   history: request<HistoryRequest, HistoryReply>({
     channel: 'data',
     since: 3,
     replies: { 'history-reply': true },
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
     type: 0xa0,
     write: (w, m) => {
@@ -38,14 +38,14 @@ export const HISTORY_MESSAGES = {
   }),
   'history-reply': reply<HistoryReply>({
     since: 3,
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0xa1,
     write: (_, m) => {
       const body = new BinaryWriter(4 + m.ops.length * OP_BYTES);
       body.list(m.ops, writeOp);
       return body.finish();
     },
-    read: (_, body) => ({ kind: 'history-reply', ops: new BinaryReader(body).list(HISTORY_OPS_MAX, OP_BYTES, readOp) }),
+    read: (_, body) => ({ kind: 'history-reply', ops: new BinaryReader(body).list(MAX_HISTORY_OPS, OP_BYTES, readOp) }),
   }),
 };

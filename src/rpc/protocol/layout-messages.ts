@@ -1,16 +1,16 @@
 /** Messages for layout consensus. Layouts go in the frame body and ballots in the head. */
-import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX, MEMBERS_MAX } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { readLayout } from '../../common/encoding/layout-encoding.ts';
 import {
-  layoutBody,
+  encodeLayouts,
   NO_BODY,
   readNodeId,
   readOptionalLayout,
-  readWord,
+  readEnum,
   writeNodeId,
-  writeWord,
+  writeEnum,
 } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -53,7 +53,7 @@ export interface LayoutAcceptRequest {
 }
 
 /**
- * Phase 1 of an operator-initiated recovery (membership/recover.ts). The survivors agree on a proposer, a base layout
+ * Phase 1 of an operator-initiated recovery (membership/recovery-coordinator.ts). The survivors agree on a proposer, a base layout
  * and the lost nodes. A node that promises temporarily stops voting on successors of that layout.
  */
 export interface RecoverPrepareRequest {
@@ -67,7 +67,7 @@ export interface RecoverPrepareReply {
   readonly kind: 'recover-prepare-reply';
   readonly state: 'promised' | 'refused';
   /** Whether the receiver has voted in a layout consensus round that has not completed. */
-  readonly isHalfDone: boolean;
+  readonly hasPendingVote: boolean;
   /** Human-readable reason for a rejection. */
   readonly detail: string;
 }
@@ -91,7 +91,7 @@ export interface LayoutAcceptReply {
   readonly promised: Ballot;
 }
 
-const SMALL_HEAD = { headBytesMax: 1024, bodyBytesMax: FRAME_BODY_BYTES_MAX } as const;
+const SMALL_HEAD = { headBytesMax: 1024, bodyBytesMax: MAX_FRAME_BODY_BYTES } as const;
 const PREPARE_STATES: readonly LayoutPrepareReply['state'][] = ['promised', 'refused'];
 const ADOPT_STATES: readonly RecoverAdoptReply['state'][] = ['adopted', 'refused'];
 const ACCEPT_STATES: readonly LayoutAcceptReply['state'][] = ['accepted', 'refused'];
@@ -113,7 +113,7 @@ export const LAYOUT_MESSAGES = {
     since: 3,
     ...SMALL_HEAD,
     type: 0x31,
-    write: (_w, m) => (m.layout === null ? NO_BODY : layoutBody(m.layout)),
+    write: (_w, m) => (m.layout === null ? NO_BODY : encodeLayouts(m.layout)),
     read: (_r, body) => ({ kind: 'layout-reply', layout: readOptionalLayout(body) }),
   }),
   'layout-announce': request<LayoutAnnounceRequest, LayoutReply>({
@@ -122,7 +122,7 @@ export const LAYOUT_MESSAGES = {
     replies: { 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x32,
-    write: (_w, m) => layoutBody(m.layout),
+    write: (_w, m) => encodeLayouts(m.layout),
     read: (_r, body) => ({ kind: 'layout-announce', layout: decodeLayout(body) }),
   }),
   'layout-prepare': request<LayoutPrepareRequest, LayoutPrepareReply | LayoutReply>({
@@ -133,7 +133,7 @@ export const LAYOUT_MESSAGES = {
     type: 0x33,
     write: (w, m) => {
       w.ballot(m.ballot);
-      return layoutBody(m.layout);
+      return encodeLayouts(m.layout);
     },
     read: (r, body) => ({ kind: 'layout-prepare', layout: decodeLayout(body), ballot: r.ballot() }),
   }),
@@ -142,15 +142,15 @@ export const LAYOUT_MESSAGES = {
     ...SMALL_HEAD,
     type: 0x34,
     write: (w, m) => {
-      writeWord(w, PREPARE_STATES, m.state);
+      writeEnum(w, PREPARE_STATES, m.state);
       w.ballot(m.promised);
       w.bool(m.accepted !== null);
       if (m.accepted === null) return NO_BODY;
       w.ballot(m.accepted.ballot);
-      return layoutBody(m.accepted.value);
+      return encodeLayouts(m.accepted.value);
     },
     read: (r, body) => {
-      const state = readWord(r, PREPARE_STATES);
+      const state = readEnum(r, PREPARE_STATES);
       const promised = r.ballot();
       const accepted = r.bool() ? { ballot: r.ballot(), value: decodeLayout(body) } : null;
       return { kind: 'layout-prepare-reply', state, promised, accepted };
@@ -164,7 +164,7 @@ export const LAYOUT_MESSAGES = {
     type: 0x35,
     write: (w, m) => {
       w.ballot(m.ballot);
-      return layoutBody(m.layout, m.value);
+      return encodeLayouts(m.layout, m.value);
     },
     read: (r, body) => {
       const layouts = new BinaryReader(body);
@@ -175,19 +175,19 @@ export const LAYOUT_MESSAGES = {
     channel: 'control',
     since: 3,
     replies: { 'recover-prepare-reply': true, 'layout-reply': true },
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x90,
     write: (w, m) => {
       w.ballot(m.ballot);
       w.list(m.lost, writeNodeId);
-      return layoutBody(m.layout);
+      return encodeLayouts(m.layout);
     },
     read: (r, body) => ({
       kind: 'recover-prepare',
       layout: decodeLayout(body),
       ballot: r.ballot(),
-      lost: r.list(MEMBERS_MAX, 16, readNodeId),
+      lost: r.list(MAX_MEMBERS, 16, readNodeId),
     }),
   }),
   'recover-prepare-reply': reply<RecoverPrepareReply>({
@@ -196,15 +196,15 @@ export const LAYOUT_MESSAGES = {
     type: 0x91,
     bodyBytesMax: 0,
     write: (w, m) => {
-      writeWord(w, PREPARE_STATES, m.state);
-      w.bool(m.isHalfDone);
+      writeEnum(w, PREPARE_STATES, m.state);
+      w.bool(m.hasPendingVote);
       w.text(m.detail);
       return NO_BODY;
     },
     read: (r) => ({
       kind: 'recover-prepare-reply',
-      state: readWord(r, PREPARE_STATES),
-      isHalfDone: r.bool(),
+      state: readEnum(r, PREPARE_STATES),
+      hasPendingVote: r.bool(),
       detail: r.text(),
     }),
   }),
@@ -216,7 +216,7 @@ export const LAYOUT_MESSAGES = {
     type: 0x92,
     write: (w, m) => {
       w.ballot(m.ballot);
-      return layoutBody(m.layout);
+      return encodeLayouts(m.layout);
     },
     read: (r, body) => ({ kind: 'recover-adopt', layout: decodeLayout(body), ballot: r.ballot() }),
   }),
@@ -226,11 +226,11 @@ export const LAYOUT_MESSAGES = {
     type: 0x93,
     bodyBytesMax: 0,
     write: (w, m) => {
-      writeWord(w, ADOPT_STATES, m.state);
+      writeEnum(w, ADOPT_STATES, m.state);
       w.text(m.detail);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'recover-adopt-reply', state: readWord(r, ADOPT_STATES), detail: r.text() }),
+    read: (r) => ({ kind: 'recover-adopt-reply', state: readEnum(r, ADOPT_STATES), detail: r.text() }),
   }),
   'layout-accept-reply': reply<LayoutAcceptReply>({
     since: 3,
@@ -238,10 +238,10 @@ export const LAYOUT_MESSAGES = {
     type: 0x36,
     bodyBytesMax: 0,
     write: (w, m) => {
-      writeWord(w, ACCEPT_STATES, m.state);
+      writeEnum(w, ACCEPT_STATES, m.state);
       w.ballot(m.promised);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'layout-accept-reply', state: readWord(r, ACCEPT_STATES), promised: r.ballot() }),
+    read: (r) => ({ kind: 'layout-accept-reply', state: readEnum(r, ACCEPT_STATES), promised: r.ballot() }),
   }),
 };

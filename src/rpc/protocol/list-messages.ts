@@ -2,10 +2,10 @@
  * Messages for object listing. A thousand maximum-length keys do not fit in one frame, so the replica fills the frame
  * body using `measureListedEntry` and sets `isLast` to indicate whether more entries follow.
  */
-import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX, NAME_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { NO_BODY, readName, readWord, writeWord } from './message-fields.ts';
+import { NO_BODY, readName, readEnum, writeEnum } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 import type { StaleEpochReply } from './register-messages.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
@@ -64,21 +64,21 @@ const BALLOT_BYTES = 32;
 const MIN_ENTRY_BYTES = 2 + 2 * BALLOT_BYTES + 1 + 8;
 const COUNT_BYTES = 4;
 /** Maximum total size of the entries in a `list-reply`. */
-export const LISTED_BYTES_MAX = FRAME_BODY_BYTES_MAX - COUNT_BYTES;
-const MAX_ENTRIES = Math.floor(LISTED_BYTES_MAX / MIN_ENTRY_BYTES);
+export const MAX_LIST_REPLY_BYTES = MAX_FRAME_BODY_BYTES - COUNT_BYTES;
+const MAX_ENTRIES = Math.floor(MAX_LIST_REPLY_BYTES / MIN_ENTRY_BYTES);
 
 /** Maximum entries per `describe` request, assuming maximum-length keys. */
-export const DESCRIBED_NAMES_MAX = Math.floor(LISTED_BYTES_MAX / (2 + NAME_BYTES_MAX + BALLOT_BYTES));
+export const MAX_DESCRIBE_ENTRIES = Math.floor(MAX_LIST_REPLY_BYTES / (2 + MAX_NAME_BYTES + BALLOT_BYTES));
 /** Maximum total size of the records in a `describe-reply`. */
-export const DESCRIBED_BYTES_MAX = FRAME_BODY_BYTES_MAX - COUNT_BYTES;
+export const MAX_DESCRIBE_REPLY_BYTES = MAX_FRAME_BODY_BYTES - COUNT_BYTES;
 
 /** Returns the encoded size of an entry in a `list-reply`. */
-export function listedEntryBytes({ name }: Pick<ListedEntry, 'name'>): number {
+export function measureListedEntry({ name }: Pick<ListedEntry, 'name'>): number {
   return MIN_ENTRY_BYTES + Buffer.byteLength(name);
 }
 
 /** Returns the encoded size of a record in a `describe-reply`. */
-export function describedBytes(record: ObjectRecord | null): number {
+export function measureDescribedRecord(record: ObjectRecord | null): number {
   if (record === null) return 1;
   const writer = new BinaryWriter(256);
   writeRecord(writer, record);
@@ -89,7 +89,7 @@ function writeEntry(writer: BinaryWriter, entry: ListedEntry): void {
   writer.text(entry.name);
   writer.ballot(entry.accepted);
   writer.ballot(entry.version);
-  writeWord(writer, RECORD_KINDS, entry.recordKind);
+  writeEnum(writer, RECORD_KINDS, entry.recordKind);
   writer.u64(entry.size);
 }
 
@@ -98,7 +98,7 @@ function readEntry(reader: BinaryReader): ListedEntry {
     name: readName(reader),
     accepted: reader.ballot(),
     version: reader.ballot(),
-    recordKind: readWord(reader, RECORD_KINDS),
+    recordKind: readEnum(reader, RECORD_KINDS),
     size: reader.u64(),
   };
 }
@@ -108,7 +108,7 @@ export const LIST_MESSAGES = {
     channel: 'data',
     since: 3,
     replies: { 'list-reply': true, 'stale-epoch': true },
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
     type: 0x66,
     write: (w, m) => {
@@ -131,19 +131,19 @@ export const LIST_MESSAGES = {
       prefix: readName(r),
       from: r.optional((v) => ({ name: readName(v), isInclusive: v.bool() })),
       limit: r.u32(),
-      grouping: r.optional((v) => ({ delimiter: v.text(NAME_BYTES_MAX), namesMax: v.u32() })),
+      grouping: r.optional((v) => ({ delimiter: v.text(MAX_NAME_BYTES), namesMax: v.u32() })),
     }),
   }),
   'list-reply': reply<ListReply>({
     since: 3,
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x67,
     write: (w, m) => {
       w.u64(m.epoch);
       w.bool(m.isLast);
       const body = new BinaryWriter(
-        COUNT_BYTES + m.entries.reduce((bytes, entry) => bytes + listedEntryBytes(entry), 0),
+        COUNT_BYTES + m.entries.reduce((bytes, entry) => bytes + measureListedEntry(entry), 0),
       );
       body.list(m.entries, writeEntry);
       return body.finish();
@@ -163,8 +163,8 @@ export const LIST_MESSAGES = {
     channel: 'data',
     since: 4,
     replies: { 'describe-reply': true },
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x68,
     write: (_w, m) => {
       const body = new BinaryWriter(64 * m.entries.length + COUNT_BYTES);
@@ -176,7 +176,7 @@ export const LIST_MESSAGES = {
     },
     read: (_r, body) => ({
       kind: 'describe',
-      entries: new BinaryReader(body).list(DESCRIBED_NAMES_MAX, 2 + BALLOT_BYTES, (r) => ({
+      entries: new BinaryReader(body).list(MAX_DESCRIBE_ENTRIES, 2 + BALLOT_BYTES, (r) => ({
         name: readName(r),
         accepted: r.ballot(),
       })),
@@ -184,8 +184,8 @@ export const LIST_MESSAGES = {
   }),
   'describe-reply': reply<DescribeReply>({
     since: 4,
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x69,
     write: (_w, m) => {
       const body = new BinaryWriter(256 * m.records.length + COUNT_BYTES);
@@ -196,7 +196,7 @@ export const LIST_MESSAGES = {
     },
     read: (_r, body) => ({
       kind: 'describe-reply',
-      records: new BinaryReader(body).list(DESCRIBED_NAMES_MAX, 1, (r) => r.optional(readRecord)),
+      records: new BinaryReader(body).list(MAX_DESCRIBE_ENTRIES, 1, (r) => r.optional(readRecord)),
     }),
   }),
 };

@@ -19,7 +19,7 @@ export interface MessageEntry<M> {
   readonly headBytesMax: number;
   readonly bodyBytesMax: number;
   /** The receiver frees the body buffer: for a request after any reply but `fault`, and for a reply after use. */
-  readonly isBodyDone?: true;
+  readonly freesBody?: true;
   /** Writes the head and returns the body. */
   readonly write: (head: BinaryWriter, message: M) => Uint8Array;
   /**

@@ -7,8 +7,8 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
-import { KEY_BITS_MAX, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import { MAX_KEY_BITS, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
@@ -55,7 +55,7 @@ export function readAddressText(reader: BinaryReader): string {
 }
 
 export function readName(reader: BinaryReader): string {
-  return reader.text(NAME_BYTES_MAX);
+  return reader.text(MAX_NAME_BYTES);
 }
 
 export function writeNodeId(writer: BinaryWriter, id: NodeId): void {
@@ -97,7 +97,7 @@ export function writePosition(writer: BinaryWriter, position: Position): void {
 
 export function readPosition(reader: BinaryReader): Position {
   const position = reader.u64();
-  if (position >= 2 ** KEY_BITS_MAX) throw new DecodeError(`ring position ${position} is out of range`);
+  if (position >= 2 ** MAX_KEY_BITS) throw new DecodeError(`ring position ${position} is out of range`);
   return position as Position;
 }
 
@@ -111,7 +111,7 @@ export function readAccepted(reader: BinaryReader): AcceptedRecord {
 }
 
 /** Encodes layouts consecutively as a frame body. */
-export function layoutBody(...layouts: readonly Layout[]): Uint8Array {
+export function encodeLayouts(...layouts: readonly Layout[]): Uint8Array {
   const writer = new BinaryWriter(4096);
   for (const layout of layouts) writeLayout(writer, layout);
   return writer.finish();
@@ -123,11 +123,11 @@ export function readOptionalLayout(body: Buffer): Layout | null {
 }
 
 /** Writes an enum value as its one-byte index in `values`. */
-export function writeWord<T extends string>(writer: BinaryWriter, values: readonly T[], value: T): void {
+export function writeEnum<T extends string>(writer: BinaryWriter, values: readonly T[], value: T): void {
   writer.u8(values.indexOf(value));
 }
 
-export function readWord<T extends string>(reader: BinaryReader, values: readonly T[]): T {
+export function readEnum<T extends string>(reader: BinaryReader, values: readonly T[]): T {
   const index = reader.u8();
   const value = values[index];
   if (value === undefined) throw new DecodeError(`invalid enum index ${index}; expected one of ${values.join(', ')}`);

@@ -5,20 +5,20 @@
  * types are derived from the entry, and the compiler reports a missing case.
  */
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
-import { COPY_MESSAGES, type FaultReply } from './copy-messages.ts';
-import { ERASURE_MESSAGES } from './erasure-messages.ts';
+import { TRANSFER_MESSAGES, type FaultReply } from './transfer-messages.ts';
+import { TOMBSTONE_GC_MESSAGES } from './tombstone-gc-messages.ts';
 import { HISTORY_MESSAGES } from './history-messages.ts';
 import { LAYOUT_MESSAGES } from './layout-messages.ts';
 import { LIST_MESSAGES } from './list-messages.ts';
 import type { Channel, MessageEntry } from './message-entry.ts';
 import { REGISTER_MESSAGES } from './register-messages.ts';
 import { REPAIR_MESSAGES } from './repair-messages.ts';
-import { RING_MESSAGES } from './ring-messages.ts';
+import { MEMBERSHIP_MESSAGES } from './membership-messages.ts';
 import { STAGE_MESSAGES } from './stage-messages.ts';
 
 export type * from './capacity-messages.ts';
-export type * from './copy-messages.ts';
-export type * from './erasure-messages.ts';
+export type * from './transfer-messages.ts';
+export type * from './tombstone-gc-messages.ts';
 export type * from './history-messages.ts';
 export type * from './layout-messages.ts';
 export type * from './list-messages.ts';
@@ -26,18 +26,18 @@ export type { Channel } from './message-entry.ts';
 export type { BootPosition, NodeRef } from './message-fields.ts';
 export type * from './register-messages.ts';
 export type * from './repair-messages.ts';
-export type * from './ring-messages.ts';
+export type * from './membership-messages.ts';
 export type * from './stage-messages.ts';
 
 export const MESSAGES = {
-  ...RING_MESSAGES,
+  ...MEMBERSHIP_MESSAGES,
   ...LAYOUT_MESSAGES,
   ...REGISTER_MESSAGES,
-  ...COPY_MESSAGES,
+  ...TRANSFER_MESSAGES,
   ...STAGE_MESSAGES,
   ...LIST_MESSAGES,
   ...REPAIR_MESSAGES,
-  ...ERASURE_MESSAGES,
+  ...TOMBSTONE_GC_MESSAGES,
   ...HISTORY_MESSAGES,
   ...CAPACITY_MESSAGES,
 };
@@ -74,9 +74,9 @@ export const MESSAGE_KINDS = Object.keys(MESSAGES) as readonly MessageKind[];
 export const REQUEST_KINDS = MESSAGE_KINDS.filter((kind) => 'replies' in MESSAGES[kind]) as readonly RequestKind[];
 
 /** The membership and layout messages, both requests and replies, which use the control connection. */
-export const RING_KINDS: readonly MessageKind[] = [
+export const CONTROL_MESSAGE_KINDS: readonly MessageKind[] = [
   ...new Set(
-    REQUEST_KINDS.filter((kind) => channelOf(kind) === 'control').flatMap((kind) => [
+    REQUEST_KINDS.filter((kind) => getChannel(kind) === 'control').flatMap((kind) => [
       kind,
       ...(Object.keys(getRequestEntry(kind).replies) as MessageKind[]),
     ]),
@@ -92,21 +92,21 @@ export function isReplyTo(kind: RequestKind, message: PeerMessage): message is P
   return message.kind === 'fault' || Object.hasOwn(getRequestEntry(kind).replies, message.kind);
 }
 
-export function channelOf(kind: RequestKind): Channel {
+export function getChannel(kind: RequestKind): Channel {
   return getRequestEntry(kind).channel;
 }
 
 /** Returns the lowest supported protocol version that includes this message kind. */
-export function sinceVersion(kind: MessageKind): number {
+export function getMinProtocolVersion(kind: MessageKind): number {
   return MESSAGES[kind].since;
 }
 
 /** Whether the request body can be freed once the request has been handled. */
-export function isBodyDone(kind: RequestKind): boolean {
+export function canFreeBody(kind: RequestKind): boolean {
   return getRequestEntry(kind).isBodyDone === true;
 }
 
 /** Returns the request's ordering key, or null if it may use any connection of its channel. */
-export function laneOf(message: PeerRequest): string | null {
+export function getLane(message: PeerRequest): string | null {
   return getRequestEntry(message.kind).lane?.(message as never) ?? null;
 }

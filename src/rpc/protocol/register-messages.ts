@@ -4,17 +4,17 @@
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import {
-  FRAME_BODY_BYTES_MAX,
-  FRAME_HEAD_BYTES_MAX,
-  INLINE_BODY_BYTES_MAX,
-  MEMBERS_MAX,
+  MAX_FRAME_BODY_BYTES,
+  MAX_FRAME_HEAD_BYTES,
+  MAX_INLINE_BODY_BYTES,
+  MAX_MEMBERS,
 } from '../../common/domain/limits.ts';
 import { type BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import {
   KEY_BYTES,
-  layoutBody,
+  encodeLayouts,
   NO_BODY,
   readAccepted,
   readBodyPresence,
@@ -22,12 +22,12 @@ import {
   readName,
   readNodeId,
   readOptionalLayout,
-  readWord,
+  readEnum,
   writeAccepted,
   writeBodyPresence,
   writeKey,
   writeNodeId,
-  writeWord,
+  writeEnum,
 } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -129,14 +129,14 @@ export interface StaleEpochReply {
 }
 
 /** Maximum keys per `ballots` request, chosen so that the reply fits in a frame head. */
-export const BALLOT_KEYS_MAX = 1024;
+export const MAX_BALLOT_KEYS = 1024;
 const writeOptionalBallot = (writer: BinaryWriter, ballot: Ballot | null): void => writer.optional(ballot, writeBallot);
 const writeBallot = (writer: BinaryWriter, ballot: Ballot): void => writer.ballot(ballot);
 const readOptionalBallot = (reader: BinaryReader): Ballot | null => reader.optional(readBallot);
 const readBallot = (reader: BinaryReader): Ballot => reader.ballot();
 
-const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
-const WITH_INLINE_BODY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: INLINE_BODY_BYTES_MAX } as const;
+const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as const;
+const WITH_INLINE_BODY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: MAX_INLINE_BODY_BYTES } as const;
 const PREPARE_STATES: readonly PrepareReply['state'][] = ['promised', 'refused'];
 const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'refused', 'body-missing', 'body-pulling'];
 
@@ -180,7 +180,7 @@ export const REGISTER_MESSAGES = {
     type: 0x41,
     write: (w, m) => {
       w.u64(m.epoch);
-      writeWord(w, PREPARE_STATES, m.state);
+      writeEnum(w, PREPARE_STATES, m.state);
       w.ballot(m.promised);
       w.optional(m.accepted, writeAccepted);
       w.ballot(m.watermark);
@@ -190,7 +190,7 @@ export const REGISTER_MESSAGES = {
     read: (r) => ({
       kind: 'prepare-reply',
       epoch: r.u64(),
-      state: readWord(r, PREPARE_STATES),
+      state: readEnum(r, PREPARE_STATES),
       promised: r.ballot(),
       accepted: r.optional(readAccepted),
       watermark: r.ballot(),
@@ -217,7 +217,7 @@ export const REGISTER_MESSAGES = {
       name: readName(r),
       ballot: r.ballot(),
       record: readRecord(r),
-      holders: r.list(MEMBERS_MAX, 16, readNodeId),
+      holders: r.list(MAX_MEMBERS, 16, readNodeId),
     }),
   }),
   'accept-reply': reply<AcceptReply>({
@@ -226,14 +226,14 @@ export const REGISTER_MESSAGES = {
     type: 0x43,
     write: (w, m) => {
       w.u64(m.epoch);
-      writeWord(w, ACCEPT_STATES, m.state);
+      writeEnum(w, ACCEPT_STATES, m.state);
       w.ballot(m.promised);
       if (m.state === 'body-pulling') w.u64(m.pulledBytes);
       return NO_BODY;
     },
     read: (r) => {
       const epoch = r.u64();
-      const state = readWord(r, ACCEPT_STATES);
+      const state = readEnum(r, ACCEPT_STATES);
       const promised = r.ballot();
       return { kind: 'accept-reply', epoch, state, pulledBytes: state === 'body-pulling' ? r.u64() : 0, promised };
     },
@@ -283,7 +283,7 @@ export const REGISTER_MESSAGES = {
       w.list(m.keys, writeKey);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'ballots', epoch: r.u64(), keys: r.list(BALLOT_KEYS_MAX, KEY_BYTES, readKey) }),
+    read: (r) => ({ kind: 'ballots', epoch: r.u64(), keys: r.list(MAX_BALLOT_KEYS, KEY_BYTES, readKey) }),
   }),
   'ballots-reply': reply<BallotsReply>({
     since: 6,
@@ -297,17 +297,17 @@ export const REGISTER_MESSAGES = {
     read: (r) => ({
       kind: 'ballots-reply',
       epoch: r.u64(),
-      accepted: r.list(BALLOT_KEYS_MAX, 1, readOptionalBallot),
+      accepted: r.list(MAX_BALLOT_KEYS, 1, readOptionalBallot),
     }),
   }),
   'stale-epoch': reply<StaleEpochReply>({
     since: 3,
     headBytesMax: 1024,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x46,
     write: (w, m) => {
       w.u64(m.epoch);
-      return m.layout === null ? NO_BODY : layoutBody(m.layout);
+      return m.layout === null ? NO_BODY : encodeLayouts(m.layout);
     },
     read: (r, body) => ({ kind: 'stale-epoch', epoch: r.u64(), layout: readOptionalLayout(body) }),
   }),

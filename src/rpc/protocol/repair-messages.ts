@@ -1,5 +1,5 @@
 /** Messages for anti-entropy (digest comparison) and hinted handoff. */
-import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
@@ -8,10 +8,10 @@ import {
   NO_BODY,
   readBodyPresence,
   readKey,
-  readWord,
+  readEnum,
   writeBodyPresence,
   writeKey,
-  writeWord,
+  writeEnum,
 } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 import type { StaleEpochReply } from './register-messages.ts';
@@ -54,16 +54,16 @@ export interface MissedRequest {
 export interface MissedReply {
   readonly kind: 'missed-reply';
   /** Number of leading entries that were queued for repair. The sender may resend the rest. */
-  readonly taken: number;
+  readonly queued: number;
 }
 
 const BALLOT_BYTES = 32;
 const ROOT_BYTES = 8;
 const PAGE_COUNT = 256;
 /** Maximum pages per request, chosen so that their bucket digests fit in the reply. */
-export const DIGEST_PAGES_MAX = Math.min(PAGE_COUNT, FRAME_BODY_BYTES_MAX / (256 * 8));
+export const MAX_DIGEST_PAGES = Math.min(PAGE_COUNT, MAX_FRAME_BODY_BYTES / (256 * 8));
 /** Maximum hints per message (52 KiB). Kept small so that a busy receiver rejects only a few at a time. */
-export const MISSED_MAX = 1024;
+export const MAX_HINTS_PER_MESSAGE = 1024;
 const CAUSES: readonly MissedRequest['cause'][] = ['write', 'read'];
 
 export const REPAIR_MESSAGES = {
@@ -71,7 +71,7 @@ export const REPAIR_MESSAGES = {
     channel: 'data',
     since: 3,
     replies: { 'digests-reply': true, 'stale-epoch': true },
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
     type: 0x70,
     write: (w, m) => {
@@ -93,8 +93,8 @@ export const REPAIR_MESSAGES = {
   }),
   'digests-reply': reply<DigestsReply>({
     since: 3,
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x71,
     write: (w, m) => {
       w.u64(m.epoch);
@@ -107,11 +107,11 @@ export const REPAIR_MESSAGES = {
     channel: 'data',
     since: 3,
     replies: { 'missed-reply': true },
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
-    bodyBytesMax: FRAME_BODY_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x72,
     write: (w, m) => {
-      writeWord(w, CAUSES, m.cause);
+      writeEnum(w, CAUSES, m.cause);
       const body = new BinaryWriter(4 + m.entries.length * (KEY_BYTES + BALLOT_BYTES));
       body.list(m.entries, (v, { key, accepted }) => {
         writeKey(v, key);
@@ -120,8 +120,8 @@ export const REPAIR_MESSAGES = {
       return body.finish();
     },
     read: (r, body) => {
-      const cause = readWord(r, CAUSES);
-      const entries = new BinaryReader(body).list(MISSED_MAX, KEY_BYTES + BALLOT_BYTES, (v) => ({
+      const cause = readEnum(r, CAUSES);
+      const entries = new BinaryReader(body).list(MAX_HINTS_PER_MESSAGE, KEY_BYTES + BALLOT_BYTES, (v) => ({
         key: readKey(v),
         accepted: v.ballot(),
       }));
@@ -130,13 +130,13 @@ export const REPAIR_MESSAGES = {
   }),
   'missed-reply': reply<MissedReply>({
     since: 3,
-    headBytesMax: FRAME_HEAD_BYTES_MAX,
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
     type: 0x73,
     write: (w, m) => {
-      w.u32(m.taken);
+      w.u32(m.queued);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'missed-reply', taken: r.u32() }),
+    read: (r) => ({ kind: 'missed-reply', queued: r.u32() }),
   }),
 };

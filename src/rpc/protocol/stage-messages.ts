@@ -1,7 +1,7 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
 import type { BodyId } from '../../common/domain/ids.ts';
-import { FRAME_BODY_BYTES_MAX, FRAME_HEAD_BYTES_MAX } from '../../common/domain/limits.ts';
-import { NO_BODY, readName, readWord, writeWord } from './message-fields.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
+import { NO_BODY, readName, readEnum, writeEnum } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 
 /**
@@ -49,8 +49,8 @@ export interface StageAbortReply {
   readonly kind: 'stage-abort-reply';
 }
 
-const HEAD_ONLY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: 0 } as const;
-const WITH_BODY = { headBytesMax: FRAME_HEAD_BYTES_MAX, bodyBytesMax: FRAME_BODY_BYTES_MAX } as const;
+const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as const;
+const WITH_BODY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: MAX_FRAME_BODY_BYTES } as const;
 const STAGE_STATES: readonly StageReply['state'][] = ['ok', 'out-of-order', 'refused', 'full'];
 const STAGE_END_STATES: readonly StageEndReply['state'][] = ['held', 'mismatch', 'refused'];
 
@@ -60,7 +60,7 @@ export const STAGE_MESSAGES = {
     since: 3,
     replies: { 'stage-reply': true },
     lane: (m) => m.bodyId,
-    isBodyDone: true,
+    freesBody: true,
     ...WITH_BODY,
     type: 0x60,
     write: (w, m) => {
@@ -76,11 +76,11 @@ export const STAGE_MESSAGES = {
     ...HEAD_ONLY,
     type: 0x61,
     write: (w, m) => {
-      writeWord(w, STAGE_STATES, m.state);
+      writeEnum(w, STAGE_STATES, m.state);
       w.u64(m.length);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'stage-reply', state: readWord(r, STAGE_STATES), length: r.u64() }),
+    read: (r) => ({ kind: 'stage-reply', state: readEnum(r, STAGE_STATES), length: r.u64() }),
   }),
   'stage-end': request<StageEndRequest, StageEndReply>({
     channel: 'body',
@@ -109,10 +109,10 @@ export const STAGE_MESSAGES = {
     ...HEAD_ONLY,
     type: 0x63,
     write: (w, m) => {
-      writeWord(w, STAGE_END_STATES, m.state);
+      writeEnum(w, STAGE_END_STATES, m.state);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'stage-end-reply', state: readWord(r, STAGE_END_STATES) }),
+    read: (r) => ({ kind: 'stage-end-reply', state: readEnum(r, STAGE_END_STATES) }),
   }),
   'stage-abort': request<StageAbortRequest, StageAbortReply>({
     channel: 'body',

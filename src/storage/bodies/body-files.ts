@@ -10,15 +10,15 @@
  *
  * Source: protocol#body-files, R6, R7.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { bodyError, isFull, removeIfThere } from './body-disk.ts';
-import { bodyPath, stagedPath, sumsPath } from './body-format.ts';
+import { toBodyWriteError, isOutOfSpace, removeIfExists } from './disk-errors.ts';
+import { bodyPath, stagedPath, checksumsPath } from './body-format.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { quarantineBody } from './body-quarantine.ts';
 import { BodyFileWriter } from './body-writer.ts';
@@ -31,7 +31,7 @@ export interface BodyFilesDeps {
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
   /** Called when a body is rejected for lack of space. */
-  readonly onRefused: (detail: string) => void;
+  readonly onOutOfSpace: (detail: string) => void;
   /** Drops expired staged bodies and returns those that have files. */
   readonly dropExpired: () => readonly BodyId[];
 }
@@ -113,12 +113,12 @@ export class BodyFiles {
         {
           disk: this.#deps.disk,
           onFailure: this.#deps.onFailure,
-          ensureRoom: (bytes) => this.#ensureSpace(bytes),
-          onFull: this.#deps.onRefused,
+          ensureSpace: (bytes) => this.#ensureSpace(bytes),
+          onFull: this.#deps.onOutOfSpace,
           onCommit: async (size, sha256) => {
             this.#orphans.delete(bodyId);
             this.#pendingOrphans.delete(bodyId);
-            this.#handles.forget(bodyId);
+            this.#handles.invalidate(bodyId);
             await onCommit(size, sha256);
           },
           onReleased: (leftover) => {
@@ -138,8 +138,8 @@ export class BodyFiles {
       await writer.abort('keep');
       throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
     } catch (error) {
-      const failure = bodyError(error);
-      if (isFull(failure)) this.#deps.onRefused(failure.message);
+      const failure = toBodyWriteError(error);
+      if (isOutOfSpace(failure)) this.#deps.onOutOfSpace(failure.message);
       throw failure;
     } finally {
       if (writer === null) this.#writers.delete(bodyId);
@@ -194,7 +194,7 @@ export class BodyFiles {
     if (this.#unlinking.has(bodyId) || this.#quarantining.has(bodyId)) return;
     // The file is unreferenced, so the open writer replaces it or it is collected as an orphan.
     if (this.#writers.has(bodyId)) return void this.addOrphan(bodyId);
-    this.#handles.forget(bodyId);
+    this.#handles.invalidate(bodyId);
     const move = quarantineBody(this.#deps.disk, this.#options.directory, bodyId)
       .catch((error: unknown) => {
         this.#deps.log.warn('Failed to quarantine a corrupt body file', { bodyId, error: String(error) });
@@ -217,8 +217,8 @@ export class BodyFiles {
     for (const bodyId of bodyIds) {
       this.#unlinking.add(bodyId);
       const remove = async (): Promise<void> => {
-        for (const path of [stagedPath(directory, bodyId), sumsPath(directory, bodyId)])
-          await removeIfThere(this.#deps.disk, path);
+        for (const path of [stagedPath(directory, bodyId), checksumsPath(directory, bodyId)])
+          await removeIfExists(this.#deps.disk, path);
       };
       this.#runInBackground(
         remove().finally(() => {
@@ -238,7 +238,7 @@ export class BodyFiles {
 
   async #unlink(bodyId: BodyId): Promise<void> {
     try {
-      await removeIfThere(this.#deps.disk, bodyPath(this.#options.directory, bodyId));
+      await removeIfExists(this.#deps.disk, bodyPath(this.#options.directory, bodyId));
     } catch (error) {
       this.#deps.log.warn('Failed to remove a body file', { bodyId, error: String(error) });
       this.addOrphan(bodyId);
@@ -264,8 +264,12 @@ export class BodyFiles {
       this.#orphans.delete(bodyId);
       this.#unlinking.add(bodyId);
       try {
-        for (const path of [stagedPath(directory, bodyId), sumsPath(directory, bodyId), bodyPath(directory, bodyId)])
-          await removeIfThere(disk, path);
+        for (const path of [
+          stagedPath(directory, bodyId),
+          checksumsPath(directory, bodyId),
+          bodyPath(directory, bodyId),
+        ])
+          await removeIfExists(disk, path);
       } catch (error) {
         log.warn('Failed to remove a body file', { bodyId, error: String(error) });
         this.addOrphan(bodyId);

@@ -14,7 +14,7 @@
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import { isIdText } from '../../common/domain/ids.ts';
+import { isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum } from '../../common/encoding/checksum.ts';
@@ -23,7 +23,7 @@ import type { DiskFile } from '../../common/ports/disk.ts';
 export const BODY_FORMAT_VERSION = 1;
 export const BODY_FOOTER_BYTES = 80;
 /** Size of one entry in the checksum table. */
-export const SUM_BYTES = 4;
+export const CHUNK_CHECKSUM_BYTES = 4;
 
 const MAGIC = Buffer.from('dhtbody\n', 'latin1');
 const CRC_OFFSET = 8;
@@ -31,7 +31,7 @@ const CRC_DATA_OFFSET = 12;
 /** Suffix of the sidecar file that holds the chunk checksums of a staged file, used to resume a transfer. */
 const CHECKSUMS_SUFFIX = '.sums';
 
-export interface BodyFileHead {
+export interface BodyFileMetadata {
   readonly bodyId: BodyId;
   readonly size: number;
   readonly sha256: string;
@@ -47,7 +47,7 @@ export function stagedPath(directory: string, bodyId: BodyId): string {
   return `${stagingDirectory(directory)}/${bodyId}`;
 }
 
-export function sumsPath(directory: string, bodyId: BodyId): string {
+export function checksumsPath(directory: string, bodyId: BodyId): string {
   return `${stagedPath(directory, bodyId)}${CHECKSUMS_SUFFIX}`;
 }
 
@@ -64,9 +64,9 @@ export function bodyPath(directory: string, bodyId: BodyId): string {
 }
 
 /** Parses a file name under `staging/` or `bodies/`. Returns null for files that the store did not create. */
-export function bodyIdOfFile(name: string): BodyId | null {
+export function parseBodyFileName(name: string): BodyId | null {
   const id = name.endsWith(CHECKSUMS_SUFFIX) ? name.slice(0, -CHECKSUMS_SUFFIX.length) : name;
-  return isIdText(id) ? (id as BodyId) : null;
+  return isValidId(id) ? (id as BodyId) : null;
 }
 
 export function chunkCount(size: number, chunkBytes: number): number {
@@ -74,7 +74,7 @@ export function chunkCount(size: number, chunkBytes: number): number {
 }
 
 /** Encodes the checksum table and footer that follow the body. */
-export function bodyTail(metadata: BodyFileHead): Buffer {
+export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
   const writer = new BinaryWriter(metadata.table.length + BODY_FOOTER_BYTES);
   writer.raw(metadata.table);
   writer.raw(MAGIC);
@@ -93,7 +93,7 @@ export function bodyTail(metadata: BodyFileHead): Buffer {
 }
 
 /** Reads the footer and checksum table. Returns null if they are invalid or belong to another body or version. */
-export async function readBodyHead(file: DiskFile, bodyId: BodyId): Promise<BodyFileHead | null> {
+export async function readBodyMetadata(file: DiskFile, bodyId: BodyId): Promise<BodyFileMetadata | null> {
   const fileBytes = await file.size();
   if (fileBytes < BODY_FOOTER_BYTES) return null;
   const footer = await file.read(fileBytes - BODY_FOOTER_BYTES, BODY_FOOTER_BYTES);
@@ -111,18 +111,20 @@ export async function readBodyHead(file: DiskFile, bodyId: BodyId): Promise<Body
   const writtenId = reader.hex(16);
   const sha256 = reader.hex(32);
   const tableBytes = fileBytes - BODY_FOOTER_BYTES - size;
-  if (writtenId !== bodyId || chunkBytes === 0 || tableBytes !== SUM_BYTES * chunkCount(size, chunkBytes)) return null;
+  if (writtenId !== bodyId || chunkBytes === 0 || tableBytes !== CHUNK_CHECKSUM_BYTES * chunkCount(size, chunkBytes))
+    return null;
   const table = await file.read(size, tableBytes);
   if (table.length !== tableBytes || crc32(footer.subarray(CRC_DATA_OFFSET), crc32(table)) !== crc) return null;
   return { bodyId, size, sha256, chunkBytes, table };
 }
 
 /** Verifies consecutive chunks, starting at chunk index `first`. Only the last chunk of the body may be short. */
-export function checkChunks(bytes: Buffer, first: number, { chunkBytes, table }: BodyFileHead): boolean {
+export function verifyChunks(bytes: Buffer, first: number, { chunkBytes, table }: BodyFileMetadata): boolean {
   // `checksum` caches its result, which is reused when the chunk is sent in an RPC frame.
-  if (bytes.length <= chunkBytes) return checksum(bytes) === table.readUInt32BE(first * SUM_BYTES);
+  if (bytes.length <= chunkBytes) return checksum(bytes) === table.readUInt32BE(first * CHUNK_CHECKSUM_BYTES);
   for (let offset = 0, chunk = first; offset < bytes.length; offset += chunkBytes, chunk++) {
-    if (crc32(bytes.subarray(offset, offset + chunkBytes)) !== table.readUInt32BE(chunk * SUM_BYTES)) return false;
+    if (crc32(bytes.subarray(offset, offset + chunkBytes)) !== table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES))
+      return false;
   }
   return true;
 }

@@ -12,8 +12,8 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { openIfThere } from './body-disk.ts';
-import { bodyPath, checkChunks, readBodyHead, type BodyFileHead } from './body-format.ts';
+import { openIfExists } from './disk-errors.ts';
+import { bodyPath, verifyChunks, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 
 export interface BodyHandlesDeps {
   readonly disk: Disk;
@@ -40,10 +40,10 @@ interface Handle {
   readers: number;
   lastReadAt: MonotonicMs;
   /** The file is, or is about to be, unlinked. Closing the handle frees its space. */
-  isNameless: boolean;
+  isUnlinked: boolean;
 }
 
-type OpenResult = { readonly file: DiskFile; readonly head: BodyFileHead } | 'missing' | 'corrupt';
+type OpenResult = { readonly file: DiskFile; readonly head: BodyFileMetadata } | 'missing' | 'corrupt';
 
 export class BodyHandles {
   readonly #deps: BodyHandlesDeps;
@@ -61,7 +61,7 @@ export class BodyHandles {
 
   /** Returns whether the body is unreferenced but still readable through an open handle. */
   isLingering(bodyId: BodyId): boolean {
-    return this.#handles.get(bodyId)?.isNameless === true;
+    return this.#handles.get(bodyId)?.isUnlinked === true;
   }
 
   /** Reads bytes [offset, offset + length), verifying every chunk that the range overlaps. Disk errors propagate. */
@@ -81,7 +81,7 @@ export class BodyHandles {
       const from = first * chunkBytes;
       const readBytes = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
       const bytes = await file.read(from, readBytes);
-      if (bytes.length !== readBytes || !checkChunks(bytes, first, head)) {
+      if (bytes.length !== readBytes || !verifyChunks(bytes, first, head)) {
         this.#evict(bodyId, handle);
         return { kind: 'corrupt' };
       }
@@ -103,7 +103,7 @@ export class BodyHandles {
   }
 
   /** Evicts the handle because the file is being replaced. The next read reopens it. */
-  forget(bodyId: BodyId): void {
+  invalidate(bodyId: BodyId): void {
     this.#evict(bodyId, this.#handles.get(bodyId));
   }
 
@@ -111,7 +111,7 @@ export class BodyHandles {
   linger(bodyId: BodyId): void {
     const handle = this.#handles.get(bodyId);
     if (handle === undefined) return;
-    handle.isNameless = true;
+    handle.isUnlinked = true;
     this.#expireLingering();
   }
 
@@ -129,7 +129,7 @@ export class BodyHandles {
       opening: this.#open(bodyId),
       readers: 0,
       lastReadAt: this.#deps.clock.monotonicNow(),
-      isNameless: false,
+      isUnlinked: false,
     };
     handle.readers++;
     this.#handles.delete(bodyId);
@@ -139,10 +139,10 @@ export class BodyHandles {
   }
 
   async #open(bodyId: BodyId): Promise<OpenResult> {
-    const file = await openIfThere(this.#deps.disk, bodyPath(this.#options.directory, bodyId), 'read');
+    const file = await openIfExists(this.#deps.disk, bodyPath(this.#options.directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
-      const head = await readBodyHead(file, bodyId);
+      const head = await readBodyMetadata(file, bodyId);
       if (head !== null) return { file, head };
     } catch (error) {
       await file.close();
@@ -183,7 +183,7 @@ export class BodyHandles {
     const now = this.#deps.clock.monotonicNow();
     let waitMs = Infinity;
     for (const [bodyId, handle] of [...this.#handles]) {
-      if (!handle.isNameless) continue;
+      if (!handle.isUnlinked) continue;
       const remainingMs = handle.readers > 0 ? lingerMs : lingerMs - elapsedMs(handle.lastReadAt, now);
       if (remainingMs <= 0) this.#evict(bodyId, handle);
       else waitMs = Math.min(waitMs, remainingMs);

@@ -5,43 +5,43 @@
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { bodiesDirectory, bodyIdOfFile, bodyPath, stagingDirectory } from './body-format.ts';
+import { bodiesDirectory, parseBodyFileName, bodyPath, stagingDirectory } from './body-format.ts';
 
-export interface Inventory {
+export interface BodyInventory {
   /** Referenced bodies with no file, mapped to the referencing key (null for a staged body). */
   readonly missing: ReadonlyMap<BodyId, ObjectKey | null>;
   /** Unreferenced bodies that have a complete or staged file. */
-  readonly unnamed: readonly BodyId[];
+  readonly unreferenced: readonly BodyId[];
   /** Committed bodies that also have a leftover staged file. */
-  readonly stagedBesideHeld: readonly BodyId[];
+  readonly redundantStaged: readonly BodyId[];
 }
 
 const LIST_CONCURRENCY = 16;
 
 /** Compares the files on disk with `referenced`, the bodies that should have one. Creates `staging/` if missing. */
-export async function takeInventory(
+export async function scanBodyFiles(
   disk: Disk,
   directory: string,
   referenced: ReadonlyMap<BodyId, ObjectKey | null>,
-): Promise<Inventory> {
+): Promise<BodyInventory> {
   await disk.makeDirectory(stagingDirectory(directory));
   const missing = new Map(referenced);
   const unnamed = new Set<BodyId>();
   const staged = new Set(
-    (await disk.list(stagingDirectory(directory))).map(bodyIdOfFile).filter((bodyId) => bodyId !== null),
+    (await disk.list(stagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
   );
   const bodies = bodiesDirectory(directory);
   const outer = (await listAll(disk, [bodies])).filter(isFanOutDirectory);
   const inner = (await listAll(disk, outer)).filter(isFanOutDirectory);
   for (const path of await listAll(disk, inner)) {
-    const bodyId = bodyIdOfFile(basename(path));
+    const bodyId = parseBodyFileName(basename(path));
     if (bodyId === null || bodyPath(directory, bodyId) !== path) continue;
     if (!missing.delete(bodyId)) unnamed.add(bodyId);
   }
   // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
   const committed = [...staged].filter((bodyId) => referenced.has(bodyId) && !missing.has(bodyId));
   for (const bodyId of staged) if (!committed.includes(bodyId)) unnamed.add(bodyId);
-  return { missing, unnamed: [...unnamed].sort(), stagedBesideHeld: committed.sort() };
+  return { missing, unreferenced: [...unnamed].sort(), redundantStaged: committed.sort() };
 }
 
 function basename(path: string): string {

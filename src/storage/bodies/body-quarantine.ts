@@ -5,7 +5,7 @@
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { removeIfThere } from './body-disk.ts';
+import { removeIfExists } from './disk-errors.ts';
 import { bodyPath } from './body-format.ts';
 
 /** Kept small because each file may be several gigabytes. */
@@ -16,6 +16,6 @@ export async function quarantineBody(disk: Disk, directory: string, bodyId: Body
   await disk.makeDirectory(quarantine);
   const existing = (await disk.list(quarantine)).filter((name) => name !== bodyId);
   for (const name of existing.slice(0, Math.max(0, existing.length + 1 - MAX_QUARANTINED_FILES)))
-    await removeIfThere(disk, `${quarantine}/${name}`);
+    await removeIfExists(disk, `${quarantine}/${name}`);
   await disk.rename(bodyPath(directory, bodyId), `${quarantine}/${bodyId}`);
 }

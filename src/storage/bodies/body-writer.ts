@@ -16,13 +16,21 @@
  */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { bodyError, isFull, isTemporary, openIfThere, removeIfThere } from './body-disk.ts';
-import { bodyDirectory, bodyPath, bodyTail, stagedPath, stagingDirectory, SUM_BYTES, sumsPath } from './body-format.ts';
+import { toBodyWriteError, isOutOfSpace, isTransientDiskError, openIfExists, removeIfExists } from './disk-errors.ts';
+import {
+  bodyDirectory,
+  bodyPath,
+  encodeBodyTrailer,
+  stagedPath,
+  stagingDirectory,
+  CHUNK_CHECKSUM_BYTES,
+  checksumsPath,
+} from './body-format.ts';
 import type { BodyCheck, BodyWriter } from '../register-store.ts';
 
 export interface BodyFileWriterDeps {
@@ -30,7 +38,7 @@ export interface BodyFileWriterDeps {
   /** Called when an fsync fails. */
   readonly onFailure: (error: unknown) => void;
   /** Rejects if the volume has no space for `bytes` more. */
-  readonly ensureRoom: (bytes: number) => Promise<void>;
+  readonly ensureSpace: (bytes: number) => Promise<void>;
   /** Called when the volume is out of space. */
   readonly onFull: (detail: string) => void;
   /** Called once the file is at its final path. Resolves when the log record is durable. */
@@ -80,7 +88,7 @@ export class BodyFileWriter implements BodyWriter {
   /** Opens or creates the staged file, truncating it after the last valid chunk. Disk errors propagate. */
   static async open(deps: BodyFileWriterDeps, options: BodyFileWriterOptions): Promise<BodyFileWriter> {
     const path = stagedPath(options.directory, options.bodyId);
-    const existing = await openIfThere(deps.disk, path, 'update');
+    const existing = await openIfExists(deps.disk, path, 'update');
     const writer = new BodyFileWriter(deps, options, existing ?? (await deps.disk.open(path, 'create')));
     if (existing === null) return writer;
     try {
@@ -172,7 +180,7 @@ export class BodyFileWriter implements BodyWriter {
   async #resume(): Promise<void> {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes } = this.#options;
-    const checksumsFile = await openIfThere(disk, sumsPath(directory, bodyId), 'read');
+    const checksumsFile = await openIfExists(disk, checksumsPath(directory, bodyId), 'read');
     let checksums: Buffer = Buffer.alloc(0);
     if (checksumsFile !== null) {
       try {
@@ -181,7 +189,7 @@ export class BodyFileWriter implements BodyWriter {
         await checksumsFile.close();
       }
     }
-    for (let offset = 0; offset + SUM_BYTES <= checksums.length; offset += SUM_BYTES) {
+    for (let offset = 0; offset + CHUNK_CHECKSUM_BYTES <= checksums.length; offset += CHUNK_CHECKSUM_BYTES) {
       const chunk = await this.#file.read(this.#length, chunkBytes);
       if (chunk.length !== chunkBytes || crc32(chunk) !== checksums.readUInt32BE(offset)) break;
       this.#trackChunk(chunk);
@@ -206,7 +214,7 @@ export class BodyFileWriter implements BodyWriter {
     this.#syncing = promise;
     try {
       await previousSync;
-      await this.#deps.ensureRoom(SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes);
+      await this.#deps.ensureSpace(SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes);
     } catch (error) {
       reject(error);
       throw error;
@@ -233,8 +241,8 @@ export class BodyFileWriter implements BodyWriter {
    */
   async #writeChecksums(): Promise<void> {
     const { disk } = this.#deps;
-    const path = sumsPath(this.#options.directory, this.#options.bodyId);
-    let file = await openIfThere(disk, path, 'update');
+    const path = checksumsPath(this.#options.directory, this.#options.bodyId);
+    let file = await openIfExists(disk, path, 'update');
     if (file === null) {
       file = await disk.open(path, 'create');
       this.#checksumBytesWritten = 0;
@@ -251,14 +259,20 @@ export class BodyFileWriter implements BodyWriter {
   async #commitFile(sha256: string): Promise<void> {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes } = this.#options;
-    const trailer = bodyTail({ bodyId, size: this.#length, sha256, chunkBytes, table: this.#checksums.finish() });
+    const trailer = encodeBodyTrailer({
+      bodyId,
+      size: this.#length,
+      sha256,
+      chunkBytes,
+      table: this.#checksums.finish(),
+    });
     await this.#file.write(this.#length, [trailer]);
     await this.#sync();
     await this.#close();
     await disk.makeDirectory(bodyDirectory(directory, bodyId));
     this.#mayBeRenamed = true;
     await disk.rename(stagedPath(directory, bodyId), bodyPath(directory, bodyId));
-    await removeIfThere(disk, sumsPath(directory, bodyId));
+    await removeIfExists(disk, checksumsPath(directory, bodyId));
     try {
       await disk.syncDirectory(bodyDirectory(directory, bodyId));
       await disk.syncDirectory(stagingDirectory(directory));
@@ -276,8 +290,8 @@ export class BodyFileWriter implements BodyWriter {
     let leftover: 'keep' | 'nothing' = keep === 'keep' ? 'keep' : leftoverAfterDrop;
     if (keep === 'drop') {
       try {
-        await removeIfThere(disk, stagedPath(directory, bodyId));
-        await removeIfThere(disk, sumsPath(directory, bodyId));
+        await removeIfExists(disk, stagedPath(directory, bodyId));
+        await removeIfExists(disk, checksumsPath(directory, bodyId));
       } catch {
         leftover = 'keep';
       }
@@ -309,13 +323,13 @@ export class BodyFileWriter implements BodyWriter {
 
   #fail(error: unknown): DhtError {
     if (this.#failure === null) {
-      this.#failure = bodyError(error);
-      if (isFull(this.#failure)) this.#deps.onFull(this.#failure.message);
+      this.#failure = toBodyWriteError(error);
+      if (isOutOfSpace(this.#failure)) this.#deps.onFull(this.#failure.message);
     }
     return this.#failure;
   }
 
   #onSyncError(error: unknown): void {
-    if (!isTemporary(error)) this.#deps.onFailure(error);
+    if (!isTransientDiskError(error)) this.#deps.onFailure(error);
   }
 }

@@ -74,12 +74,12 @@ export class StagedBodies {
   }
 
   /** Returns the location even if the entry has expired, or null if the body is not staged. */
-  locationOf(bodyId: BodyId): BodyLocation | null {
+  peek(bodyId: BodyId): BodyLocation | null {
     return this.#bodies.get(bodyId) ?? null;
   }
 
   /** Returns all entries, oldest first. Locations are immutable, so a shallow copy suffices. */
-  now(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
+  snapshot(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
     return { ids: [...this.#bodies.keys()], locations: [...this.#bodies.values()] };
   }
 

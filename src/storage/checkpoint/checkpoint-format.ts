@@ -33,9 +33,9 @@ export const CHECKPOINT_FORMAT_VERSION = 2;
 export const CHECKPOINT_HEADER_BYTES = 64;
 export const BLOCK_HEADER_BYTES = 9;
 /** Larger blocks are rejected as invalid before allocating memory. Must fit the largest bucket or layout. */
-export const BLOCK_BYTES_MAX = 256 * 1024 * 1024;
+export const MAX_CHECKPOINT_BLOCK_BYTES = 256 * 1024 * 1024;
 /** Target payload size, small enough to encode without blocking the event loop. */
-export const BLOCK_BYTES = 256 * 1024;
+export const CHECKPOINT_BLOCK_BYTES = 256 * 1024;
 
 const MAGIC = Buffer.from('dhtckpt\n', 'latin1');
 const CRC_DATA_OFFSET = 12;
@@ -80,7 +80,7 @@ export type CheckpointHeaderOutcome =
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'invalid' };
 
-export function checkpointHeaderBytes(header: CheckpointHeader, salt: Buffer): Buffer {
+export function encodeCheckpointHeader(header: CheckpointHeader, salt: Buffer): Buffer {
   const writer = new BinaryWriter(CHECKPOINT_HEADER_BYTES);
   writer.raw(MAGIC);
   writer.u32(0);
@@ -130,11 +130,11 @@ export function parseBlockHeader(bytes: Buffer): { readonly kind: BlockKind; rea
   if (bytes.length < BLOCK_HEADER_BYTES) return null;
   const kind = BLOCK_KINDS.get(bytes[4] ?? 0);
   const payloadBytes = bytes.readUInt32BE(5);
-  return kind === undefined || payloadBytes > BLOCK_BYTES_MAX ? null : { kind, payloadBytes };
+  return kind === undefined || payloadBytes > MAX_CHECKPOINT_BLOCK_BYTES ? null : { kind, payloadBytes };
 }
 
 /** Verifies the CRC of a block, including its header. */
-export function isWholeBlock(block: Buffer, salt: Buffer): boolean {
+export function isValidBlock(block: Buffer, salt: Buffer): boolean {
   return block.readUInt32BE(0) === crc32(block.subarray(4), crc32(salt));
 }
 

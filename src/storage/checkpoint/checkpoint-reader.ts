@@ -7,7 +7,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
@@ -15,13 +15,13 @@ import type { Disk } from '../../common/ports/disk.ts';
 import {
   BLOCK_HEADER_BYTES,
   CHECKPOINT_HEADER_BYTES,
-  isWholeBlock,
+  isValidBlock,
   parseBlockHeader,
   parseCheckpointHeader,
   type BlockKind,
 } from './checkpoint-format.ts';
-import { openIfThere } from '../bodies/body-disk.ts';
-import { FileWindows } from '../log/file-windows.ts';
+import { openIfExists } from '../bodies/disk-errors.ts';
+import { WindowedReader } from '../log/windowed-reader.ts';
 import { COMPACT, FULL } from '../index/entry-format.ts';
 import { KEY_BYTES } from '../index/name-block.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
@@ -29,22 +29,22 @@ import { readLogRecord } from '../log/log-record.ts';
 import type { StoreState } from '../store-state.ts';
 
 /** A segment's range of log positions, as recorded in a checkpoint. */
-export interface SegmentPlace {
+export interface SegmentExtent {
   readonly number: number;
   readonly position: number;
   /** Capped at the checkpoint position. The last segment may extend further. */
   readonly end: number;
 }
 
-export interface CheckpointRead extends LogBoundary {
+export interface LoadedCheckpoint extends LogBoundary {
   readonly kind: 'read';
   readonly bytes: number;
   /** Sorted by position; never empty. */
-  readonly segments: readonly SegmentPlace[];
+  readonly segments: readonly SegmentExtent[];
 }
 
 export type CheckpointOutcome =
-  | CheckpointRead
+  | LoadedCheckpoint
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'damaged'; readonly offset: number; readonly detail: string };
 
@@ -56,7 +56,7 @@ export interface CheckpointReaderOptions {
 export interface CheckpointReaderDeps {
   readonly disk: Disk;
   /** Delay before retrying a failed read. */
-  readonly pause: () => Promise<void>;
+  readonly delay: () => Promise<void>;
 }
 
 /**
@@ -65,7 +65,7 @@ export interface CheckpointReaderDeps {
  * @param state - Must be empty, and must be discarded unless the outcome is `read`.
  */
 export async function readCheckpoint(
-  { disk, pause: delay }: CheckpointReaderDeps,
+  { disk, delay }: CheckpointReaderDeps,
   path: string,
   options: CheckpointReaderOptions,
   state: StoreState,
@@ -73,7 +73,7 @@ export async function readCheckpoint(
 ): Promise<CheckpointOutcome> {
   const file = await disk.open(path, 'read');
   try {
-    return await readBlocks(new FileWindows(file, await file.size(), delay), options, { state, now });
+    return await readBlocks(new WindowedReader(file, await file.size(), delay), options, { state, now });
   } finally {
     await file.close();
   }
@@ -81,18 +81,18 @@ export async function readCheckpoint(
 
 /** Verifies a checkpoint without loading it, awaiting `delay` before each read. Returns null if the file is gone. */
 export async function verifyCheckpoint(
-  { disk, pause: delay }: CheckpointReaderDeps,
+  { disk, delay }: CheckpointReaderDeps,
   path: string,
   options: CheckpointReaderOptions,
 ): Promise<CheckpointOutcome | null> {
-  const file = await openIfThere(disk, path, 'read');
+  const file = await openIfExists(disk, path, 'read');
   if (file === null) return null;
   const read = async (position: number, length: number): Promise<Buffer> => {
     await delay();
     return file.read(position, length);
   };
   try {
-    return await readBlocks(new FileWindows({ read }, await file.size(), delay), options, null);
+    return await readBlocks(new WindowedReader({ read }, await file.size(), delay), options, null);
   } finally {
     await file.close();
   }
@@ -105,7 +105,7 @@ interface LoadTarget {
 
 /** Reads all blocks into `target`, or only verifies them if it is null. */
 async function readBlocks(
-  source: FileWindows,
+  source: WindowedReader,
   options: CheckpointReaderOptions,
   target: LoadTarget | null,
 ): Promise<CheckpointOutcome> {
@@ -116,7 +116,7 @@ async function readBlocks(
   const { position, sequence } = parsed.header;
   if (parsed.header.keyBits !== keyBits)
     return { kind: 'damaged', offset: 0, detail: 'the checkpoint belongs to another store' };
-  const segments: SegmentPlace[] = [];
+  const segments: SegmentExtent[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
   for (let blocks = 0; ; blocks++) {
     const reportCorruption = (detail: string): CheckpointOutcome => ({ kind: 'damaged', offset, detail });
@@ -124,7 +124,7 @@ async function readBlocks(
     if (header === null) return reportCorruption('the checkpoint is truncated');
     const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
     const block = await source.view(offset, blockBytes);
-    if (block.length !== blockBytes || !isWholeBlock(block, salt)) return reportCorruption('block checksum mismatch');
+    if (block.length !== blockBytes || !isValidBlock(block, salt)) return reportCorruption('block checksum mismatch');
     try {
       const reader = new BinaryReader(block, BLOCK_HEADER_BYTES);
       if (header.kind === 'end') {
@@ -185,7 +185,7 @@ function readItem(
       return;
     }
     case 'names':
-      state.names.add(reader.text(NAME_BYTES_MAX), reader.hex(KEY_BYTES) as ObjectKey);
+      state.names.add(reader.text(MAX_NAME_BYTES), reader.hex(KEY_BYTES) as ObjectKey);
       return;
     case 'name-blocks':
       state.names.loadBlock(reader.bytes(reader.remaining));

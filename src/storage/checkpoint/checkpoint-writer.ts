@@ -17,13 +17,13 @@ import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { removeIfThere } from '../bodies/body-disk.ts';
+import { removeIfExists } from '../bodies/disk-errors.ts';
 import {
-  BLOCK_BYTES,
+  CHECKPOINT_BLOCK_BYTES,
   BLOCK_HEADER_BYTES,
   CHECKPOINT_HEADER_BYTES,
   beginBlock,
-  checkpointHeaderBytes,
+  encodeCheckpointHeader,
   checkpointName,
   endBlock,
   type BlockKind,
@@ -32,7 +32,7 @@ import { IndexSnapshot } from '../index/index-snapshot.ts';
 import { COMPACT, FULL, type BucketEntries } from '../index/entry-format.ts';
 import type { WriteAheadLog, LogBoundary } from '../log/write-ahead-log.ts';
 import { recordType, writeLogRecord, type LogRecord } from '../log/log-record.ts';
-import { SegmentCensus } from '../log/segment-census.ts';
+import { SegmentUsage } from '../log/segment-usage.ts';
 import type { BodyLocation } from '../bodies/staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
 
@@ -41,7 +41,7 @@ export interface CheckpointWriterDeps {
   readonly log: WriteAheadLog;
   readonly state: StoreState;
   /** Throttle, awaited after each write of `bytes`. Rejects when the store is closing. */
-  readonly pause: (bytes: number) => Promise<void>;
+  readonly throttle: (bytes: number) => Promise<void>;
 }
 
 export interface CheckpointWriterOptions {
@@ -69,7 +69,7 @@ const ITEM_BATCH_SIZE = 2_000;
 export async function writeCheckpoint(
   deps: CheckpointWriterDeps,
   options: CheckpointWriterOptions,
-): Promise<{ readonly checkpoint: Checkpoint; readonly usage: SegmentCensus } | null> {
+): Promise<{ readonly checkpoint: Checkpoint; readonly usage: SegmentUsage } | null> {
   const writer = await new Promise<CheckpointWriter | null>((resolve) => {
     deps.log.atBoundary((boundary) => {
       resolve(boundary === null ? null : new CheckpointWriter(deps, options, boundary));
@@ -84,13 +84,13 @@ class CheckpointWriter {
   readonly #deps: CheckpointWriterDeps;
   readonly #options: CheckpointWriterOptions;
   readonly #boundary: LogBoundary;
-  readonly usage: SegmentCensus;
+  readonly usage: SegmentUsage;
   readonly #index: IndexSnapshot;
   readonly #records: readonly LogRecord[];
   readonly #watermarks: readonly (readonly [number, Ballot])[];
   readonly #staged: { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] };
-  #buffer = new BinaryWriter(2 * BLOCK_BYTES);
-  #spareBuffer = new BinaryWriter(2 * BLOCK_BYTES);
+  #buffer = new BinaryWriter(2 * CHECKPOINT_BLOCK_BYTES);
+  #spareBuffer = new BinaryWriter(2 * CHECKPOINT_BLOCK_BYTES);
   #openBlock: { readonly kind: BlockKind; readonly at: number } | null = null;
   #blocks = 0;
   #registers = 0;
@@ -102,12 +102,12 @@ class CheckpointWriter {
     this.#deps = deps;
     this.#options = options;
     this.#boundary = { position: boundary.position, sequence: boundary.sequence };
-    this.usage = new SegmentCensus(log.segments);
+    this.usage = new SegmentUsage(log.segments);
     this.#records = state.node.records();
     this.#watermarks = state.watermarks.runs();
     // Node IDs must precede the entries that reference them.
     for (const id of state.index.nodeIds()) this.#ensureBlock('node-ids').hex(id, 16);
-    this.#staged = state.stagedNow();
+    this.#staged = state.snapshotStaged();
     this.#index = new IndexSnapshot(state.index, (bucket, entries) => {
       this.#encodeBucket(bucket, entries);
     });
@@ -121,9 +121,9 @@ class CheckpointWriter {
     const tempPath = `${path}.tmp`;
     let file: DiskFile | null = null;
     try {
-      await removeIfThere(disk, tempPath);
+      await removeIfExists(disk, tempPath);
       file = await disk.open(tempPath, 'create');
-      await file.write(0, [checkpointHeaderBytes({ keyBits, position, sequence, nodeId }, salt)]);
+      await file.write(0, [encodeCheckpointHeader({ keyBits, position, sequence, nodeId }, salt)]);
       this.#writtenBytes = CHECKPOINT_HEADER_BYTES;
       await this.#writeBlocks(file);
       await file.sync();
@@ -134,7 +134,7 @@ class CheckpointWriter {
       return { position, bytes: this.#writtenBytes };
     } catch (error) {
       await file?.close();
-      await removeIfThere(disk, tempPath).catch(() => undefined);
+      await removeIfExists(disk, tempPath).catch(() => undefined);
       throw error;
     } finally {
       this.#index.end();
@@ -144,7 +144,7 @@ class CheckpointWriter {
   async #writeBlocks(file: DiskFile): Promise<void> {
     const { state, log } = this.#deps;
     // Copy-on-write can emit a bucket at any time, so no other block type is encoded until the index is complete.
-    while (this.#index.advance(BLOCK_BYTES) === 'more') await this.#flush(file);
+    while (this.#index.advance(CHECKPOINT_BLOCK_BYTES) === 'more') await this.#flush(file);
     await this.#flush(file);
     await this.#writeItems(file, 'records', this.#records, (writer, record) => {
       writer.u8(recordType(record.kind));
@@ -158,7 +158,7 @@ class CheckpointWriter {
       writer.ballot(watermark);
     });
     for (let after: Buffer | null = null, isFirst = true; isFirst || after !== null; isFirst = false) {
-      after = state.names.copyFrom(after, BLOCK_BYTES, (block) => {
+      after = state.names.copyFrom(after, CHECKPOINT_BLOCK_BYTES, (block) => {
         this.#ensureBlock('name-blocks').bytes(block);
       });
       await this.#flush(file);
@@ -221,7 +221,10 @@ class CheckpointWriter {
   /** Returns the encoder for the current block, starting a new block if it is full or of another kind. */
   #ensureBlock(kind: BlockKind): BinaryWriter {
     const open = this.#openBlock;
-    if (open !== null && (open.kind !== kind || this.#buffer.length - open.at - BLOCK_HEADER_BYTES >= BLOCK_BYTES))
+    if (
+      open !== null &&
+      (open.kind !== kind || this.#buffer.length - open.at - BLOCK_HEADER_BYTES >= CHECKPOINT_BLOCK_BYTES)
+    )
       this.#closeBlock();
     if (this.#openBlock === null) {
       this.#openBlock = { kind, at: beginBlock(this.#buffer, kind) };
@@ -251,6 +254,6 @@ class CheckpointWriter {
       await file.sync();
       this.#unsyncedBytes = 0;
     }
-    await this.#deps.pause(bytes);
+    await this.#deps.throttle(bytes);
   }
 }

@@ -14,26 +14,26 @@ interface Group {
   entries: number;
   /** Interleaved entry count and first page number of each bucket. */
   readonly heads: number[];
-  laterPages: (readonly number[] | null)[] | null;
+  overflowPages: (readonly number[] | null)[] | null;
 }
 
 export class BucketPages {
   readonly #groups = new Array<Group | null>(BUCKET_COUNT / GROUP_BUCKETS).fill(null);
 
-  countOf(bucket: number): number {
+  getCount(bucket: number): number {
     const group = this.#groups[bucket >>> GROUP_SHIFT] ?? null;
     return group === null || group.entries === 0 ? 0 : (group.heads[2 * (bucket & GROUP_MASK)] as number);
   }
 
   addCount(bucket: number, entries: number): void {
     const group = this.#ensureGroup(bucket);
-    group.heads[2 * (bucket & GROUP_MASK)] = this.countOf(bucket) + entries;
+    group.heads[2 * (bucket & GROUP_MASK)] = this.getCount(bucket) + entries;
     group.entries += entries;
   }
 
-  page(bucket: number, index: number): number {
-    const { heads, laterPages } = this.#ensureGroup(bucket);
-    const page = index === 0 ? heads[2 * (bucket & GROUP_MASK) + 1] : laterPages?.[bucket & GROUP_MASK]?.[index - 1];
+  getPage(bucket: number, index: number): number {
+    const { heads, overflowPages } = this.#ensureGroup(bucket);
+    const page = index === 0 ? heads[2 * (bucket & GROUP_MASK) + 1] : overflowPages?.[bucket & GROUP_MASK]?.[index - 1];
     return must(page, 'bucket page');
   }
 
@@ -43,13 +43,13 @@ export class BucketPages {
     const offset = bucket & GROUP_MASK;
     if (index === 0) group.heads[2 * offset + 1] = must(pages[0], 'first page');
     if (index + pages.length === 1) return;
-    const overflow = (group.laterPages ??= new Array<readonly number[] | null>(GROUP_BUCKETS).fill(null));
+    const overflow = (group.overflowPages ??= new Array<readonly number[] | null>(GROUP_BUCKETS).fill(null));
     // Allocate the exact size; `push` would reserve 16 extra slots per bucket.
     overflow[offset] = index === 0 ? pages.slice(1) : (overflow[offset] ?? []).slice(0, index - 1).concat(pages);
   }
 
   /** Returns the first non-empty bucket in [bucket, end), or `end` if there is none. */
-  nextFrom(bucket: number, end: number): number {
+  findNonEmpty(bucket: number, end: number): number {
     for (let offset = bucket; offset < end; offset++) {
       const group = this.#groups[offset >>> GROUP_SHIFT] ?? null;
       if (group === null || group.entries === 0) offset |= GROUP_MASK;
@@ -62,7 +62,7 @@ export class BucketPages {
     return (this.#groups[bucket >>> GROUP_SHIFT] ??= {
       entries: 0,
       heads: new Array<number>(2 * GROUP_BUCKETS).fill(0),
-      laterPages: null,
+      overflowPages: null,
     });
   }
 }

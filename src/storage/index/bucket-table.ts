@@ -1,10 +1,10 @@
 /** Number of index buckets. A key's bucket is its top 16 bits, so a token range maps to consecutive buckets. */
 import {
-  alignedPosition,
-  hexNumber,
+  alignPosition,
+  parseHexDigits,
   ringSize,
   type ObjectKey,
-  type RingArc,
+  type TokenRange,
 } from '../../common/domain/ring-position.ts';
 
 export const BUCKET_COUNT = 65_536;
@@ -18,7 +18,7 @@ export interface Span {
 }
 
 /** Converts a token range to aligned 48-bit positions, in clockwise order. A range that wraps yields two spans. */
-export function spansOf(range: RingArc, keyBits: number): readonly Span[] {
+export function toSpans(range: TokenRange, keyBits: number): readonly Span[] {
   const last = ringSize(keyBits) - 1;
   const pairs: (readonly [number, number])[] =
     range.from < range.to
@@ -29,28 +29,28 @@ export function spansOf(range: RingArc, keyBits: number): readonly Span[] {
         ];
   return pairs
     .filter(([from, to]) => from <= to)
-    .map(([from, to]) => ({ first: alignedPosition(from, keyBits), last: alignedPosition(to + 1, keyBits) - 1 }));
+    .map(([from, to]) => ({ first: alignPosition(from, keyBits), last: alignPosition(to + 1, keyBits) - 1 }));
 }
 
-export function bucketOfAligned(position: number): number {
+export function positionToBucket(position: number): number {
   return Math.floor(position / 2 ** BITS_BELOW_BUCKET);
 }
 
-export function bucketOfKey(key: ObjectKey): number {
-  return hexNumber(key, 0, 4);
+export function keyToBucket(key: ObjectKey): number {
+  return parseHexDigits(key, 0, 4);
 }
 
 /** Returns the buckets that overlap the token range. */
-export function bucketsOf(range: RingArc, keyBits: number): readonly Span[] {
-  return spansOf(range, keyBits).map(({ first, last }) => ({
-    first: bucketOfAligned(first),
-    last: bucketOfAligned(last),
+export function findOverlappingBuckets(range: TokenRange, keyBits: number): readonly Span[] {
+  return toSpans(range, keyBits).map(({ first, last }) => ({
+    first: positionToBucket(first),
+    last: positionToBucket(last),
   }));
 }
 
 /** Returns the buckets fully contained in the union of the token ranges. */
-export function wholeBucketsOf(ranges: readonly RingArc[], keyBits: number): readonly Span[] {
-  const spans = ranges.flatMap((range) => spansOf(range, keyBits)).sort((a, b) => a.first - b.first);
+export function findContainedBuckets(ranges: readonly TokenRange[], keyBits: number): readonly Span[] {
+  const spans = ranges.flatMap((range) => toSpans(range, keyBits)).sort((a, b) => a.first - b.first);
   const merged: { first: number; last: number }[] = [];
   for (const span of spans) {
     const previous = merged.at(-1);
@@ -59,8 +59,8 @@ export function wholeBucketsOf(ranges: readonly RingArc[], keyBits: number): rea
   }
   return merged
     .map(({ first, last }) => ({
-      first: bucketOfAligned(first + 2 ** BITS_BELOW_BUCKET - 1),
-      last: bucketOfAligned(last + 1) - 1,
+      first: positionToBucket(first + 2 ** BITS_BELOW_BUCKET - 1),
+      last: positionToBucket(last + 1) - 1,
     }))
     .filter(({ first, last }) => first <= last);
 }

@@ -55,7 +55,7 @@ export interface BucketEntries {
 }
 
 /** Size and field offsets of an entry format. */
-export interface EntryForm {
+export interface EntryFormat {
   readonly bytes: number;
   readonly accepted: number;
   readonly recordAt: number;
@@ -64,16 +64,16 @@ export interface EntryForm {
 }
 
 /** Key length without the bucket prefix. */
-export const KEY_REST_BYTES = 18;
+export const KEY_SUFFIX_BYTES = 18;
 const BODY_ID_BYTES = 16;
 
-export const COMPACT: EntryForm = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
+export const COMPACT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
 const COMPACT_RECORD_BYTES = 37;
 /** Holds the distance from the body to its record, which usually follows closely. 0 and BODY_IN_FILE are literal. */
 const COMPACT_BODY_DISTANCE = 39;
 const COMPACT_SIZE = 59;
 
-export const FULL: EntryForm = { bytes: 96, accepted: 31, recordAt: 57, bodyId: 73, kind: 95 };
+export const FULL: EntryFormat = { bytes: 96, accepted: 31, recordAt: 57, bodyId: 73, kind: 95 };
 const FULL_PROMISED = 18;
 const FULL_VERSION = 44;
 const FULL_RECORD_BYTES = 63;
@@ -84,7 +84,7 @@ const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
 /** Flag in the kind byte: the record references a body, possibly an empty one. */
 const HAS_BODY_ID = 0x10;
 
-export function formOf(entry: IndexEntry): EntryForm {
+export function selectEntryFormat(entry: IndexEntry): EntryFormat {
   const { promised, accepted, version, recordAt, recordBytes, bodyAt, size } = entry;
   const bodyDistance = recordAt - bodyAt;
   const isCompact =
@@ -98,7 +98,7 @@ export function formOf(entry: IndexEntry): EntryForm {
 
 /** Encodes every field except the key. */
 export function writeEntry(
-  form: EntryForm,
+  form: EntryFormat,
   bytes: Buffer,
   offset: number,
   entry: IndexEntry,
@@ -123,7 +123,7 @@ export function writeEntry(
   }
 }
 
-export function readEntry(form: EntryForm, bytes: Buffer, offset: number, nodeIds: NodeIdTable): IndexEntry {
+export function readEntry(form: EntryFormat, bytes: Buffer, offset: number, nodeIds: NodeIdTable): IndexEntry {
   const flags = bytes[offset + form.kind] ?? 0;
   const accepted = readBallot(bytes, offset + form.accepted, nodeIds);
   return {
@@ -133,31 +133,31 @@ export function readEntry(form: EntryForm, bytes: Buffer, offset: number, nodeId
     kind: must(KINDS[flags & 0x0f], 'index entry kind'),
     recordAt: readU48(bytes, offset + form.recordAt),
     recordBytes: readRecordBytes(form, bytes, offset),
-    bodyAt: bodyAtOf(form, bytes, offset),
-    bodyId: (flags & HAS_BODY_ID) === 0 ? null : bodyIdOf(form, bytes, offset),
-    size: sizeOf(form, bytes, offset),
+    bodyAt: readEntryBodyPosition(form, bytes, offset),
+    bodyId: (flags & HAS_BODY_ID) === 0 ? null : readEntryBodyId(form, bytes, offset),
+    size: readEntrySize(form, bytes, offset),
   };
 }
 
-export function kindOf(form: EntryForm, bytes: Buffer, offset: number): RegisterKind {
+export function readEntryKind(form: EntryFormat, bytes: Buffer, offset: number): RegisterKind {
   return must(KINDS[(bytes[offset + form.kind] ?? 0) & 0x0f], 'index entry kind');
 }
 
-export function bodyIdOf(form: EntryForm, bytes: Buffer, offset: number): BodyId {
+export function readEntryBodyId(form: EntryFormat, bytes: Buffer, offset: number): BodyId {
   return bytes.toString('hex', offset + form.bodyId, offset + form.bodyId + BODY_ID_BYTES) as BodyId;
 }
 
-export function bodyAtOf(form: EntryForm, bytes: Buffer, offset: number): number {
+export function readEntryBodyPosition(form: EntryFormat, bytes: Buffer, offset: number): number {
   if (form === FULL) return readU48(bytes, offset + FULL_BODY_AT);
   const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE);
   return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT.recordAt) - bodyDistance;
 }
 
-export function sizeOf(form: EntryForm, bytes: Buffer, offset: number): number {
+export function readEntrySize(form: EntryFormat, bytes: Buffer, offset: number): number {
   return form === COMPACT ? bytes.readUInt32BE(offset + COMPACT_SIZE) : readU48(bytes, offset + FULL_SIZE);
 }
 
-function readRecordBytes(form: EntryForm, bytes: Buffer, offset: number): number {
+function readRecordBytes(form: EntryFormat, bytes: Buffer, offset: number): number {
   return form === COMPACT
     ? bytes.readUInt16BE(offset + COMPACT_RECORD_BYTES)
     : bytes.readUInt32BE(offset + FULL_RECORD_BYTES);
@@ -167,7 +167,7 @@ function readRecordBytes(form: EntryForm, bytes: Buffer, offset: number): number
  * Visits the log positions of each accepted record and its body. `bodyAt` is 0 if no body is stored locally, and
  * `entryAt` is the entry's offset in `bytes`.
  */
-export function visitPlaces(
+export function visitLogPositions(
   { bytes, fullAt }: BucketEntries,
   visit: (recordAt: number, recordBytes: number, bodyAt: number, bodyBytes: number, entryAt: number) => void,
 ): void {
@@ -178,8 +178,8 @@ export function visitPlaces(
       visit(
         recordAt,
         readRecordBytes(form, bytes, offset),
-        bodyAtOf(form, bytes, offset),
-        sizeOf(form, bytes, offset),
+        readEntryBodyPosition(form, bytes, offset),
+        readEntrySize(form, bytes, offset),
         offset,
       );
     offset += form.bytes;
@@ -187,16 +187,19 @@ export function visitPlaces(
 }
 
 /** Decodes the key and body ID of the entry at `offset`. */
-export function namesOf(
+export function readEntryIds(
   bucket: number,
   { bytes, fullAt }: BucketEntries,
   offset: number,
 ): { readonly key: ObjectKey; readonly bodyId: BodyId } {
-  return { key: keyOf(bucket, bytes, offset), bodyId: bodyIdOf(offset < fullAt ? COMPACT : FULL, bytes, offset) };
+  return {
+    key: readEntryKey(bucket, bytes, offset),
+    bodyId: readEntryBodyId(offset < fullAt ? COMPACT : FULL, bytes, offset),
+  };
 }
 
-export function keyOf(bucket: number, bytes: Buffer, offset: number): ObjectKey {
-  return (bucket.toString(16).padStart(4, '0') + bytes.toString('hex', offset, offset + KEY_REST_BYTES)) as ObjectKey;
+export function readEntryKey(bucket: number, bytes: Buffer, offset: number): ObjectKey {
+  return (bucket.toString(16).padStart(4, '0') + bytes.toString('hex', offset, offset + KEY_SUFFIX_BYTES)) as ObjectKey;
 }
 
 function readU48(bytes: Buffer, offset: number): number {
@@ -208,12 +211,12 @@ function readBallot(bytes: Buffer, offset: number, nodeIds: NodeIdTable): Ballot
   const hlc = bytes.readUIntBE(offset + 4, 3) * 2 ** 32 + bytes.readUInt32BE(offset + 7);
   const number = bytes.readUInt16BE(offset + 11);
   if (epoch === 0 && hlc === 0 && number === 0) return ZERO_BALLOT;
-  return { epoch, hlc, nodeId: nodeIds.idOf(number) };
+  return { epoch, hlc, nodeId: nodeIds.resolve(number) };
 }
 
 function writeBallot(bytes: Buffer, offset: number, ballot: Ballot, nodeIds: NodeIdTable): void {
   bytes.writeUInt32BE(ballot.epoch, offset);
   bytes.writeUIntBE(Math.floor(ballot.hlc / 2 ** 32), offset + 4, 3);
   bytes.writeUInt32BE(ballot.hlc >>> 0, offset + 7);
-  bytes.writeUInt16BE(nodeIds.numberOf(ballot.nodeId), offset + 11);
+  bytes.writeUInt16BE(nodeIds.intern(ballot.nodeId), offset + 11);
 }

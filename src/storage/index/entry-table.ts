@@ -13,7 +13,7 @@
 import { assert } from '../../common/domain/assert.ts';
 import { getU32 } from '../../common/encoding/bytes.ts';
 import { BucketPages } from './bucket-pages.ts';
-import { KEY_REST_BYTES, type EntryForm } from './entry-format.ts';
+import { KEY_SUFFIX_BYTES, type EntryFormat } from './entry-format.ts';
 
 /** A slab has 2^9 pages. */
 const SLAB_SHIFT = 9;
@@ -21,7 +21,7 @@ const SLAB_SHIFT = 9;
 const BUCKET_BYTES = 2;
 
 export class EntryTable {
-  readonly form: EntryForm;
+  readonly form: EntryFormat;
   /** A page has 2^shift entries. */
   readonly #shift: number;
   readonly #pageMask: number;
@@ -31,7 +31,7 @@ export class EntryTable {
   readonly #freePages: number[] = [];
   #pages = 0;
 
-  constructor(form: EntryForm, pageShift: number) {
+  constructor(form: EntryFormat, pageShift: number) {
     this.form = form;
     this.#shift = pageShift;
     this.#pageMask = 2 ** pageShift - 1;
@@ -44,11 +44,11 @@ export class EntryTable {
   }
 
   /** Returns the slab that contains the entry. See `getOffset` for its offset within the slab. */
-  bytesOf(address: number): Buffer {
+  getSlab(address: number): Buffer {
     return this.#slabs[address >>> (SLAB_SHIFT + this.#shift)] as Buffer;
   }
 
-  offsetOf(address: number): number {
+  getOffset(address: number): number {
     return (address & this.#slabMask) * this.form.bytes;
   }
 
@@ -62,15 +62,15 @@ export class EntryTable {
   /** Inserts an entry for a key that must be absent, and returns its address. Only the key is initialized. */
   add(key: Buffer): number {
     const bucket = key.readUInt16BE(0);
-    const count = this.countOf(bucket);
+    const count = this.getCount(bucket);
     const slot = ~this.#search(bucket, key);
     if ((count & this.#pageMask) === 0) this.#buckets.setPages(bucket, count >>> this.#shift, [this.#allocatePage()]);
     if (slot < count) this.#shiftEntries(bucket, slot, 1);
     this.#buckets.addCount(bucket, 1);
     const address = this.#toAddress(bucket, slot);
-    const bytes = this.bytesOf(address);
-    const offset = this.offsetOf(address);
-    for (let i = 0; i < KEY_REST_BYTES; i++) bytes[offset + i] = key[BUCKET_BYTES + i] as number;
+    const bytes = this.getSlab(address);
+    const offset = this.getOffset(address);
+    for (let i = 0; i < KEY_SUFFIX_BYTES; i++) bytes[offset + i] = key[BUCKET_BYTES + i] as number;
     return address;
   }
 
@@ -80,23 +80,23 @@ export class EntryTable {
     const slot = this.#search(bucket, key);
     assert(slot >= 0, 'the key to remove must exist');
     this.#buckets.addCount(bucket, -1);
-    const count = this.countOf(bucket);
+    const count = this.getCount(bucket);
     if (slot < count) this.#shiftEntries(bucket, slot, -1);
-    if ((count & this.#pageMask) === 0) this.#freePages.push(this.#buckets.page(bucket, count >>> this.#shift));
+    if ((count & this.#pageMask) === 0) this.#freePages.push(this.#buckets.getPage(bucket, count >>> this.#shift));
   }
 
   /** Returns the first non-empty bucket in [bucket, end), or `end` if there is none. */
   nextBucket(bucket: number, end: number): number {
-    return this.#buckets.nextFrom(bucket, end);
+    return this.#buckets.findNonEmpty(bucket, end);
   }
 
-  countOf(bucket: number): number {
-    return this.#buckets.countOf(bucket);
+  getCount(bucket: number): number {
+    return this.#buckets.getCount(bucket);
   }
 
   /** Returns the address of the entry at index `slot` in the bucket, or -1 if out of range. */
-  placeIn(bucket: number, slot: number): number {
-    return slot >= this.countOf(bucket) ? -1 : this.#toAddress(bucket, slot);
+  getAddress(bucket: number, slot: number): number {
+    return slot >= this.getCount(bucket) ? -1 : this.#toAddress(bucket, slot);
   }
 
   /** Counts the entries in the key's bucket that sort before the key. */
@@ -107,13 +107,13 @@ export class EntryTable {
 
   /** Copies a bucket's entries to `target` and returns the end offset. */
   copyBucket(bucket: number, target: Buffer, offset: number): number {
-    const count = this.countOf(bucket);
+    const count = this.getCount(bucket);
     let end = offset;
     for (let slot = 0; slot < count; slot += this.#pageMask + 1) {
       const address = this.#toAddress(bucket, slot);
-      const from = this.offsetOf(address);
+      const from = this.getOffset(address);
       const bytes = Math.min(this.#pageBytes, (count - slot) * this.form.bytes);
-      end += this.bytesOf(address).copy(target, end, from, from + bytes);
+      end += this.getSlab(address).copy(target, end, from, from + bytes);
     }
     return end;
   }
@@ -126,7 +126,7 @@ export class EntryTable {
       const page = this.#allocatePage();
       const address = page << this.#shift;
       pages[i] = page;
-      entries.copy(this.bytesOf(address), this.offsetOf(address), from, from + this.#pageBytes);
+      entries.copy(this.getSlab(address), this.getOffset(address), from, from + this.#pageBytes);
     }
     this.#buckets.setPages(bucket, 0, pages);
     this.#buckets.addCount(bucket, entries.length / this.form.bytes);
@@ -137,19 +137,19 @@ export class EntryTable {
   }
 
   #toAddress(bucket: number, slot: number): number {
-    return (this.#buckets.page(bucket, slot >>> this.#shift) << this.#shift) | (slot & this.#pageMask);
+    return (this.#buckets.getPage(bucket, slot >>> this.#shift) << this.#shift) | (slot & this.#pageMask);
   }
 
   /** Returns the key's slot or, if absent, the bitwise complement of its insertion point. */
   #search(bucket: number, key: Buffer): number {
     const head = getU32(key, BUCKET_BYTES);
     let low = 0;
-    let high = this.countOf(bucket);
+    let high = this.getCount(bucket);
     while (low < high) {
       const middle = (low + high) >>> 1;
       const address = this.#toAddress(bucket, middle);
-      const bytes = this.bytesOf(address);
-      const offset = this.offsetOf(address);
+      const bytes = this.getSlab(address);
+      const offset = this.getOffset(address);
       const order = getU32(bytes, offset) - head || compareKeySuffix(bytes, offset, key);
       if (order === 0) return middle;
       if (order < 0) low = middle + 1;
@@ -162,11 +162,11 @@ export class EntryTable {
   #shiftEntries(bucket: number, slot: number, direction: 1 | -1): void {
     const entryBytes = this.form.bytes;
     const first = slot >>> this.#shift;
-    const last = this.countOf(bucket) >>> this.#shift;
+    const last = this.getCount(bucket) >>> this.#shift;
     for (let i = direction === 1 ? last : first; i >= first && i <= last; i -= direction) {
       const address = this.#toAddress(bucket, i << this.#shift);
-      const bytes = this.bytesOf(address);
-      const start = this.offsetOf(address);
+      const bytes = this.getSlab(address);
+      const start = this.getOffset(address);
       const lastEntry = start + this.#pageMask * entryBytes;
       const from = i === first ? start + (slot & this.#pageMask) * entryBytes : start;
       if (direction === 1) {
@@ -180,8 +180,8 @@ export class EntryTable {
   }
 
   #copyEntry(address: number, target: Buffer, offset: number): void {
-    const from = this.offsetOf(address);
-    this.bytesOf(address).copy(target, offset, from, from + this.form.bytes);
+    const from = this.getOffset(address);
+    this.getSlab(address).copy(target, offset, from, from + this.form.bytes);
   }
 
   #allocatePage(): number {
@@ -195,7 +195,7 @@ export class EntryTable {
 
 /** Compares an entry's key with `key`, skipping the four bytes that the caller has already compared. */
 function compareKeySuffix(bytes: Buffer, offset: number, key: Buffer): number {
-  for (let i = 4; i < KEY_REST_BYTES; i++) {
+  for (let i = 4; i < KEY_SUFFIX_BYTES; i++) {
     const difference = (bytes[offset + i] as number) - (key[i + BUCKET_BYTES] as number);
     if (difference !== 0) return difference;
   }

@@ -42,11 +42,11 @@ export class HashTree {
   }
 
   /** Returns the number of live objects in the page. */
-  objectsInPage(page: number): number {
+  countPageObjects(page: number): number {
     return this.#pageDigests[page * CHILD_WORDS + DIGEST_WORDS] ?? 0;
   }
 
-  objectsInBucket(bucket: number): number {
+  countBucketObjects(bucket: number): number {
     return this.#pages[bucket >>> 8]?.[(bucket & 255) * CHILD_WORDS + DIGEST_WORDS] ?? 0;
   }
 
@@ -75,7 +75,7 @@ export function addDigest(from: Uint32Array, fromWord: number, target: Uint32Arr
 }
 
 /** Converts a node ID to four 32-bit words for hashing. */
-export function nodeWords(nodeId: NodeId): Uint32Array {
+export function nodeIdToWords(nodeId: NodeId): Uint32Array {
   return Uint32Array.from({ length: 4 }, (_, i) => parseInt(nodeId.slice(8 * i, 8 * i + 8), 16));
 }
 
@@ -85,7 +85,7 @@ const WORDS = new Uint32Array(13);
  * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. The ballot's HLC
  * is passed in two halves, as stored in the index.
  */
-export function entryDigest(
+export function computeEntryDigest(
   target: Uint32Array,
   bucket: number,
   bytes: Buffer,
@@ -116,10 +116,10 @@ export function entryDigest(
 const KEY_SCRATCH = Buffer.alloc(20);
 
 /** Computes H(key, ballot) from decoded values. Used for buckets that a token range only partly covers. */
-export function digestOf(key: ObjectKey, { epoch, hlc, nodeId }: Ballot): Uint32Array {
+export function computeRegisterDigest(key: ObjectKey, { epoch, hlc, nodeId }: Ballot): Uint32Array {
   const digest = new Uint32Array(DIGEST_WORDS);
   KEY_SCRATCH.write(key, 'hex');
-  entryDigest(
+  computeEntryDigest(
     digest,
     KEY_SCRATCH.readUInt16BE(0),
     KEY_SCRATCH,
@@ -127,7 +127,7 @@ export function digestOf(key: ObjectKey, { epoch, hlc, nodeId }: Ballot): Uint32
     epoch,
     Math.floor(hlc / 2 ** 32),
     hlc >>> 0,
-    nodeWords(nodeId),
+    nodeIdToWords(nodeId),
   );
   return digest;
 }

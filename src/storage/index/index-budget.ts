@@ -5,7 +5,7 @@
  * Usage is estimated from the index structures rather than process statistics, so it is cheap, deterministic in
  * simulation and independent of garbage collection. The overhead factors come from `test/bench/index-memory-bench.ts`.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { KeyIndex } from './key-index.ts';
@@ -24,7 +24,7 @@ const ENTRY_FACTOR = 1.1;
 const NAME_FACTOR = 1.3;
 
 /** Estimates the memory used by the index, in bytes. */
-export function indexBytes({ index, names }: { readonly index: KeyIndex; readonly names: NameIndex }): number {
+export function estimateIndexBytes({ index, names }: { readonly index: KeyIndex; readonly names: NameIndex }): number {
   return Math.ceil(ENTRY_FACTOR * index.allocatedBytes + NAME_FACTOR * names.bytes);
 }
 
@@ -49,7 +49,7 @@ export class IndexBudget {
     this.#names = names;
     this.#budgetBytes = budgetBytes;
     this.#log = log;
-    this.changed();
+    this.update();
   }
 
   view(): IndexMemory {
@@ -57,7 +57,7 @@ export class IndexBudget {
   }
 
   /** Must be called after every index mutation. */
-  changed(): void {
+  update(): void {
     const isFull = this.#usedBytes >= (this.#isFull ? RESUME_RATIO : FULL_RATIO) * this.#budgetBytes;
     if (isFull === this.#isFull) return;
     this.#isFull = isFull;
@@ -69,7 +69,7 @@ export class IndexBudget {
   }
 
   /** Returns DHT_ERR_INDEX_FULL if a write of this key from `source` must be rejected, otherwise null. */
-  noRoom(key: ObjectKey, source: ObjectSource): DhtError | null {
+  checkCapacity(key: ObjectKey, source: ObjectSource): DhtError | null {
     const isClient = source === 'client';
     if (isClient ? !this.#isFull : this.#usedBytes < this.#budgetBytes) return null;
     const entry = this.#index.find(key);
@@ -79,7 +79,7 @@ export class IndexBudget {
   }
 
   get #usedBytes(): number {
-    return indexBytes({ index: this.#index, names: this.#names });
+    return estimateIndexBytes({ index: this.#index, names: this.#names });
   }
 
   #describeUsage(): string {

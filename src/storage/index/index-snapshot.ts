@@ -54,7 +54,7 @@ export class IndexSnapshot {
   }
 
   #emitBucket(bucket: number): number {
-    const entries = this.#index.entriesOf(bucket);
+    const entries = this.#index.readBucket(bucket);
     if (entries.bytes.length > 0) this.#emit(bucket, entries);
     return entries.bytes.length;
   }

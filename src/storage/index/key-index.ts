@@ -14,36 +14,36 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
-import { BUCKET_COUNT, bucketOfAligned, type Span } from './bucket-table.ts';
+import { BUCKET_COUNT, positionToBucket, type Span } from './bucket-table.ts';
 import {
-  bodyAtOf,
-  bodyIdOf,
+  readEntryBodyPosition,
+  readEntryBodyId,
   COMPACT,
-  formOf,
+  selectEntryFormat,
   FULL,
-  KEY_REST_BYTES,
-  keyOf,
-  kindOf,
+  KEY_SUFFIX_BYTES,
+  readEntryKey,
+  readEntryKind,
   NOTHING_ACCEPTED,
   readEntry,
-  sizeOf,
+  readEntrySize,
   writeEntry,
   type AcceptedEntry,
   type BucketEntries,
   type IndexEntry,
 } from './entry-format.ts';
 import { EntryTable } from './entry-table.ts';
-import { DIGEST_WORDS, entryDigest, HashTree, nodeWords } from './hash-tree.ts';
+import { DIGEST_WORDS, computeEntryDigest, HashTree, nodeIdToWords } from './hash-tree.ts';
 import { NodeIdTable } from './node-id-table.ts';
 
 /** Describes the previous contents of a replaced or removed entry. */
-export interface Replaced {
+export interface ReplacedEntry {
   readonly wasAccepted: boolean;
   /** The previous body, if it had its own file. */
   readonly fileBodyId: BodyId | null;
 }
 
-const NOTHING_REPLACED: Replaced = { wasAccepted: false, fileBodyId: null };
+const NOTHING_REPLACED: ReplacedEntry = { wasAccepted: false, fileBodyId: null };
 
 const KEY_BYTES = 20;
 /** Four entries per page. One page per bucket totals 16 MiB, and 200,000 keys populate nearly every bucket. */
@@ -113,7 +113,7 @@ export class KeyIndex {
   }
 
   /** Stores the accepted entry and sets `promised` to its ballot. Returns what it replaced. */
-  setAccepted(key: ObjectKey, entry: AcceptedEntry): Replaced {
+  setAccepted(key: ObjectKey, entry: AcceptedEntry): ReplacedEntry {
     const ref = this.#locate(key);
     const replaced = this.#retire(ref);
     this.#updateTotals(this.#put(ref, withPromise(entry, entry.accepted)), 1);
@@ -138,10 +138,10 @@ export class KeyIndex {
 
   isAccepted(key: ObjectKey): boolean {
     const ref = this.#locate(key);
-    return ref !== null && kindOf(ref.table.form, ref.bytes, ref.at) !== 'none';
+    return ref !== null && readEntryKind(ref.table.form, ref.bytes, ref.at) !== 'none';
   }
 
-  remove(key: ObjectKey): Replaced {
+  remove(key: ObjectKey): ReplacedEntry {
     const ref = this.#locate(key);
     if (ref === null) return NOTHING_REPLACED;
     this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
@@ -153,14 +153,14 @@ export class KeyIndex {
   }
 
   /** Visits the span's keys in order, starting after `after`, until `visit` returns 'stop'. */
-  walk(
+  scan(
     span: Span,
     after: ObjectKey | null,
     visit: (key: ObjectKey, entry: IndexEntry) => 'continue' | 'stop',
   ): 'end' | 'stopped' {
     const start = after === null ? span.first : Math.max(span.first, parseInt(after.slice(0, 12), 16));
-    const firstBucket = bucketOfAligned(start);
-    const lastBucket = bucketOfAligned(span.last);
+    const firstBucket = positionToBucket(start);
+    const lastBucket = positionToBucket(span.last);
     const lastKeyPrefix = span.last.toString(16).padStart(12, '0');
     this.#lastKey = null;
     this.#lookupKey.writeUIntBE(start, 0, 6);
@@ -170,13 +170,13 @@ export class KeyIndex {
     for (let number = this.nextBucket(firstBucket); number <= lastBucket; number = this.nextBucket(number + 1)) {
       if (number !== firstBucket) compactSlot = fullSlot = 0;
       for (;;) {
-        const compact = this.#toRef(this.#compact, this.#compact.placeIn(number, compactSlot));
-        const full = this.#toRef(this.#full, this.#full.placeIn(number, fullSlot));
+        const compact = this.#toRef(this.#compact, this.#compact.getAddress(number, compactSlot));
+        const full = this.#toRef(this.#full, this.#full.getAddress(number, fullSlot));
         const ref = minByKey(compact, full);
         if (ref === null) break;
         if (ref === compact) compactSlot++;
         else fullSlot++;
-        const key = keyOf(number, ref.bytes, ref.at);
+        const key = readEntryKey(number, ref.bytes, ref.at);
         if (key.slice(0, 12) > lastKeyPrefix) return 'end';
         if (after !== null && key <= after) continue;
         if (visit(key, readEntry(ref.table.form, ref.bytes, ref.at, this.#nodeIds)) === 'stop') return 'stopped';
@@ -196,8 +196,8 @@ export class KeyIndex {
   }
 
   /** Returns a copy of the bucket's entries, valid until the next call. */
-  entriesOf(number: number): BucketEntries {
-    const bytes = this.#compact.countOf(number) * COMPACT.bytes + this.#full.countOf(number) * FULL.bytes;
+  readBucket(number: number): BucketEntries {
+    const bytes = this.#compact.getCount(number) * COMPACT.bytes + this.#full.getCount(number) * FULL.bytes;
     if (bytes > this.#bucketBuffer.length) this.#bucketBuffer = Buffer.allocUnsafeSlow(2 * bytes);
     const fullAt = this.#compact.copyBucket(number, this.#bucketBuffer, 0);
     this.#full.copyBucket(number, this.#bucketBuffer, fullAt);
@@ -211,7 +211,7 @@ export class KeyIndex {
 
   /** Loads node IDs from a checkpoint. The index must be empty. */
   loadNodeIds(ids: readonly NodeId[]): void {
-    for (const id of ids) this.#nodeIds.numberOf(id);
+    for (const id of ids) this.#nodeIds.intern(id);
   }
 
   /** Copies entries from a checkpoint into an empty bucket. */
@@ -225,7 +225,7 @@ export class KeyIndex {
       this.#updateTotals({ table: this.#compact, bytes, at, entry: null }, 1);
     for (let at = fullAt; at < bytes.length; at += FULL.bytes) {
       // Re-encode, because version 1 checkpoints store every entry in the full format.
-      bytes.copy(this.#lookupKey, KEY_BYTES - KEY_REST_BYTES, at, at + KEY_REST_BYTES);
+      bytes.copy(this.#lookupKey, KEY_BYTES - KEY_SUFFIX_BYTES, at, at + KEY_SUFFIX_BYTES);
       this.#updateTotals(this.#put(null, readEntry(FULL, bytes, at, this.#nodeIds)), 1);
     }
   }
@@ -243,7 +243,7 @@ export class KeyIndex {
   }
 
   #toRef(table: EntryTable, address: number): EntryRef | null {
-    return address < 0 ? null : { table, bytes: table.bytesOf(address), at: table.offsetOf(address), entry: null };
+    return address < 0 ? null : { table, bytes: table.getSlab(address), at: table.getOffset(address), entry: null };
   }
 
   #read(ref: EntryRef | null): IndexEntry | null {
@@ -254,37 +254,37 @@ export class KeyIndex {
   #put(existing: EntryRef | null, entry: IndexEntry): EntryRef {
     this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
     this.#lastKey = null;
-    const table = formOf(entry) === COMPACT ? this.#compact : this.#full;
+    const table = selectEntryFormat(entry) === COMPACT ? this.#compact : this.#full;
     let ref = existing;
     if (ref?.table !== table) {
       if (ref === null) this.#registers++;
       else ref.table.remove(this.#lookupKey);
       const address = table.add(this.#lookupKey);
-      ref = { table, bytes: table.bytesOf(address), at: table.offsetOf(address), entry: null };
+      ref = { table, bytes: table.getSlab(address), at: table.getOffset(address), entry: null };
     }
     writeEntry(table.form, ref.bytes, ref.at, entry, this.#nodeIds);
     return ref;
   }
 
   /** Subtracts the entry from the totals and hash tree, and describes what it had accepted. */
-  #retire(ref: EntryRef | null): Replaced {
-    if (ref === null || kindOf(ref.table.form, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
+  #retire(ref: EntryRef | null): ReplacedEntry {
+    if (ref === null || readEntryKind(ref.table.form, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
     const { table, bytes, at } = ref;
     this.#updateTotals(ref, -1);
-    const isInFile = bodyAtOf(table.form, bytes, at) === BODY_IN_FILE;
-    return { wasAccepted: true, fileBodyId: isInFile ? bodyIdOf(table.form, bytes, at) : null };
+    const isInFile = readEntryBodyPosition(table.form, bytes, at) === BODY_IN_FILE;
+    return { wasAccepted: true, fileBodyId: isInFile ? readEntryBodyId(table.form, bytes, at) : null };
   }
 
   /** Adds the entry to, or subtracts it from, the totals and hash tree. It must be in the bucket of `#lookupKey`. */
   #updateTotals(ref: EntryRef, sign: 1 | -1): void {
     const { table, bytes, at } = ref;
-    const kind = kindOf(table.form, bytes, at);
+    const kind = readEntryKind(table.form, bytes, at);
     if (kind === 'none') return;
     const ballotAt = at + table.form.accepted;
     const number = bytes.readUInt16BE(ballotAt + 11);
-    const words = (this.#nodeWords[number] ??= nodeWords(this.#nodeIds.idOf(number)));
+    const words = (this.#nodeWords[number] ??= nodeIdToWords(this.#nodeIds.resolve(number)));
     const bucket = this.#lookupKey.readUInt16BE(0);
-    entryDigest(
+    computeEntryDigest(
       this.#digest,
       bucket,
       bytes,
@@ -300,13 +300,16 @@ export class KeyIndex {
       return;
     }
     this.#objects += sign;
-    this.#bodyBytes += sign * sizeOf(table.form, bytes, at);
+    this.#bodyBytes += sign * readEntrySize(table.form, bytes, at);
     this.#updateFileBytes(ref, sign);
   }
 
   #updateFileBytes({ table, bytes, at }: EntryRef, sign: 1 | -1): void {
-    if (kindOf(table.form, bytes, at) === 'object' && bodyAtOf(table.form, bytes, at) === BODY_IN_FILE)
-      this.#fileBytes += sign * sizeOf(table.form, bytes, at);
+    if (
+      readEntryKind(table.form, bytes, at) === 'object' &&
+      readEntryBodyPosition(table.form, bytes, at) === BODY_IN_FILE
+    )
+      this.#fileBytes += sign * readEntrySize(table.form, bytes, at);
   }
 }
 
@@ -318,5 +321,5 @@ function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
 /** Returns the entry with the lower key. */
 function minByKey(a: EntryRef | null, b: EntryRef | null): EntryRef | null {
   if (a === null || b === null) return a ?? b;
-  return a.bytes.compare(b.bytes, b.at, b.at + KEY_REST_BYTES, a.at, a.at + KEY_REST_BYTES) < 0 ? a : b;
+  return a.bytes.compare(b.bytes, b.at, b.at + KEY_SUFFIX_BYTES, a.at, a.at + KEY_SUFFIX_BYTES) < 0 ? a : b;
 }

@@ -7,12 +7,12 @@
  * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key is stored only if it differs from the
  * hash of the name.
  */
-import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 
 export const KEY_BYTES = 20;
 const MAX_HEADER_BYTES = 4;
 /** Maximum size of an encoded entry. */
-export const ENTRY_BYTES_MAX = MAX_HEADER_BYTES + NAME_BYTES_MAX + KEY_BYTES;
+export const MAX_NAME_ENTRY_BYTES = MAX_HEADER_BYTES + MAX_NAME_BYTES + KEY_BYTES;
 
 function readVarint(block: Buffer, offset: number): number {
   const first = block[offset] ?? 0;
@@ -49,7 +49,7 @@ export class NameReader {
   /** Length of the prefix shared with the previous name. */
   shared = 0;
   #block: Buffer = Buffer.alloc(0);
-  readonly #name = Buffer.alloc(NAME_BYTES_MAX);
+  readonly #name = Buffer.alloc(MAX_NAME_BYTES);
   #nameBytes = 0;
   #keyOffset = 0;
 
@@ -101,22 +101,22 @@ export class NameReader {
 
   /** Returns a new block with the current and all following entries. */
   tail(): Buffer {
-    const tail = Buffer.allocUnsafeSlow(ENTRY_BYTES_MAX + this.#block.length - this.end);
+    const tail = Buffer.allocUnsafeSlow(MAX_NAME_ENTRY_BYTES + this.#block.length - this.end);
     const end = writeEntry(tail, 0, 0, this.name, this.key);
     return tail.subarray(0, end + this.#block.copy(tail, end, this.end));
   }
 }
 
 /** Builds blocks from names added in sorted order. */
-export class NamePacker {
+export class NameBlockBuilder {
   readonly #bytes: Buffer;
   #length = 0;
-  readonly #last = Buffer.alloc(NAME_BYTES_MAX);
+  readonly #last = Buffer.alloc(MAX_NAME_BYTES);
   #lastBytes = -1;
 
   /** @param maxBytes - Maximum size of the block before its last name is added. */
   constructor(maxBytes: number) {
-    this.#bytes = Buffer.allocUnsafeSlow(maxBytes + ENTRY_BYTES_MAX);
+    this.#bytes = Buffer.allocUnsafeSlow(maxBytes + MAX_NAME_ENTRY_BYTES);
   }
 
   get length(): number {
@@ -139,30 +139,30 @@ export class NamePacker {
 
   /** Returns a copy of the block and starts a new one. */
   take(): Buffer {
-    const block = copyOf(this.#bytes.subarray(0, this.#length));
+    const block = copyUnpooled(this.#bytes.subarray(0, this.#length));
     this.#length = 0;
     return block;
   }
 }
 
 /** Position or insertion point of a name in a block. */
-export interface NamePlace {
+export interface NamePosition {
   readonly at: number;
   readonly isPresent: boolean;
   /** Lengths of the prefixes shared with the previous name and with the name at offset `at`. */
   readonly shared: number;
-  readonly sharedBehind: number;
+  readonly sharedWithNext: number;
 }
 
 /**
  * Searches a block without decompressing it. `matched` is the prefix length that the target shares with the previous
  * entry. An entry with a longer shared prefix sorts before the target, and one with a shorter prefix sorts after it.
  */
-export function findName(block: Buffer, name: Buffer): NamePlace {
+export function findName(block: Buffer, name: Buffer): NamePosition {
   let matched = 0;
   for (let offset = 0; offset < block.length;) {
     const shared = readVarint(block, offset);
-    if (shared < matched) return { at: offset, isPresent: false, shared: matched, sharedBehind: shared };
+    if (shared < matched) return { at: offset, isPresent: false, shared: matched, sharedWithNext: shared };
     const suffixHeaderOffset = offset + varintLength(shared);
     const suffixHeader = readVarint(block, suffixHeaderOffset);
     const from = suffixHeaderOffset + varintLength(suffixHeader);
@@ -173,17 +173,17 @@ export function findName(block: Buffer, name: Buffer): NamePlace {
         i++;
         matched++;
       }
-      if (i === end && matched === name.length) return { at: offset, isPresent: true, shared, sharedBehind: matched };
+      if (i === end && matched === name.length) return { at: offset, isPresent: true, shared, sharedWithNext: matched };
       if (i < end && (matched === name.length || (block[i] ?? 0) > (name[matched] ?? 0)))
-        return { at: offset, isPresent: false, shared, sharedBehind: matched };
+        return { at: offset, isPresent: false, shared, sharedWithNext: matched };
     }
     offset = end + (suffixHeader & 1) * KEY_BYTES;
   }
-  return { at: block.length, isPresent: false, shared: matched, sharedBehind: 0 };
+  return { at: block.length, isPresent: false, shared: matched, sharedWithNext: 0 };
 }
 
 /** Compares the first name of a block with `name`. */
-export function compareFirst(block: Buffer, name: Buffer): number {
+export function compareFirstName(block: Buffer, name: Buffer): number {
   const suffixHeader = readVarint(block, 1);
   const from = 1 + varintLength(suffixHeader);
   const bytes = Math.min(suffixHeader >>> 1, name.length);
@@ -194,12 +194,12 @@ export function compareFirst(block: Buffer, name: Buffer): number {
   return (suffixHeader >>> 1) - name.length;
 }
 
-const REPLACEMENT = Buffer.alloc(ENTRY_BYTES_MAX + MAX_HEADER_BYTES);
+const REPLACEMENT = Buffer.alloc(MAX_NAME_ENTRY_BYTES + MAX_HEADER_BYTES);
 
 /** Computes the splice that inserts an absent name: `bytes` replaces [from, to) and is valid until the next call. */
-export function withName(
+export function encodeInsertion(
   block: Buffer,
-  { at: offset, shared, sharedBehind }: NamePlace,
+  { at: offset, shared, sharedWithNext }: NamePosition,
   name: Buffer,
   key: Buffer | null,
 ): { readonly from: number; readonly to: number; readonly bytes: Buffer } {
@@ -210,14 +210,14 @@ export function withName(
   const suffixHeader = readVarint(block, suffixHeaderOffset);
   const from = suffixHeaderOffset + varintLength(suffixHeader);
   // The following name may share a longer prefix with the new name than with its old predecessor.
-  const extraShared = sharedBehind - sharedBefore;
-  end = writeVarint(REPLACEMENT, end, sharedBehind);
+  const extraShared = sharedWithNext - sharedBefore;
+  end = writeVarint(REPLACEMENT, end, sharedWithNext);
   end = writeVarint(REPLACEMENT, end, suffixHeader - 2 * extraShared);
   return { from: offset, to: from + extraShared, bytes: REPLACEMENT.subarray(0, end) };
 }
 
 /** Copies the bytes into an unpooled buffer of the exact size. */
-export function copyOf(bytes: Buffer): Buffer {
+export function copyUnpooled(bytes: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length);
   bytes.copy(copy);
   return copy;

@@ -17,14 +17,14 @@
 import { must } from '../../common/domain/assert.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import {
-  compareFirst,
-  copyOf,
-  ENTRY_BYTES_MAX,
+  compareFirstName,
+  copyUnpooled,
+  MAX_NAME_ENTRY_BYTES,
   findName,
   KEY_BYTES,
-  NamePacker,
+  NameBlockBuilder,
   NameReader,
-  withName,
+  encodeInsertion,
 } from './name-block.ts';
 import { sortNames } from './name-sort.ts';
 
@@ -51,7 +51,7 @@ export interface NamedKey {
 
 export interface NameIndexDeps {
   /** Hashes a name to its default key. */
-  readonly keyOf: (name: string) => ObjectKey;
+  readonly hashName: (name: string) => ObjectKey;
   /** Returns whether the key still has an accepted record. */
   readonly isLive: (key: ObjectKey) => boolean;
 }
@@ -88,7 +88,7 @@ export class NameIndex {
   }
 
   /** Adds the name of a newly accepted register. Pass `defaultKey` if the hash of the name is already available. */
-  add(name: string, key: ObjectKey, defaultKey = this.#deps.keyOf(name)): void {
+  add(name: string, key: ObjectKey, defaultKey = this.#deps.hashName(name)): void {
     const explicitKey = defaultKey === key ? null : Buffer.from(key, 'hex');
     if (this.#pending === null) {
       this.#insert(Buffer.from(name), explicitKey);
@@ -103,7 +103,7 @@ export class NameIndex {
 
   /** Appends a copy of a checkpoint block. Blocks must be loaded in order. */
   loadBlock(block: Buffer): void {
-    this.#blocks.push(copyOf(block));
+    this.#blocks.push(copyUnpooled(block));
     this.#bytes += block.length;
   }
 
@@ -125,7 +125,7 @@ export class NameIndex {
       if (bytes < maxBytes) continue;
       this.#reader.open(block);
       while (this.#reader.next());
-      return copyOf(this.#reader.name);
+      return copyUnpooled(this.#reader.name);
     }
     return null;
   }
@@ -160,7 +160,7 @@ export class NameIndex {
     ) {
       if (this.#sweepCursor >= this.#blocks.length) this.#sweepCursor = 0;
       const block = must(this.#blocks[this.#sweepCursor], 'block');
-      const builder = new NamePacker(block.length);
+      const builder = new NameBlockBuilder(block.length);
       let staleNames = 0;
       this.#reader.open(block);
       for (; this.#reader.next(); checkedNames++) {
@@ -178,7 +178,7 @@ export class NameIndex {
    * Visits the names that start with `prefix`, beginning at `from`, until `visit` returns 'stop'. Stale names may be
    * included.
    */
-  walk(
+  scan(
     prefix: string,
     from: { readonly name: string; readonly isInclusive: boolean } | null,
     visit: (entry: NamedKey) => 'continue' | 'stop',
@@ -207,28 +207,28 @@ export class NameIndex {
       matchesPrefix = (matchesPrefix && reader.shared >= prefixBytes.length) || reader.startsWith(prefixBytes);
       if (!matchesPrefix) return 'end';
       const name = reader.text;
-      const key = (reader.key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.keyOf(name);
+      const key = (reader.key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.hashName(name);
       if (visit({ name, key }) === 'stop') return 'stopped';
       hasEntry = reader.next();
     }
   }
 
   #isLive(name: Buffer, key: Buffer | null): boolean {
-    return this.#deps.isLive((key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.keyOf(name.toString()));
+    return this.#deps.isLive((key?.toString('hex') as ObjectKey | undefined) ?? this.#deps.hashName(name.toString()));
   }
 
   #insert(name: Buffer, key: Buffer | null): void {
     const index = this.#findBlock(name);
     const block = this.#blocks[index];
     if (block === undefined) {
-      const single = new NamePacker(0);
+      const single = new NameBlockBuilder(0);
       single.add(name, key);
       this.#replace(0, [single.take()]);
       return;
     }
     const position = findName(block, name);
     if (position.isPresent) return;
-    const { from, to, bytes } = withName(block, position, name, key);
+    const { from, to, bytes } = encodeInsertion(block, position, name, key);
     const updatedBlock = splice(block, from, to, bytes);
     this.#replace(index, updatedBlock.length <= MAX_BLOCK_BYTES ? [updatedBlock] : this.#split(updatedBlock));
   }
@@ -241,7 +241,7 @@ export class NameIndex {
     const oldBlocks = this.#blocks.reverse();
     this.#blocks = [];
     this.#bytes = 0;
-    const builder = new NamePacker(BLOCK_FILL_BYTES);
+    const builder = new NameBlockBuilder(BLOCK_FILL_BYTES);
     const flush = (): void => {
       this.#bytes += builder.length;
       this.#blocks.push(builder.take());
@@ -277,7 +277,7 @@ export class NameIndex {
     let high = this.#blocks.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (compareFirst(must(this.#blocks[middle], 'block'), name) <= 0) low = middle + 1;
+      if (compareFirstName(must(this.#blocks[middle], 'block'), name) <= 0) low = middle + 1;
       else high = middle;
     }
     return Math.max(0, low - 1);
@@ -298,7 +298,7 @@ export class NameIndex {
     reader.next();
     while (reader.next()) {
       if (reader.at >= block.length / 2 || reader.end === block.length)
-        return [copyOf(block.subarray(0, reader.at)), copyOf(reader.tail())];
+        return [copyUnpooled(block.subarray(0, reader.at)), copyUnpooled(reader.tail())];
     }
     return [block];
   }
@@ -326,7 +326,7 @@ function splice(block: Buffer, from: number, to: number, bytes: Buffer): Buffer 
 }
 
 function appendPending(pending: PendingNames, name: string, key: Buffer | null): void {
-  const requiredBytes = pending.length + LENGTH_BYTES + ENTRY_BYTES_MAX;
+  const requiredBytes = pending.length + LENGTH_BYTES + MAX_NAME_ENTRY_BYTES;
   if (requiredBytes > pending.arena.length) {
     const grown = Buffer.allocUnsafeSlow(2 * pending.arena.length);
     pending.arena.copy(grown, 0, 0, pending.length);

@@ -13,7 +13,7 @@ export class NodeIdTable {
   readonly #ids: NodeId[] = [ZERO_BALLOT.nodeId];
   readonly #numbers = new Map<NodeId, number>([[ZERO_BALLOT.nodeId, 0]]);
 
-  numberOf(id: NodeId): number {
+  intern(id: NodeId): number {
     const existing = this.#numbers.get(id);
     if (existing !== undefined) return existing;
     const number = this.#ids.length;
@@ -28,7 +28,7 @@ export class NodeIdTable {
     return this.#ids;
   }
 
-  idOf(number: number): NodeId {
+  resolve(number: number): NodeId {
     return must(this.#ids[number], 'interned node ID');
   }
 }

@@ -19,7 +19,7 @@ export class WatermarkMap {
     return must(this.#watermarks[this.#findRun(bucket)], 'bucket watermark');
   }
 
-  highestOf({ first, last }: Span): Ballot {
+  getMax({ first, last }: Span): Ballot {
     let highest = ZERO_BALLOT;
     for (let run = this.#findRun(first); run < this.#starts.length && (this.#starts[run] ?? 0) <= last; run++) {
       highest = maxBallot(highest, this.#watermarks[run] ?? ZERO_BALLOT);

@@ -5,7 +5,7 @@
  * The lookup table is set-associative. A slot is valid until its bytes are overwritten, so no explicit eviction is
  * needed. Operations take constant time and create no long-lived heap objects.
  */
-import { pooledCopy } from '../../common/encoding/bytes.ts';
+import { copyToPooledBuffer } from '../../common/encoding/bytes.ts';
 
 const SET_SLOTS = 8;
 /** Slot fields. START is a logical offset that keeps increasing as the buffer wraps. */
@@ -46,7 +46,7 @@ export class LogCache {
   read(position: number, from: number, to: number): Buffer | null {
     const bytes = this.view(position);
     if (bytes === null) return null;
-    return pooledCopy(from === 0 && to >= bytes.length ? bytes : bytes.subarray(from, to));
+    return copyToPooledBuffer(from === 0 && to >= bytes.length ? bytes : bytes.subarray(from, to));
   }
 
   delete(position: number): void {

@@ -16,33 +16,33 @@
  *
  * Source: [LFS] "Segment cleaning mechanism"; [Bitcask]; protocol#log.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
-import { namesOf, visitPlaces } from '../index/entry-format.ts';
-import { checkBody, type WriteAheadLog } from './write-ahead-log.ts';
+import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
+import { verifyInlineBody, type WriteAheadLog } from './write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES, SEGMENT_HEADER_BYTES } from './log-format.ts';
 import type { LogRecord } from './log-record.ts';
 import type { Segment } from './log-segments.ts';
 import type { StoreState } from '../store-state.ts';
 import { parseAccepted } from './stored-record.ts';
-import { unlessUnreadable } from '../unreadable.ts';
+import { catchUnreadable } from '../unreadable.ts';
 
 export interface LogCompactionDeps {
   readonly log: WriteAheadLog;
   readonly state: StoreState;
   readonly now: () => MonotonicMs;
   /** Throttle, awaited after `bytes` of work. Rejects when the store is closing. */
-  readonly pause: (bytes: number) => Promise<void>;
+  readonly throttle: (bytes: number) => Promise<void>;
   /** Returns whether compaction has fallen far behind. */
   readonly isBehind: () => boolean;
   /** `key` is the affected register, or null if there is none or it is unknown. */
-  readonly onDamage: (detail: string, key: ObjectKey | null) => void;
+  readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
 }
 
-export interface Compacted {
+export interface CompactionResult {
   readonly copiedBytes: number;
   /** Segments that must be kept because they contain an unreadable record. */
   readonly corrupt: ReadonlySet<number>;
@@ -69,9 +69,12 @@ interface LiveItem {
 }
 
 /** Copies the live data out of closed segments. Rejects if the log fails or the store is closing. */
-export async function compactSegments(deps: LogCompactionDeps, segments: readonly Segment[]): Promise<Compacted> {
+export async function compactSegments(
+  deps: LogCompactionDeps,
+  segments: readonly Segment[],
+): Promise<CompactionResult> {
   const compaction = new Compaction(deps, segments);
-  await compaction.find();
+  await compaction.findLiveItems();
   return compaction.copy();
 }
 
@@ -104,30 +107,30 @@ class Compaction {
     this.#to = Math.max(...segments.map(getSegmentEnd));
   }
 
-  async find(): Promise<void> {
-    const { state, pause } = this.#deps;
-    const { ids, locations } = state.stagedNow();
+  async findLiveItems(): Promise<void> {
+    const { state, throttle } = this.#deps;
+    const { ids, locations } = state.snapshotStaged();
     locations.forEach(({ at, size }, i) => {
       this.#addLiveItem(at, size, null, ids[i] ?? null);
     });
     let scannedBuckets = 0;
     let bytes = 0;
     for (let bucket = state.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = state.index.nextBucket(bucket + 1)) {
-      const entries = state.index.entriesOf(bucket);
-      visitPlaces(entries, (recordAt, recordBytes, bodyAt, bodyBytes, entryAt) => {
+      const entries = state.index.readBucket(bucket);
+      visitLogPositions(entries, (recordAt, recordBytes, bodyAt, bodyBytes, entryAt) => {
         if (!this.#isInRange(recordAt) && !this.#isInRange(bodyAt)) return;
-        const { key, bodyId } = namesOf(bucket, entries, entryAt);
+        const { key, bodyId } = readEntryIds(bucket, entries, entryAt);
         this.#addLiveItem(recordAt, recordBytes, key, null);
         this.#addLiveItem(bodyAt, bodyBytes, key, bodyId);
       });
       bytes += entries.bytes.length;
       if (++scannedBuckets % SCAN_BATCH_BUCKETS !== 0) continue;
-      await pause(bytes / SCAN_COST_DIVISOR);
+      await throttle(bytes / SCAN_COST_DIVISOR);
       bytes = 0;
     }
   }
 
-  async copy(): Promise<Compacted> {
+  async copy(): Promise<CompactionResult> {
     for (const segment of this.#segments) {
       for (const [number, items] of (this.#liveItems.get(segment.number) ?? []).entries()) {
         if (items.count > 0) await this.#copyWindow(segment, segment.position + number * WINDOW_BYTES, items);
@@ -139,21 +142,21 @@ class Compaction {
   }
 
   async #copyWindow(segment: Segment, from: number, items: LiveItemList): Promise<void> {
-    const { log, pause } = this.#deps;
+    const { log, throttle } = this.#deps;
     const size = Math.min(WINDOW_BYTES, getSegmentEnd(segment) - from);
     const window =
-      (await unlessUnreadable(segment.file.read(SEGMENT_HEADER_BYTES + from - segment.position, size))) ??
+      (await catchUnreadable(segment.file.read(SEGMENT_HEADER_BYTES + from - segment.position, size))) ??
       Buffer.alloc(0);
-    await pause(size);
+    await throttle(size);
     for (let i = 0; i < items.count; i++) {
       const item = items.get(i);
       const length = item.bodyId === null ? item.bytes : BODY_PREFIX_BYTES + item.bytes;
       const inWindow = window.subarray(item.at - from, item.at - from + length);
-      const stored = inWindow.length === length ? inWindow : await unlessUnreadable(log.read(item.at, length));
+      const stored = inWindow.length === length ? inWindow : await catchUnreadable(log.read(item.at, length));
       if (stored === null) {
         // Keep the segment: the error may be transient, and scrub detects whether live data was lost.
         this.#corrupt.add(segment.number);
-        this.#deps.onDamage(`the log is unreadable at position ${item.at}`, item.key);
+        this.#deps.onCorruption(`the log is unreadable at position ${item.at}`, item.key);
         continue;
       }
       while (!this.#move(item, stored, segment)) await log.commit();
@@ -163,7 +166,7 @@ class Compaction {
 
   /** Commits and yields to the event loop after each batch of copies. */
   async #yieldIfNeeded(bytes: number): Promise<void> {
-    const { log, pause, isBehind } = this.#deps;
+    const { log, throttle, isBehind } = this.#deps;
     this.#batchItems++;
     this.#bytes += bytes;
     const factor = isBehind() ? BEHIND_FACTOR : 1;
@@ -172,7 +175,7 @@ class Compaction {
     this.#batchItems = 0;
     this.#bytes = 0;
     await log.commit();
-    await pause(batchBytes);
+    await throttle(batchBytes);
   }
 
   /** Moves an item if it is still live. Returns false if the log is overloaded; commit and retry. */
@@ -181,10 +184,10 @@ class Compaction {
     const { at, key, bodyId } = item;
     if (bodyId !== null) {
       if (!state.isBodyAt(key, bodyId, at)) return true;
-      const body = checkBody(stored, item.bytes);
+      const body = verifyInlineBody(stored, item.bytes);
       if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at }, body);
-      state.forgetBody(key, bodyId, at);
-      this.#deps.onDamage(`checksum mismatch in the body at log position ${at}`, key);
+      state.markBodyLost(key, bodyId, at);
+      this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
       return true;
     }
     const entry = key === null ? null : state.index.find(key);
@@ -196,7 +199,7 @@ class Compaction {
         null,
       );
     this.#corrupt.add(segment.number);
-    this.#deps.onDamage(`checksum mismatch in the record at log position ${at}`, key);
+    this.#deps.onCorruption(`checksum mismatch in the record at log position ${at}`, key);
     return true;
   }
 

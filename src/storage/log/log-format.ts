@@ -30,7 +30,7 @@ export const SALT_BYTES = 8;
 /** Sentinel position for a body that has its own file. It lies inside the first batch header, so it is unambiguous. */
 export const BODY_IN_FILE = 1;
 /** Batch size above which bodies are rejected. Allows about 500 maximum-size inline bodies to queue during an fsync. */
-export const BATCH_BYTES_MAX = 64 * 1024 * 1024;
+export const MAX_LOG_BATCH_BYTES = 64 * 1024 * 1024;
 
 const SEGMENT_MAGIC = Buffer.from('dhtlog\r\n', 'latin1');
 export const BATCH_MAGIC = Buffer.from([0xd4, 0x17, 0xba, 0x7c]);
@@ -64,7 +64,7 @@ function saltedCrc(salt: Buffer, bytes: Buffer): number {
   return crc32(bytes, crc32(salt));
 }
 
-export function segmentHeaderBytes(header: SegmentHeader, salt: Buffer): Buffer {
+export function encodeSegmentHeader(header: SegmentHeader, salt: Buffer): Buffer {
   const writer = new BinaryWriter(SEGMENT_HEADER_BYTES);
   writer.raw(SEGMENT_MAGIC);
   writer.u32(0);

@@ -9,8 +9,8 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { NAME_BYTES_MAX } from '../../common/domain/limits.ts';
-import type { ObjectKey, Position, RingArc } from '../../common/domain/ring-position.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -43,9 +43,9 @@ export type LogRecord =
       readonly record: ObjectRecord;
     }
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
-  | { readonly kind: 'watermark'; readonly range: RingArc; readonly watermark: Ballot }
+  | { readonly kind: 'watermark'; readonly range: TokenRange; readonly watermark: Ballot }
   | { readonly kind: 'release'; readonly keys: readonly ObjectKey[] }
-  | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly RingArc[] }
+  | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly TokenRange[] }
   | { readonly kind: 'slot'; readonly slot: LayoutSlot }
   | { readonly kind: 'caught-up'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
   | { readonly kind: 'promised-bootstrap'; readonly bootstrapNode: NodeId }
@@ -211,7 +211,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
       return {
         kind,
         key: readKey(reader),
-        name: reader.text(NAME_BYTES_MAX),
+        name: reader.text(MAX_NAME_BYTES),
         ballot: reader.ballot(),
         staged: reader.optional((r) => r.hex(16) as BodyId),
       };
@@ -219,7 +219,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
       return {
         kind,
         key: readKey(reader),
-        name: reader.text(NAME_BYTES_MAX),
+        name: reader.text(MAX_NAME_BYTES),
         ballot: reader.ballot(),
         bodyAt: reader.u64(),
         record: readRecord(reader),
@@ -228,7 +228,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
       return {
         kind,
         key: readKey(reader),
-        name: reader.text(NAME_BYTES_MAX),
+        name: reader.text(MAX_NAME_BYTES),
         ballot: reader.ballot(),
         from: reader.u64(),
         record: readRecord(reader),
@@ -280,11 +280,11 @@ function readKey(reader: BinaryReader): ObjectKey {
   return reader.hex(20) as ObjectKey;
 }
 
-function writeRange(writer: BinaryWriter, range: RingArc): void {
+function writeRange(writer: BinaryWriter, range: TokenRange): void {
   writer.u64(range.from);
   writer.u64(range.to);
 }
 
-function readRange(reader: BinaryReader): RingArc {
+function readRange(reader: BinaryReader): TokenRange {
   return { from: reader.u64() as Position, to: reader.u64() as Position };
 }

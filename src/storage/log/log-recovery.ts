@@ -24,9 +24,9 @@ import { crc32 } from '../../common/encoding/crc32.ts';
 import { must } from '../../common/domain/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import type { SegmentPlace } from '../checkpoint/checkpoint-reader.ts';
-import { FileWindows, WINDOW_BYTES } from './file-windows.ts';
-import type { Appended, LogBoundary, LogEnd } from './write-ahead-log.ts';
+import type { SegmentExtent } from '../checkpoint/checkpoint-reader.ts';
+import { WindowedReader, WINDOW_BYTES } from './windowed-reader.ts';
+import type { AppendResult, LogBoundary, LogEnd } from './write-ahead-log.ts';
 import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
@@ -43,12 +43,12 @@ import {
 } from './log-format.ts';
 import { readLogRecord, type LogRecord } from './log-record.ts';
 import type { Segment } from './log-segments.ts';
-import { readTwice } from '../unreadable.ts';
+import { readWithRetry } from '../unreadable.ts';
 
 export interface LogRecoveryDeps {
   readonly disk: Disk;
   /** Delay before retrying a failed read. */
-  readonly pause: () => Promise<void>;
+  readonly retryDelay: () => Promise<void>;
 }
 
 export interface LogRecoveryOptions {
@@ -58,20 +58,20 @@ export interface LogRecoveryOptions {
 }
 
 /** Applies one replayed record. `bodyBytes` is the size of its inline body. */
-export type ApplyRecord = (record: LogRecord, at: Appended, bodyBytes: number) => void;
+export type ApplyRecord = (record: LogRecord, at: AppendResult, bodyBytes: number) => void;
 
 /** The checkpoint position at which replay starts. */
 export interface ReplayStart extends LogBoundary {
   /** Segments listed in the checkpoint. Replay starts in the last one. */
-  readonly segments: readonly SegmentPlace[];
+  readonly segments: readonly SegmentExtent[];
 }
 
-export interface LogRecovered {
+export interface RecoveredLog {
   readonly kind: 'recovered';
   readonly segments: readonly Segment[];
   readonly end: LogEnd;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
-  readonly cutBytes: number | null;
+  readonly truncateTo: number | null;
   /** The final batch, which may exist only in the page cache. Null if the last segment is empty. */
   readonly lastBatch: BatchBytes | null;
   /** Log positions of replayed bodies with a checksum mismatch. */
@@ -85,9 +85,9 @@ export interface BatchBytes {
   readonly bytes: Buffer;
 }
 
-export type LogRecoveryOutcome = LogRecovered | { readonly kind: 'newer'; readonly version: number } | LogDamage;
+export type LogRecoveryOutcome = RecoveredLog | { readonly kind: 'newer'; readonly version: number } | LogCorruption;
 
-export interface LogDamage {
+export interface LogCorruption {
   readonly kind: 'damaged';
   readonly file: string;
   readonly offset: number;
@@ -113,8 +113,8 @@ export async function recoverLog(
 
 type OpenSegmentResult =
   /** `header` is null if it is invalid or unreadable. */
-  | { readonly kind: 'opened'; readonly source: FileWindows; readonly header: SegmentHeader | null }
-  | Exclude<LogRecoveryOutcome, LogRecovered>;
+  | { readonly kind: 'opened'; readonly source: WindowedReader; readonly header: SegmentHeader | null }
+  | Exclude<LogRecoveryOutcome, RecoveredLog>;
 
 class LogRecovery {
   readonly #deps: LogRecoveryDeps;
@@ -162,18 +162,18 @@ class LogRecovery {
     let end: LogEnd = { position: start?.position ?? 0, sequence: start?.sequence ?? 1, fileBytes: 0 };
     let truncateTo: number | null = null;
     let lastBatch: BatchBytes | null = null;
-    const buildResult = (): LogRecovered => ({
+    const buildResult = (): RecoveredLog => ({
       kind: 'recovered',
       segments: this.segments,
       end,
-      cutBytes: truncateTo,
+      truncateTo,
       lastBatch,
       corruptBodies: this.#corruptBodies,
       leftovers: this.#leftovers,
     });
     if (numbers.length === 0 && start !== null) return this.#toCorruption(first, 0, `segment ${first} is missing`);
     for (const [index, number] of numbers.entries()) {
-      const reportCorruption = (offset: number, detail: string): LogDamage =>
+      const reportCorruption = (offset: number, detail: string): LogCorruption =>
         this.#toCorruption(number, offset, detail);
       if (number !== first + index) return reportCorruption(0, `segment ${first + index} is missing`);
       const isLast = index === numbers.length - 1;
@@ -223,15 +223,15 @@ class LogRecovery {
   }
 
   /** Opens a segment and appends it to `segments`. `extent` is its position according to the checkpoint, if any. */
-  async #open(number: number, extent: SegmentPlace | null): Promise<OpenSegmentResult> {
-    const { disk, pause: retryDelay } = this.#deps;
+  async #open(number: number, extent: SegmentExtent | null): Promise<OpenSegmentResult> {
+    const { disk, retryDelay } = this.#deps;
     const { keyBits, salt } = this.#options;
     const file = await disk.open(this.#path(number), 'update');
     const segment = { number, position: extent?.position ?? 0, end: null, file };
     this.segments.push(segment);
-    const source = new FileWindows(file, await file.size(), retryDelay);
+    const source = new WindowedReader(file, await file.size(), retryDelay);
     // Read only the header. Most segments are not replayed, and a bad sector in one must not fail startup.
-    const bytes = await readTwice(() => file.read(0, SEGMENT_HEADER_BYTES), retryDelay);
+    const bytes = await readWithRetry(() => file.read(0, SEGMENT_HEADER_BYTES), retryDelay);
     const parsed = parseSegmentHeader(bytes ?? Buffer.alloc(0), salt);
     if (parsed.kind === 'newer') return parsed;
     if (parsed.kind === 'invalid') return { kind: 'opened', source, header: null };
@@ -244,7 +244,7 @@ class LogRecovery {
     return { kind: 'opened', source, header };
   }
 
-  #toCorruption(number: number, offset: number, detail: string): LogDamage {
+  #toCorruption(number: number, offset: number, detail: string): LogCorruption {
     return { kind: 'damaged', file: this.#path(number), offset, detail };
   }
 
@@ -273,7 +273,7 @@ type ReplayResult =
 
 /** Applies batches in order, stopping at the first invalid one. */
 async function replayBatches(
-  source: FileWindows,
+  source: WindowedReader,
   task: ReplayTask,
   apply: ApplyRecord,
   corruptBodies: Set<number>,
@@ -320,7 +320,7 @@ async function replayBatches(
 
 /** Returns null unless a valid header with the expected segment, position and sequence is at the cursor. */
 async function readBatchHeader(
-  source: FileWindows,
+  source: WindowedReader,
   task: ReplayTask,
   extent: BatchCursor,
 ): Promise<BatchHeader | null> {
@@ -365,7 +365,7 @@ function splitRecords(payload: Buffer, header: BatchHeader): readonly RecordSlic
 
 /** Classifies the data after the last valid batch, which ends at log position `position`. */
 async function classifyTail(
-  source: FileWindows,
+  source: WindowedReader,
   from: number,
   salt: Buffer,
   position: number,

@@ -1,7 +1,7 @@
 /**
  * Tracks the open segment files and maps log positions to them.
  *
- * Only unreferenced segments are removed (see log-upkeep.ts). Reads are reference counted, so a removed file stays open
+ * Only unreferenced segments are removed (see log-maintenance.ts). Reads are reference counted, so a removed file stays open
  * until they complete. Each segment stores its own end position, so a position in a removed segment never resolves to a
  * neighbor.
  *

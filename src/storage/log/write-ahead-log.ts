@@ -13,19 +13,19 @@
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { assert } from '../../common/domain/assert.ts';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import {
-  BATCH_BYTES_MAX,
+  MAX_LOG_BATCH_BYTES,
   BATCH_HEADER_BYTES,
   BODY_PREFIX_BYTES,
   RECORD_HEADER_BYTES,
   SEGMENT_HEADER_BYTES,
   patchBatchHeader,
   recordCrc,
-  segmentHeaderBytes,
+  encodeSegmentHeader,
   segmentName,
 } from './log-format.ts';
 import { recordType, writeLogRecord, type LogRecord } from './log-record.ts';
@@ -38,7 +38,7 @@ export interface LogDeps {
   /** Called after each batch becomes durable. */
   readonly onDurable: () => void;
   /** Retries a write until the volume has space for it. */
-  readonly untilRoom: (write: () => Promise<void>) => Promise<void>;
+  readonly retryUntilSpace: (write: () => Promise<void>) => Promise<void>;
   /** Rejects if another process has taken over the data directory. */
   readonly confirmOwner: () => Promise<void>;
   /** Called once, when a write or fsync fails. */
@@ -66,7 +66,7 @@ export interface LogEnd extends LogBoundary {
   readonly fileBytes: number;
 }
 
-export interface Appended {
+export interface AppendResult {
   readonly recordAt: number;
   readonly recordBytes: number;
   /** 0 if the record has no body. */
@@ -82,7 +82,7 @@ interface Batch {
   readonly keys: Set<ObjectKey>;
   changesAll: boolean;
   /** Whether a caller is waiting for the batch to become durable. */
-  isWanted: boolean;
+  isCommitRequested: boolean;
   readonly done: Promise<void>;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
@@ -164,7 +164,7 @@ export class WriteAheadLog {
   }
 
   /** Returns whether the position is, or will be, on disk. False once its segment has been removed. */
-  holds(position: number): boolean {
+  contains(position: number): boolean {
     return position >= this.#durablePosition || this.#segments.find(position) !== null;
   }
 
@@ -174,7 +174,7 @@ export class WriteAheadLog {
    * @throws RangeError if the record cannot be encoded.
    * @throws DHT_ERR_OVERLOADED if the record has a body and the batch is full.
    */
-  append(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): Appended {
+  append(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): AppendResult {
     const batch = this.#openBatch;
     const { writer } = batch;
     const start = writer.length;
@@ -188,7 +188,7 @@ export class WriteAheadLog {
       writer.patchU32(start + 6, recordBytes - RECORD_HEADER_BYTES);
       writer.patchU32(start, recordCrc(writer.view(start)));
       if (body !== null) writeBody(writer, body);
-      if (body !== null && writer.length > BATCH_BYTES_MAX)
+      if (body !== null && writer.length > MAX_LOG_BATCH_BYTES)
         throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies are queued for the disk');
       batch.count++;
       if (changes === 'all') batch.changesAll = true;
@@ -202,7 +202,7 @@ export class WriteAheadLog {
   }
 
   /** Returns the bytes of the last appended record, which must have no body. Valid until the next append. */
-  justAppended({ recordAt }: Appended): Buffer {
+  viewLastRecord({ recordAt }: AppendResult): Buffer {
     return this.#openBatch.writer.view(recordAt - this.#openBatch.position);
   }
 
@@ -210,7 +210,7 @@ export class WriteAheadLog {
   commit(): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     if (this.#openBatch.count > 0) {
-      this.#openBatch.isWanted = true;
+      this.#openBatch.isCommitRequested = true;
       this.#flushing ??= this.#flush();
       return this.#openBatch.done;
     }
@@ -253,12 +253,12 @@ export class WriteAheadLog {
   }
 
   async #flush(): Promise<void> {
-    while (this.#openBatch.isWanted) {
+    while (this.#openBatch.isCommitRequested) {
       // Yield so that the remaining changes of this tick join the batch.
       await Promise.resolve();
       const batch = this.#seal();
       try {
-        await this.#deps.untilRoom(() => this.#writeDurably(batch));
+        await this.#deps.retryUntilSpace(() => this.#writeDurably(batch));
       } catch (error) {
         this.#fail(error, batch);
         return;
@@ -338,7 +338,7 @@ export class WriteAheadLog {
     const path = `${directory}/${segmentName(number)}`;
     const file = await this.#deps.disk.open(path, 'create');
     try {
-      await file.write(0, [segmentHeaderBytes({ number, keyBits, position, sequence, nodeId }, salt)]);
+      await file.write(0, [encodeSegmentHeader({ number, keyBits, position, sequence, nodeId }, salt)]);
       await file.sync();
       await this.#deps.disk.syncDirectory(directory);
     } catch (error) {
@@ -379,7 +379,7 @@ function createBatch(writer: BinaryWriter, position: number, sequence: number): 
     count: 0,
     keys: new Set(),
     changesAll: false,
-    isWanted: false,
+    isCommitRequested: false,
     done: promise,
     resolve: () => {
       resolve(undefined);
@@ -397,7 +397,7 @@ function writeBody(writer: BinaryWriter, body: Buffer): void {
 }
 
 /** Verifies a body read from the log and returns its data, or null if it is corrupt. */
-export function checkBody(stored: Buffer, size: number): Buffer | null {
+export function verifyInlineBody(stored: Buffer, size: number): Buffer | null {
   if (stored.length !== BODY_PREFIX_BYTES + size || stored.readUInt32BE(4) !== size) return null;
   return crc32(stored.subarray(4)) === stored.readUInt32BE(0) ? stored.subarray(BODY_PREFIX_BYTES) : null;
 }

@@ -11,14 +11,14 @@
  * Source: protocol#identities, protocol#log-recovery.
  */
 import { crc32 } from 'node:zlib';
-import { isIdText, type NodeId } from '../../common/domain/ids.ts';
+import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { openIfThere } from '../bodies/body-disk.ts';
+import { openIfExists } from '../bodies/disk-errors.ts';
 
 /** Format version of the data directory. Version 2 adds promise ceiling records to the log. */
 export const IDENTITY_FORMAT_VERSION = 2;
 /** Name of the log directory of an identity that has never been renewed. */
-export const FIRST_LOG_NAME = 'log';
+export const INITIAL_LOG_NAME = 'log';
 const FILE_NAME = 'node.json';
 const TEMP_FILE_NAME = 'node.json.tmp';
 /** One file system block, enough for any identity except a renewed one in a very large cluster. */
@@ -50,12 +50,12 @@ export type IdentityOutcome =
   | { readonly kind: 'damaged'; readonly file: string; readonly detail: string };
 
 /** Returns whether the directory exists and contains an identity file. */
-export async function isOwnDirectory(disk: Disk, directory: string): Promise<boolean> {
+export async function hasIdentityFile(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).includes(FILE_NAME);
 }
 
 export async function readIdentity(disk: Disk, directory: string): Promise<IdentityOutcome> {
-  if (!(await isOwnDirectory(disk, directory))) return { kind: 'missing' };
+  if (!(await hasIdentityFile(disk, directory))) return { kind: 'missing' };
   const path = `${directory}/${FILE_NAME}`;
   const file = await disk.open(path, 'read');
   try {
@@ -68,7 +68,7 @@ export async function readIdentity(disk: Disk, directory: string): Promise<Ident
 
 export async function writeIdentity(disk: Disk, directory: string, identity: Identity): Promise<void> {
   const tempPath = `${directory}/${TEMP_FILE_NAME}`;
-  await overwrite(disk, tempPath, Buffer.from(identityText(identity)));
+  await overwrite(disk, tempPath, Buffer.from(formatIdentity(identity)));
   await disk.rename(tempPath, `${directory}/${FILE_NAME}`);
   await disk.syncDirectory(directory);
   await preallocateTempFile(disk, directory).catch(() => undefined);
@@ -81,7 +81,7 @@ async function preallocateTempFile(disk: Disk, directory: string): Promise<void>
 }
 
 async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void> {
-  const file = (await openIfThere(disk, path, 'update')) ?? (await disk.open(path, 'create'));
+  const file = (await openIfExists(disk, path, 'update')) ?? (await disk.open(path, 'create'));
   try {
     await file.write(0, [bytes]);
     await file.truncate(bytes.length);
@@ -91,7 +91,7 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
   }
 }
 
-export function identityText(identity: Identity): string {
+export function formatIdentity(identity: Identity): string {
   const { name, keyBits, nodeId, boot, logSalt, logName, hasLog, rejoin } = identity;
   const line = JSON.stringify({
     format: IDENTITY_FORMAT_VERSION,
@@ -101,7 +101,7 @@ export function identityText(identity: Identity): string {
     boot,
     logSalt,
     ...(hasLog && { hasLog }),
-    ...(logName === FIRST_LOG_NAME ? {} : { logName, rejoin }),
+    ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin }),
   });
   return `${line}\ncrc32 ${checksum(line)}\n`;
 }
@@ -127,7 +127,7 @@ function parseIdentity(text: string): IdentityOutcome {
     nodeId,
     boot,
     logSalt,
-    logName = FIRST_LOG_NAME,
+    logName = INITIAL_LOG_NAME,
     hasLog = false,
     rejoin = [],
   } = value as Record<string, unknown>;
@@ -138,7 +138,7 @@ function parseIdentity(text: string): IdentityOutcome {
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||
     typeof nodeId !== 'string' ||
-    !isIdText(nodeId) ||
+    !isValidId(nodeId) ||
     typeof boot !== 'number' ||
     !Number.isSafeInteger(boot) ||
     typeof logSalt !== 'string' ||

@@ -15,13 +15,13 @@
  *
  * Source: protocol#overload, I25.
  */
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
-  fullest,
+  maxSpaceLevel,
   isAtLeast,
-  spaceLevel,
-  takesCopies,
+  computeSpaceLevel,
+  acceptsRepairs,
   type SpaceLevel,
   type VolumeResource,
 } from '../../common/domain/space-level.ts';
@@ -29,8 +29,14 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { fullDisk, isFull, isShortage, openIfThere, removeIfThere } from '../bodies/body-disk.ts';
-import { isOwnDirectory } from './identity-file.ts';
+import {
+  toDiskFullError,
+  isOutOfSpace,
+  isResourceExhausted,
+  openIfExists,
+  removeIfExists,
+} from '../bodies/disk-errors.ts';
+import { hasIdentityFile } from './identity-file.ts';
 import type { ObjectSource } from '../register-store.ts';
 
 export interface SpaceGuardDeps {
@@ -48,7 +54,7 @@ export interface SpaceTuning {
   /** Ballast size, capped at 1/64 of the volume. 0 disables the ballast. */
   readonly ballastBytes: number;
   /** Size of each ballast write, and the delay between writes. */
-  readonly ballastPieceBytes: number;
+  readonly ballastChunkBytes: number;
   readonly ballastPauseMs: number;
   /** Delay before the full ballast is written, after startup or after it was deleted. */
   readonly ballastDelayMs: number;
@@ -67,7 +73,7 @@ export interface SpaceView extends DiskSpace {
   /** The resource that determines the level. */
   readonly scarce: VolumeResource;
   /** Reason for the last write recently rejected for lack of space, or null if there was none. */
-  readonly refusal: string | null;
+  readonly lastRejection: string | null;
   /** Whether the log is blocked on disk space, in which case nothing can be stored. */
   readonly isStalled: boolean;
   /** Bytes reserved so that deletes can be logged. */
@@ -82,7 +88,7 @@ const PAGE_BYTES = 4096;
 const REJECTION_VISIBLE_MS = 600_000;
 
 /** Describes how much of the volume's scarcest resource is free. */
-export function scarcityText({
+export function formatFreeSpace({
   scarce,
   totalBytes,
   freeBytes,
@@ -118,14 +124,14 @@ export class SpaceGuard {
   /** Takes the first sample and starts monitoring. Disk errors propagate. */
   static async open(deps: SpaceGuardDeps, options: SpaceGuardOptions): Promise<SpaceGuard> {
     const guard = new SpaceGuard(deps, options);
-    const existing = await openIfThere(deps.disk, guard.#path, 'read');
+    const existing = await openIfExists(deps.disk, guard.#path, 'read');
     if (existing !== null) {
       guard.#ballastBytes = await existing.size();
       await existing.close();
     }
     await guard.#sample();
     guard.#scheduleSample();
-    guard.#startBallastWrite(options.ballastPieceBytes);
+    guard.#startBallastWrite(options.ballastChunkBytes);
     guard.#schedule(options.ballastDelayMs, () => {
       guard.#startBallastWrite();
     });
@@ -138,7 +144,7 @@ export class SpaceGuard {
   }
 
   get level(): SpaceLevel {
-    return this.#isLogOutOfSpace ? 'read-only' : fullest([this.#levels.bytes, this.#levels.inodes]);
+    return this.#isLogOutOfSpace ? 'read-only' : maxSpaceLevel([this.#levels.bytes, this.#levels.inodes]);
   }
 
   /** Whether the log is blocked on disk space. */
@@ -155,22 +161,22 @@ export class SpaceGuard {
       ...this.#space,
       level: this.level,
       scarce: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
-      refusal: isRecent ? rejection.detail : null,
+      lastRejection: isRecent ? rejection.detail : null,
       isStalled: this.isStalled,
       ballastBytes: this.#ballastBytes,
     };
   }
 
   /** Returns DHT_ERR_DISK_FULL if bodies from `source` must be rejected, otherwise null. */
-  noRoom(source: ObjectSource): DhtError | null {
-    const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : takesCopies(this.level);
+  checkCapacity(source: ObjectSource): DhtError | null {
+    const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
     return isAllowed
       ? null
-      : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${scarcityText(this.view())}`);
+      : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
   }
 
   /** Records that a write was rejected for lack of space. */
-  refused(detail: string): void {
+  recordRejection(detail: string): void {
     const isRepeat = this.#lastRejection?.detail === detail;
     this.#lastRejection = { detail, at: this.#deps.clock.monotonicNow() };
     if (!isRepeat)
@@ -181,7 +187,7 @@ export class SpaceGuard {
    * Retries a log write while disk space or file descriptors are exhausted. Rejects on any other error, or when the
    * store closes.
    */
-  async untilRoom(write: () => Promise<void>): Promise<void> {
+  async retryUntilSpace(write: () => Promise<void>): Promise<void> {
     let isWaiting = false;
     let hasLoggedExhaustion = false;
     try {
@@ -190,7 +196,7 @@ export class SpaceGuard {
           await write();
           return;
         } catch (error) {
-          if (isShortage(error) && !this.#isClosed) {
+          if (isResourceExhausted(error) && !this.#isClosed) {
             if (!hasLoggedExhaustion)
               this.#deps.log.error('Log writes are blocked: out of file descriptors or memory', {
                 detail: String(error),
@@ -199,8 +205,8 @@ export class SpaceGuard {
             await this.#sleep(this.#options.retryMs);
             continue;
           }
-          if (!isFull(error) || (this.#isClosed && this.#ballastBytes === 0)) throw error;
-          this.refused(fullDisk(error).message);
+          if (!isOutOfSpace(error) || (this.#isClosed && this.#ballastBytes === 0)) throw error;
+          this.recordRejection(toDiskFullError(error).message);
         }
         this.#isLogOutOfSpace = true;
         if (this.#ballastBytes > 0) {
@@ -242,7 +248,7 @@ export class SpaceGuard {
   async #dropBallast(): Promise<void> {
     await this.#ballastWrite;
     this.#ballastBytes = 0;
-    await removeIfThere(this.#deps.disk, this.#path).catch((error: unknown) => {
+    await removeIfExists(this.#deps.disk, this.#path).catch((error: unknown) => {
       this.#deps.log.warn('Failed to remove the ballast file', { error: String(error) });
     });
     this.#schedule(this.#options.ballastDelayMs, () => {
@@ -265,7 +271,7 @@ export class SpaceGuard {
   async #sample(): Promise<void> {
     const { disk, log, onFailure } = this.#deps;
     const { directory } = this.#options;
-    if (!(await isOwnDirectory(disk, directory))) {
+    if (!(await hasIdentityFile(disk, directory))) {
       // Further writes would go to unreachable files.
       onFailure(new Error('the data directory was deleted or its volume was unmounted'));
       return;
@@ -275,19 +281,19 @@ export class SpaceGuard {
     const previousLevel = this.level;
     const missingBallastBytes = Math.max(0, this.#getBallastTarget() - this.#ballastBytes);
     this.#levels = {
-      bytes: spaceLevel(
+      bytes: computeSpaceLevel(
         'bytes',
         { total: space.totalBytes, free: Math.max(0, space.freeBytes - missingBallastBytes) },
         this.#levels.bytes,
       ),
-      inodes: spaceLevel('inodes', { total: space.totalInodes, free: space.freeInodes }, this.#levels.inodes),
+      inodes: computeSpaceLevel('inodes', { total: space.totalInodes, free: space.freeInodes }, this.#levels.inodes),
     };
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
-    if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${scarcityText(this.view())}`, fields);
-    else if (level === 'low') log.warn(`The volume is low on space: ${scarcityText(this.view())}`, fields);
+    if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
+    else if (level === 'low') log.warn(`The volume is low on space: ${formatFreeSpace(this.view())}`, fields);
     else log.info('The volume has enough free space again', fields);
   }
 
@@ -306,7 +312,7 @@ export class SpaceGuard {
     }
     this.#ballastWrite = this.#writeBallast(targetBytes)
       .catch((error: unknown) => {
-        if (!isFull(error)) this.#deps.log.warn('Failed to write the ballast file', { error: String(error) });
+        if (!isOutOfSpace(error)) this.#deps.log.warn('Failed to write the ballast file', { error: String(error) });
         this.#schedule(this.#options.ballastDelayMs, () => {
           this.#startBallastWrite();
         });
@@ -319,8 +325,8 @@ export class SpaceGuard {
   /** Extends the ballast file to `targetBytes`, resuming from its current size. */
   async #writeBallast(targetBytes: number): Promise<void> {
     const { disk } = this.#deps;
-    const { ballastPieceBytes: ballastChunkBytes, ballastPauseMs } = this.#options;
-    const file: DiskFile = (await openIfThere(disk, this.#path, 'update')) ?? (await disk.open(this.#path, 'create'));
+    const { ballastChunkBytes, ballastPauseMs } = this.#options;
+    const file: DiskFile = (await openIfExists(disk, this.#path, 'update')) ?? (await disk.open(this.#path, 'create'));
     const random = Buffer.from(
       this.#deps.random.hex(Math.min(ballastChunkBytes, targetBytes - this.#ballastBytes)),
       'hex',

@@ -13,18 +13,18 @@
  * Source: protocol#identities, protocol#log-recovery.
  */
 import { hash } from 'node:crypto';
-import { DhtError } from '../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { isFull, removeIfThere } from '../bodies/body-disk.ts';
-import { FIRST_LOG_NAME, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
+import { isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
+import { INITIAL_LOG_NAME, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
 import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { parseSegmentName, SALT_BYTES } from '../log/log-format.ts';
 import { BALLAST_NAME, ballastPath } from './space-guard.ts';
-import { recoverStore, type StoreRecovered } from '../store-recovery.ts';
+import { recoverStore, type RecoveredStore } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
 
 export interface StoreDirectoryDeps {
@@ -50,12 +50,12 @@ export interface StoreDirectoryOptions {
 export interface StoreDirectory {
   readonly identity: Identity;
   readonly logDirectory: string;
-  readonly recovered: StoreRecovered;
+  readonly recovered: RecoveredStore;
   readonly lock: DiskLock;
 }
 
 /** The reason that a directory cannot be opened. */
-export type OpenRefusal =
+export type OpenFailure =
   /** The directory belongs to a node with this different name or M (`keyBits`). */
   | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
   | { readonly kind: 'newer'; readonly version: number }
@@ -69,7 +69,7 @@ export type OpenRefusal =
       readonly rejoin: readonly string[];
     };
 
-export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenRefusal;
+export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenFailure;
 
 /** Opens the directory and, on success, keeps it locked. Only disk errors reject. */
 export async function openStoreDirectory(
@@ -106,7 +106,7 @@ async function openLocked(
   if (stored.kind === 'identity' && (stored.identity.name !== name || stored.identity.keyBits !== keyBits)) {
     return { kind: 'foreign', name: stored.identity.name, keyBits: stored.identity.keyBits };
   }
-  if (stored.kind === 'missing' && (await disk.list(`${directory}/${FIRST_LOG_NAME}`)).some(isLogFile)) {
+  if (stored.kind === 'missing' && (await disk.list(`${directory}/${INITIAL_LOG_NAME}`)).some(isLogFile)) {
     return {
       kind: 'damaged',
       file: `${directory}/node.json`,
@@ -125,7 +125,7 @@ async function openLocked(
           nodeId: (options.keepsIdWithoutDisk ? hash('md5', name) : random.hex(16)) as NodeId,
           boot: 0,
           logSalt: random.hex(SALT_BYTES),
-          logName: FIRST_LOG_NAME,
+          logName: INITIAL_LOG_NAME,
           hasLog: false,
           rejoin: [],
         };
@@ -183,7 +183,7 @@ async function writeReclaimingBallast(
     try {
       return await write();
     } catch (error) {
-      if (!isFull(error)) throw error;
+      if (!isOutOfSpace(error)) throw error;
     }
     const isReleased =
       owner === directory ? await removeBallast(disk, directory) : await removeUnusedBallast(disk, owner);
@@ -216,10 +216,10 @@ async function removeUnusedBallast(disk: Disk, directory: string): Promise<boole
 async function repairTail(
   { disk, log }: StoreDirectoryDeps,
   logDirectory: string,
-  recovered: StoreRecovered,
+  recovered: RecoveredStore,
 ): Promise<void> {
-  const { segments, cutBytes: truncateTo, lastBatch, leftovers } = recovered;
-  for (const path of leftovers) await removeIfThere(disk, path);
+  const { segments, truncateTo, lastBatch, leftovers } = recovered;
+  for (const path of leftovers) await removeIfExists(disk, path);
   const last = segments.last();
   if (last !== null && truncateTo !== null) {
     log.warn('Truncating a torn write at the end of the log', { segment: last.number, bytes: truncateTo });

@@ -5,7 +5,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { BASE, manifests, readText, ROOT, values, type Manifest } from './chart-files.ts';
+import { BASE, parseManifests, readText, ROOT, readValues, type Manifest } from './chart-files.ts';
 
 const CHAOS_DIRECTORY = path.join(ROOT, 'k8s/chaos');
 /** Name of the field that embeds each experiment kind in a Schedule or Workflow. */
@@ -54,8 +54,8 @@ interface PodTemplate {
 const files = readdirSync(CHAOS_DIRECTORY).filter((name) => name.endsWith('.yaml'));
 const resources = files
   .filter((name) => name !== 'kustomization.yaml')
-  .flatMap((name) => manifests(readText(path.join(CHAOS_DIRECTORY, name))));
-const statefulSet = manifests(readText(BASE)).find(({ kind }) => kind === 'StatefulSet') as Manifest & {
+  .flatMap((name) => parseManifests(readText(path.join(CHAOS_DIRECTORY, name))));
+const statefulSet = parseManifests(readText(BASE)).find(({ kind }) => kind === 'StatefulSet') as Manifest & {
   readonly spec: { readonly template: PodTemplate };
 };
 const { metadata: pod, spec } = statefulSet.spec.template;
@@ -133,14 +133,14 @@ describe('Chaos Mesh experiments', () => {
     const children = workflow.spec.templates.flatMap((template) => template.children ?? []);
     expect(names).toContain(workflow.spec.entry);
     expect(new Set([workflow.spec.entry, ...children])).toEqual(new Set(names));
-    const outAfter = (values('values.yaml') as { readonly membership: { readonly outAfterSeconds: number } }).membership
-      .outAfterSeconds;
+    const outAfter = (readValues('values.yaml') as { readonly membership: { readonly outAfterSeconds: number } })
+      .membership.outAfterSeconds;
     for (const template of workflow.spec.templates.filter(({ templateType }) => templateType in FIELDS))
       expect(parseSeconds(template.deadline)).toBeLessThan(outAfter / 2);
   });
 
   test('the kustomization applies only the workflow', () => {
-    const [kustomization] = manifests(readText(path.join(CHAOS_DIRECTORY, 'kustomization.yaml')));
+    const [kustomization] = parseManifests(readText(path.join(CHAOS_DIRECTORY, 'kustomization.yaml')));
     expect(kustomization?.['resources']).toEqual(['workflow.yaml']);
     expect(kustomization?.['namespace']).toBe(statefulSet.metadata.namespace);
   });

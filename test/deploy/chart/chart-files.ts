@@ -27,16 +27,16 @@ export function readText(file: string): string {
   return readFileSync(file, 'utf8');
 }
 
-export function values(file: string): unknown {
+export function readValues(file: string): unknown {
   return parse(readText(path.join(CHART, file)));
 }
 
 /** Returns the chart-relative paths of the values files in `ci/`. */
-export function ciValues(): readonly string[] {
+export function listCiValuesFiles(): readonly string[] {
   return readdirSync(path.join(CHART, 'ci')).map((name) => `ci/${name}`);
 }
 
-export function manifests(text: string): readonly Manifest[] {
+export function parseManifests(text: string): readonly Manifest[] {
   return parseAllDocuments(text)
     .map((document) => {
       if (document.errors.length > 0) throw document.errors[0] ?? new Error('Invalid YAML');
@@ -51,11 +51,11 @@ export const HELM: string | null =
     (name) => spawnSync(name, ['version', '--short']).status === 0,
   ) ?? null;
 
-export type Rendered =
+export type RenderResult =
   { readonly kind: 'rendered'; readonly text: string } | { readonly kind: 'failed'; readonly message: string };
 
 /** Runs `helm template` for the given release and namespace. */
-export function render(release: string, namespace: string, args: readonly string[]): Rendered {
+export function render(release: string, namespace: string, args: readonly string[]): RenderResult {
   // Helm builds without version information default to Kubernetes 1.20.
   const { status, stdout, stderr } = spawnSync(
     HELM ?? 'helm',

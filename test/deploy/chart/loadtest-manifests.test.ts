@@ -3,8 +3,8 @@ import { expect, test } from '@jest/globals';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { BASE, manifests, readText, ROOT, type Manifest } from './chart-files.ts';
-import { typeErrors } from './manifest-types.ts';
+import { BASE, parseManifests, readText, ROOT, type Manifest } from './chart-files.ts';
+import { validateManifest } from './manifest-types.ts';
 
 const LOADTEST = path.join(ROOT, 'loadtest');
 const MAX_CONFIG_MAP_BYTES = 2 ** 20;
@@ -61,7 +61,7 @@ interface Kustomization {
 }
 
 const kustomization = parse(readText(path.join(LOADTEST, 'kustomization.yaml'))) as Kustomization;
-const [testRun] = kustomization.resources.flatMap((file) => manifests(readText(path.join(LOADTEST, file)))) as [
+const [testRun] = kustomization.resources.flatMap((file) => parseManifests(readText(path.join(LOADTEST, file)))) as [
   TestRun,
 ];
 
@@ -101,8 +101,9 @@ test('the ConfigMaps contain exactly the scripts and profiles and fit the size l
 test('the TestRun has only valid k6-operator and Kubernetes fields', () => {
   expect(testRun.apiVersion).toBe('k6.io/v1alpha1');
   expect(Object.keys(testRun.spec).filter((field) => !SPEC_FIELDS.includes(field))).toEqual([]);
-  for (const pod of [testRun.spec.runner, testRun.spec.starter]) expect(typeErrors(toPodManifest(pod))).toEqual([]);
-  expect(typeErrors(toPodManifest({ ...testRun.spec.runner, volumeMount: [] }))).toEqual([
+  for (const pod of [testRun.spec.runner, testRun.spec.starter])
+    expect(validateManifest(toPodManifest(pod))).toEqual([]);
+  expect(validateManifest(toPodManifest({ ...testRun.spec.runner, volumeMount: [] }))).toEqual([
     'Pod.spec.volumeMount: unknown field',
   ]);
 });
@@ -129,7 +130,7 @@ test('sets only variables that the scripts read, and targets the k8s/base Servic
   );
   const env = new Map((testRun.spec.runner.env ?? []).map(({ name, value }) => [name, value]));
   expect([...env.keys()].filter((name) => !scriptVariables.has(name))).toEqual([]);
-  const resources = manifests(readText(BASE));
+  const resources = parseManifests(readText(BASE));
   const services = resources.filter(({ kind }) => kind === 'Service').map(({ metadata }) => metadata.name);
   const secrets = (testRun.spec.runner.env ?? []).flatMap(({ valueFrom }) => valueFrom?.secretKeyRef.name ?? []);
   expect(secrets).toEqual(resources.filter(({ kind }) => kind === 'Secret').map(({ metadata }) => metadata.name));

@@ -26,7 +26,7 @@ const SCALARS: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Returns one message per error. Kinds without a model, such as custom resources, are not checked. */
-export function typeErrors(manifest: Manifest): readonly string[] {
+export function validateManifest(manifest: Manifest): readonly string[] {
   const version = manifest.apiVersion.split('/').at(-1) ?? '';
   const model = MODELS[`${version[0]?.toUpperCase() ?? ''}${version.slice(1)}${manifest.kind}`];
   return model === undefined ? [] : validateObject(manifest, model, manifest.kind);

@@ -5,10 +5,10 @@
 import { describe, expect, test } from '@jest/globals';
 import path from 'node:path';
 import { readdirSync } from 'node:fs';
-import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/app/config/settings-catalogue.ts';
+import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/app/config/settings.ts';
 import { parseSettings } from '../../../src/app/config/parse-settings.ts';
-import { BASE, ROOT, manifests, readText, values, type Manifest } from './chart-files.ts';
-import { typeErrors } from './manifest-types.ts';
+import { BASE, ROOT, parseManifests, readText, readValues, type Manifest } from './chart-files.ts';
+import { validateManifest } from './manifest-types.ts';
 
 interface Env {
   readonly name: string;
@@ -69,7 +69,7 @@ interface Role extends Manifest {
   }[];
 }
 
-const baseManifests = manifests(readText(BASE));
+const baseManifests = parseManifests(readText(BASE));
 const getManifest = <T extends Manifest>(kind: string, name: string): T => {
   const match = baseManifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
   if (match === undefined) throw new Error(`${kind} ${name} not found`);
@@ -85,23 +85,23 @@ const isSubset = (part: Readonly<Record<string, string>>, whole: Readonly<Record
 
 test('all manifests match the Kubernetes schema', () => {
   expect(baseManifests.length).toBeGreaterThan(6);
-  for (const manifest of baseManifests) expect(typeErrors(manifest)).toEqual([]);
+  for (const manifest of baseManifests) expect(validateManifest(manifest)).toEqual([]);
 });
 
 test('schema validation detects injected errors', () => {
   const invalid = { ...statefulSet, spec: { ...statefulSet.spec, replicas: 'three', podManagmentPolicy: 'Parallel' } };
-  expect(typeErrors(invalid)).toEqual([
+  expect(validateManifest(invalid)).toEqual([
     'StatefulSet.spec.replicas: expected number, got "three"',
     'StatefulSet.spec.podManagmentPolicy: unknown field',
   ]);
-  expect(typeErrors({ ...headless, spec: { ...headless.spec, ports: [{ port: 80, targetport: 'x' }] } })).toEqual([
-    'Service.spec.ports[0].targetport: unknown field',
-  ]);
+  expect(validateManifest({ ...headless, spec: { ...headless.spec, ports: [{ port: 80, targetport: 'x' }] } })).toEqual(
+    ['Service.spec.ports[0].targetport: unknown field'],
+  );
 });
 
 test('the production NetworkPolicy matches the Kubernetes schema', () => {
-  const overlay = manifests(readText(path.join(ROOT, 'k8s/overlays/production/networkpolicy.yaml')));
-  for (const manifest of overlay) expect(typeErrors(manifest)).toEqual([]);
+  const overlay = parseManifests(readText(path.join(ROOT, 'k8s/overlays/production/networkpolicy.yaml')));
+  for (const manifest of overlay) expect(validateManifest(manifest)).toEqual([]);
 });
 
 describe('cross-references', () => {
@@ -252,7 +252,7 @@ test('all Dockerfile stages pin the same base image digest', () => {
 });
 
 test('the chart defaults to the local image tag used in the documentation', () => {
-  const { version, appVersion } = values('Chart.yaml') as { readonly version: string; readonly appVersion: string };
+  const { version, appVersion } = readValues('Chart.yaml') as { readonly version: string; readonly appVersion: string };
   const packageJson = JSON.parse(readText(path.join(ROOT, 'package.json'))) as { readonly version: string };
   expect([version, appVersion]).toEqual([packageJson.version, packageJson.version]);
   expect([container.image, container.imagePullPolicy]).toEqual([`dht:${appVersion}`, 'IfNotPresent']);

@@ -3,8 +3,17 @@ import { describe, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { CHART, HELM, ROOT, ciValues, manifests, readText, render, type Manifest } from './chart-files.ts';
-import { typeErrors } from './manifest-types.ts';
+import {
+  CHART,
+  HELM,
+  ROOT,
+  listCiValuesFiles,
+  parseManifests,
+  readText,
+  render,
+  type Manifest,
+} from './chart-files.ts';
+import { validateManifest } from './manifest-types.ts';
 import { RENDERS } from '../../../scripts/generate/k8s-base.ts';
 
 const withHelm = HELM === null ? describe.skip : describe;
@@ -31,15 +40,15 @@ withHelm('rendering', () => {
     expect(renderOrThrow([])).toBe(renderOrThrow([]));
   });
 
-  test.each(ciValues())('with %s matches the Kubernetes schema', (file) => {
-    const resources = manifests(renderOrThrow(['--values', path.join(CHART, file)]));
+  test.each(listCiValuesFiles())('with %s matches the Kubernetes schema', (file) => {
+    const resources = parseManifests(renderOrThrow(['--values', path.join(CHART, file)]));
     expect(resources.length).toBeGreaterThan(3);
-    for (const manifest of resources) expect(typeErrors(manifest)).toEqual([]);
+    for (const manifest of resources) expect(validateManifest(manifest)).toEqual([]);
   });
 
-  test.each(ciValues())('with %s every Secret survives an uninstall and has no data to overwrite', (file) => {
+  test.each(listCiValuesFiles())('with %s every Secret survives an uninstall and has no data to overwrite', (file) => {
     const override = ['--set', 'commonAnnotations.helm\\.sh/resource-policy=delete,cluster.existingSecret='];
-    const resources = manifests(
+    const resources = parseManifests(
       renderOrThrow(['--values', path.join(CHART, file), ...override, '--set', 'kubernetes.enabled=true']),
     );
     const secrets = resources.filter(({ kind }) => kind === 'Secret');
@@ -49,19 +58,21 @@ withHelm('rendering', () => {
 
   test('two releases in one namespace share no name and no selector', () => {
     const names = (release: string): readonly string[] =>
-      manifests(renderOrThrow([], release)).map(({ kind, metadata }) => `${kind} ${metadata.name}`);
+      parseManifests(renderOrThrow([], release)).map(({ kind, metadata }) => `${kind} ${metadata.name}`);
     const firstNames = names('one');
     expect(names('two').filter((name) => firstNames.includes(name))).toEqual([]);
     expect(renderOrThrow([], 'one')).toContain('app.kubernetes.io/instance: one');
   });
 
   test("truncates long release names to fit the controller's suffix", () => {
-    const set = manifests(renderOrThrow([], 'r'.repeat(53))).find(({ kind }) => kind === 'StatefulSet');
+    const set = parseManifests(renderOrThrow([], 'r'.repeat(53))).find(({ kind }) => kind === 'StatefulSet');
     expect(set?.metadata.name.length).toBeLessThanOrEqual(52);
   });
 
   test('omits replicas when replicaCount is null', () => {
-    const set = manifests(renderOrThrow(['--set', 'replicaCount=null'])).find(({ kind }) => kind === 'StatefulSet');
+    const set = parseManifests(renderOrThrow(['--set', 'replicaCount=null'])).find(
+      ({ kind }) => kind === 'StatefulSet',
+    );
     expect(set?.['spec']).not.toHaveProperty('replicas');
   });
 
@@ -78,13 +89,13 @@ withHelm('rendering', () => {
 
   test('omits the PodDisruptionBudget for a single node, where it would block drains', () => {
     expect(
-      manifests(renderOrThrow(['--set', 'replicaCount=1'])).some(({ kind }) => kind === 'PodDisruptionBudget'),
+      parseManifests(renderOrThrow(['--set', 'replicaCount=1'])).some(({ kind }) => kind === 'PodDisruptionBudget'),
     ).toBe(false);
   });
 
   test('installs dashboards unmodified, labeled for the Grafana sidecar', () => {
     const directory = path.join(CHART, 'files/dashboards');
-    const installed = manifests(
+    const installed = parseManifests(
       renderOrThrow(
         [
           '--set',
@@ -115,7 +126,7 @@ withHelm('rendering', () => {
   });
 
   test('the canary uses the client Service, a restricted security context and its own scrape job', () => {
-    const resources = manifests(
+    const resources = parseManifests(
       renderOrThrow(['--set', 'canary.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true'], 'one'),
     ).filter(({ metadata }) => metadata.name === 'one-dht-canary');
     expect(resources.map(({ kind }) => kind).sort()).toEqual(['Deployment', 'NetworkPolicy', 'PodMonitor']);
@@ -143,7 +154,7 @@ withHelm('rendering', () => {
   ])(
     'the canary and test pods receive tokens only as mounted files: %s',
     (_title, overrides, canarySecret, testSecret) => {
-      const resources = manifests(
+      const resources = parseManifests(
         renderOrThrow(['canary.enabled=true', ...overrides].flatMap((set) => ['--set', set])),
       );
       const clients = resources.filter(
@@ -166,7 +177,7 @@ withHelm('rendering', () => {
   );
 
   test('the HTTPS test pod mounts the certificate but not the private key', () => {
-    const pod = manifests(renderOrThrow(['--set', 'gateway.tls.existingSecret=own'])).find(
+    const pod = parseManifests(renderOrThrow(['--set', 'gateway.tls.existingSecret=own'])).find(
       ({ metadata }) => metadata.name === 'dht-test-object',
     );
     const text = JSON.stringify(pod);
@@ -228,11 +239,11 @@ const HAS_KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
       encoding: 'utf8',
     });
     if (status !== 0) throw new Error(stderr);
-    return manifests(stdout);
+    return parseManifests(stdout);
   };
 
   test.each(['development', 'production'])('%s matches the Kubernetes schema', (name) => {
-    for (const manifest of overlay(name)) expect(typeErrors(manifest)).toEqual([]);
+    for (const manifest of overlay(name)) expect(validateManifest(manifest)).toEqual([]);
   });
 
   test('development has one node without a volume and without a disruption budget', () => {

@@ -1,18 +1,18 @@
 import { describe, expect, test } from '@jest/globals';
 import { Ajv, type ValidateFunction } from 'ajv';
 import path from 'node:path';
-import { CHART, ciValues, readText, values } from './chart-files.ts';
+import { CHART, listCiValuesFiles, readText, readValues } from './chart-files.ts';
 import { documentedValues, withTable } from '../../../scripts/generate/chart-readme.ts';
 
 const schema = JSON.parse(readText(path.join(CHART, 'values.schema.json'))) as object;
 const validate: ValidateFunction = new Ajv({ allErrors: true, strict: true, allowUnionTypes: true }).compile(schema);
-const defaults = values('values.yaml') as Record<string, unknown>;
+const defaults = readValues('values.yaml') as Record<string, unknown>;
 
 test('the defaults and all values files in ci/ are valid', () => {
   expect(validate(defaults)).toBe(true);
-  expect(ciValues().length).toBeGreaterThan(2);
-  for (const file of ciValues()) {
-    validate(values(file));
+  expect(listCiValuesFiles().length).toBeGreaterThan(2);
+  for (const file of listCiValuesFiles()) {
+    validate(readValues(file));
     expect([file, validate.errors ?? []]).toEqual([file, []]);
   }
 });

@@ -11,7 +11,7 @@ export const IMAGE = process.env['DHT_TEST_IMAGE'] ?? '';
 const IMAGE_NAME = /^(.+):([^:/]+)$/;
 
 /** Returns why the chart cannot be installed from this machine, or null if it can. */
-export function whyNot(): string | null {
+export function findMissingPrerequisite(): string | null {
   if (HELM === null) return 'helm is not on the PATH';
   if (IMAGE !== '' && !IMAGE_NAME.test(IMAGE)) return 'DHT_TEST_IMAGE must be a name with a tag, such as dht:0.2.0';
   return null;
@@ -28,7 +28,7 @@ export interface PodState {
   readonly ip: string;
   readonly node: string;
   readonly isReady: boolean;
-  readonly isEnding: boolean;
+  readonly isTerminating: boolean;
   readonly restarts: number;
 }
 
@@ -70,17 +70,17 @@ export class KubeClient {
         ip: status?.podIP ?? '',
         node: spec?.nodeName ?? '',
         isReady: status?.conditions?.some(({ type, status: value }) => type === 'Ready' && value === 'True') ?? false,
-        isEnding: metadata?.deletionTimestamp !== undefined,
+        isTerminating: metadata?.deletionTimestamp !== undefined,
         restarts: status?.containerStatuses?.[0]?.restartCount ?? 0,
       }))
       .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
   }
 
-  async untilReady(release: string, count: number, deadlineMs: number): Promise<readonly PodState[]> {
+  async waitUntilReady(release: string, count: number, deadlineMs: number): Promise<readonly PodState[]> {
     await until(
       async () => {
         const pods = await this.pods(release);
-        return pods.length === count && pods.every(({ isReady, isEnding }) => isReady && !isEnding);
+        return pods.length === count && pods.every(({ isReady, isTerminating }) => isReady && !isTerminating);
       },
       deadlineMs,
       `${count} pods of ${release} are ready`,
@@ -141,7 +141,7 @@ export function fullname(release: string): string {
  * @throws Error with the output if Helm fails.
  */
 export async function helm(...args: readonly string[]): Promise<string> {
-  return await command(HELM ?? 'helm', args);
+  return await runCommand(HELM ?? 'helm', args);
 }
 
 export async function install(client: KubeClient, release: string, ...sets: readonly string[]): Promise<void> {
@@ -152,7 +152,7 @@ export async function install(client: KubeClient, release: string, ...sets: read
     CHART,
     '--namespace',
     client.namespace,
-    ...imageSets(),
+    ...imageArguments(),
     ...sets.flatMap((set) => ['--set', set]),
     '--wait',
     '--timeout',
@@ -165,13 +165,13 @@ export async function uninstall(client: KubeClient, release: string): Promise<vo
 }
 
 /** Returns the Helm arguments that select the image under test. */
-export function imageSets(): readonly string[] {
+export function imageArguments(): readonly string[] {
   if (IMAGE === '') return [];
   const [, repository = '', tag = ''] = IMAGE_NAME.exec(IMAGE) ?? [];
   return ['--set', `image.registry=,image.repository=${repository},image.tag=${tag}`];
 }
 
-export function command(program: string, args: readonly string[]): Promise<string> {
+export function runCommand(program: string, args: readonly string[]): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     let text = '';

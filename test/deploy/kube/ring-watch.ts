@@ -1,7 +1,7 @@
 /** Polls pod metrics (every second) and the cluster layout (every 50 ms) during a test step. */
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { KubeClient } from './kube-client.ts';
-import { http } from '../../support/persistent-load.ts';
+import { http } from '../../support/retrying-load.ts';
 
 const ADMIN_PORT = 9464;
 
@@ -18,7 +18,7 @@ export async function fetchJson<T>(url: string): Promise<T> {
 }
 
 /** Sums the series whose labels contain `labels`. Returns null if the admin port at `url` does not respond. */
-export async function metric(url: string, name: string, labels = ''): Promise<number | null> {
+export async function scrapeMetric(url: string, name: string, labels = ''): Promise<number | null> {
   const response = await http('GET', `${url}/metrics`).catch(() => null);
   if (response?.status !== 200) return null;
   let sum = 0;
@@ -29,7 +29,7 @@ export async function metric(url: string, name: string, labels = ''): Promise<nu
   return sum;
 }
 
-export interface Watched {
+export interface WatchResult {
   /** Unavailable token ranges at each scrape, summed over the pods. */
   readonly unavailable: readonly number[];
   /** Each stable layout observed, in epoch order. */
@@ -54,14 +54,14 @@ export class RingWatch {
     this.#loops = [this.#repeat(1000, () => this.#scrape()), this.#repeat(50, () => this.#pollLayout())];
   }
 
-  static async begin(client: KubeClient, release: string): Promise<RingWatch> {
+  static async start(client: KubeClient, release: string): Promise<RingWatch> {
     const watch = new RingWatch(client, release);
     await watch.#scrape();
     for (const [uid, bytes] of watch.#movedNow) watch.#movedBefore.set(uid, bytes);
     return watch;
   }
 
-  async end(): Promise<Watched> {
+  async stop(): Promise<WatchResult> {
     this.#isRunning = false;
     await Promise.all(this.#loops);
     await this.#scrape();
@@ -86,8 +86,8 @@ export class RingWatch {
     const pods = (await this.#client.pods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
     let unavailable = 0;
     for (const { ip, uid } of pods) {
-      unavailable += (await metric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
-      const streamedBytes = await metric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
+      unavailable += (await scrapeMetric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
+      const streamedBytes = await scrapeMetric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
       if (streamedBytes !== null) this.#movedNow.set(uid, streamedBytes);
     }
     this.#unavailable.push(unavailable);

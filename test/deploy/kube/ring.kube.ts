@@ -6,20 +6,20 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
-import { lackedBytesAtMost, type Sized } from '../../support/lacked-bytes.ts';
+import { computeWorstCaseMovedBytes, type SizedObject } from '../../support/rebalance-bytes.ts';
 import {
   KubeClient,
-  command,
+  runCommand,
   helm,
-  imageSets,
+  imageArguments,
   install,
   isCommandSet,
   nodeArgument,
   uninstall,
   until,
-  whyNot,
+  findMissingPrerequisite,
 } from './kube-client.ts';
-import { digestOf, http, Load, persist, showToken } from '../../support/persistent-load.ts';
+import { sha256Hex, http, Load, requestWithRetry, setBearerToken } from '../../support/retrying-load.ts';
 import { CHART } from '../chart/chart-files.ts';
 import { adminJson, adminUrl, RingWatch } from './ring-watch.ts';
 
@@ -36,13 +36,13 @@ const REAP_TIMEOUT_MS = 300_000;
 const MAX_STREAMED_RATIO = 1.5;
 const OBJECT_COUNT = 120;
 
-const reason = whyNot();
+const reason = findMissingPrerequisite();
 if (reason !== null) throw new Error(reason);
 
 describe('Helm chart on Kubernetes', () => {
   const client = new KubeClient(`dht-test-${randomBytes(3).toString('hex')}`);
   const objects = new Map<string, string>();
-  const sizes: Sized[] = [];
+  const sizes: SizedObject[] = [];
   let url = '';
 
   beforeAll(async () => {
@@ -56,9 +56,9 @@ describe('Helm chart on Kubernetes', () => {
     for (let i = 0; i < OBJECT_COUNT; i++) {
       const body = randomBytes(i % 10 === 0 ? 2_000_000 : 20_000 + 500 * i);
       const name = `kept/${i}`;
-      const { status } = await persist('PUT', `${url}/v1/objects/${name}`, body);
+      const { status } = await requestWithRetry('PUT', `${url}/v1/objects/${name}`, body);
       if (status !== 201) throw new Error(`PUT ${name}: ${status}`);
-      objects.set(name, digestOf(body));
+      objects.set(name, sha256Hex(body));
       sizes.push({ name, size: body.length });
     }
   }
@@ -70,8 +70,8 @@ describe('Helm chart on Kubernetes', () => {
   ): Promise<readonly string[]> {
     const failures: string[] = [];
     for (const [name, digest] of expected) {
-      const response = await persist('GET', `${baseUrl}/v1/objects/${name}`, null, 30_000);
-      if (response.status !== 200 || digestOf(response.body) !== digest) failures.push(`${name}: ${response.status}`);
+      const response = await requestWithRetry('GET', `${baseUrl}/v1/objects/${name}`, null, 30_000);
+      if (response.status !== 200 || sha256Hex(response.body) !== digest) failures.push(`${name}: ${response.status}`);
     }
     return failures;
   }
@@ -82,7 +82,7 @@ describe('Helm chart on Kubernetes', () => {
       async () => {
         const pods = await client.pods(RELEASE);
         const rings = await Promise.all(
-          pods.filter(({ isEnding }) => !isEnding).map(({ ip }) => adminJson<RingView>(ip, '/v1/ring')),
+          pods.filter(({ isTerminating }) => !isTerminating).map(({ ip }) => adminJson<RingView>(ip, '/v1/ring')),
         );
         view = rings[0] ?? null;
         return (
@@ -111,9 +111,9 @@ describe('Helm chart on Kubernetes', () => {
     action: () => Promise<void>,
   ): Promise<{ unavailable: readonly number[]; movedBytes: number; requiredBytes: number }> {
     const load = new Load(url, `load/${label.replaceAll(' ', '-')}`);
-    const watch = await RingWatch.begin(client, RELEASE);
+    const watch = await RingWatch.start(client, RELEASE);
     await action();
-    const result = await watch.end();
+    const result = await watch.stop();
     const report = await load.stop();
     console.log(
       `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
@@ -124,14 +124,14 @@ describe('Helm chart on Kubernetes', () => {
     expect(await findLostKeys(url, load.acknowledged)).toEqual([]);
     const requiredBytes = result.stable
       .slice(1)
-      .reduce((sum, after, i) => sum + lackedBytesAtMost(result.stable[i] as RingView, after, sizes), 0);
+      .reduce((sum, after, i) => sum + computeWorstCaseMovedBytes(result.stable[i] as RingView, after, sizes), 0);
     return { unavailable: result.unavailable, movedBytes: result.movedBytes, requiredBytes };
   }
 
   test('is ready within two minutes with the defaults', async () => {
     const initial = performance.now();
     await install(client, RELEASE);
-    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     console.log(`ready after ${((performance.now() - initial) / 1000).toFixed(1)} s`);
     expect(performance.now() - initial).toBeLessThan(READY_TIMEOUT_MS);
     url = await client.serviceUrl(RELEASE);
@@ -139,7 +139,7 @@ describe('Helm chart on Kubernetes', () => {
 
   test('requires the token generated at install', async () => {
     expect((await http('GET', `${url}/v1/objects`)).status).toBe(401);
-    showToken(await client.token(RELEASE));
+    setBearerToken(await client.token(RELEASE));
     expect((await http('GET', `${url}/v1/objects`)).status).toBe(200);
   });
 
@@ -169,7 +169,7 @@ describe('Helm chart on Kubernetes', () => {
           TERMINATION_TIMEOUT_MS,
           `${replicas} pods exist`,
         );
-        await client.untilReady(RELEASE, replicas, READY_TIMEOUT_MS);
+        await client.waitUntilReady(RELEASE, replicas, READY_TIMEOUT_MS);
         await waitUntilStable(replicas);
       });
       expect(unavailable.filter((ranges) => ranges > 0)).toEqual([]);
@@ -206,7 +206,7 @@ describe('Helm chart on Kubernetes', () => {
     await underLoad('kill a pod', async () => {
       await client.deletePod(`${RELEASE}-1`, 0);
       await until(async () => (await client.pods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
-      await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+      await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     });
     await waitUntilStable(3);
     expect(await findLostKeys(url)).toEqual([]);
@@ -257,7 +257,7 @@ describe('Helm chart on Kubernetes', () => {
         TERMINATION_TIMEOUT_MS,
         'the evicted pod is replaced',
       );
-      await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+      await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     });
     await waitUntilStable(3);
   });
@@ -266,7 +266,7 @@ describe('Helm chart on Kubernetes', () => {
     await client.scale(RELEASE, 0);
     await until(async () => (await client.pods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
     await client.scale(RELEASE, 3);
-    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     await waitUntilStable(3);
     expect(await findLostKeys(url)).toEqual([]);
   });
@@ -296,7 +296,7 @@ describe('Helm chart on Kubernetes', () => {
     await uninstall(client, RELEASE);
     await until(async () => (await client.pods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
     await install(client, RELEASE);
-    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     url = await client.serviceUrl(RELEASE);
     await waitUntilStable(3);
     expect(await findLostKeys(url)).toEqual([]);
@@ -309,7 +309,7 @@ describe('Helm chart on Kubernetes', () => {
   test('removes a node that was killed before it could leave', async () => {
     const sets = ['membership.reapAfterSeconds=60'];
     await install(client, RELEASE, ...sets, 'replicaCount=4');
-    await client.untilReady(RELEASE, 4, READY_TIMEOUT_MS);
+    await client.waitUntilReady(RELEASE, 4, READY_TIMEOUT_MS);
     await waitUntilStable(4);
     // Force deletion kills the pod during the drain delay, before it can leave.
     await client.scale(RELEASE, 3);
@@ -328,7 +328,7 @@ describe('Helm chart on Kubernetes', () => {
       'networkPolicy.enabled=true',
       'podLabels.topology\\.kubernetes\\.io/zone=zone-x',
     );
-    const others = await client.untilReady('other', 2, READY_TIMEOUT_MS);
+    const others = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
     const ids = new Set<string>();
     for (const { ip } of await client.pods(RELEASE))
       ids.add((await adminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
@@ -361,7 +361,7 @@ describe('Helm chart on Kubernetes', () => {
     expect(oldId).not.toBeNull();
     await deleteClaim('data-other-dht-0');
     const sets = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
-    await helm('install', 'other', CHART, '--namespace', client.namespace, ...imageSets(), ...sets);
+    await helm('install', 'other', CHART, '--namespace', client.namespace, ...imageArguments(), ...sets);
     await until(
       async () => {
         const [pod] = await client.pods('other');
@@ -373,7 +373,7 @@ describe('Helm chart on Kubernetes', () => {
     expect(await recordedId()).toBe(oldId);
 
     await deleteClaim('data-other-dht-1');
-    await client.untilReady('other', 1, READY_TIMEOUT_MS);
+    await client.waitUntilReady('other', 1, READY_TIMEOUT_MS);
     expect([null, oldId]).not.toContain(await recordedId());
     await uninstall(client, 'other');
   });
@@ -391,12 +391,12 @@ describe('Helm chart on Kubernetes', () => {
       'cluster.existingSecret=given',
       'gateway.auth.existingSecret=given',
     );
-    await client.untilReady('alone', 3, READY_TIMEOUT_MS);
+    await client.waitUntilReady('alone', 3, READY_TIMEOUT_MS);
     expect(await helm('test', 'alone', '--namespace', client.namespace)).toContain('Succeeded');
     // Without the API, SIGTERM is treated as a restart and the node remains a member.
     await client.deletePod('alone-dht-0', 30);
     await until(async () => (await client.pods('alone')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
-    const pods = await client.untilReady('alone', 3, READY_TIMEOUT_MS);
+    const pods = await client.waitUntilReady('alone', 3, READY_TIMEOUT_MS);
     expect((await adminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
     await uninstall(client, 'alone');
   });
@@ -405,7 +405,7 @@ describe('Helm chart on Kubernetes', () => {
     const allowsAnonymous = async (): Promise<boolean> =>
       (await fetch(`${await client.serviceUrl('old')}/v1/objects`)).status === 200;
     await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
-    const [before] = await client.untilReady('old', 1, READY_TIMEOUT_MS);
+    const [before] = await client.waitUntilReady('old', 1, READY_TIMEOUT_MS);
     await until(
       async () => (await client.secretEntry('old-dht-cluster', 'clusterId')) !== null,
       READY_TIMEOUT_MS,
@@ -431,20 +431,25 @@ describe('Helm chart on Kubernetes', () => {
     const survivor = pods[0];
     expect(victim?.node).not.toBe(survivor?.node);
     const node = nodeArgument(victim?.node ?? '');
-    await command(process.env['DHT_TEST_NODE_CUT'] ?? '', [node]);
+    await runCommand(process.env['DHT_TEST_NODE_CUT'] ?? '', [node]);
     const partitionWrites = new Map<string, string>();
     try {
       for (let i = 0; i < 30; i++) {
         const body = randomBytes(3000);
-        const { status } = await persist('PUT', `http://${survivor?.ip ?? ''}:8080/v1/objects/late/${i}`, body, 20_000);
+        const { status } = await requestWithRetry(
+          'PUT',
+          `http://${survivor?.ip ?? ''}:8080/v1/objects/late/${i}`,
+          body,
+          20_000,
+        );
         expect([200, 201]).toContain(status);
-        partitionWrites.set(`late/${i}`, digestOf(body));
+        partitionWrites.set(`late/${i}`, sha256Hex(body));
       }
       expect(await findLostKeys(`http://${survivor?.ip ?? ''}:8080`)).toEqual([]);
     } finally {
-      await command(process.env['DHT_TEST_NODE_HEAL'] ?? '', [node]);
+      await runCommand(process.env['DHT_TEST_NODE_HEAL'] ?? '', [node]);
     }
-    await client.untilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     await waitUntilStable(3);
     expect(await findLostKeys(`http://${victim?.ip ?? ''}:8080`, partitionWrites)).toEqual([]);
   });

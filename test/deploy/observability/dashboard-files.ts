@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
-export const DASHBOARD_FOLDER = path.resolve(import.meta.dirname, '../../../charts/dht/files/dashboards');
+export const DASHBOARD_DIRECTORY = path.resolve(import.meta.dirname, '../../../charts/dht/files/dashboards');
 
 export interface Target {
   readonly expr: string;
@@ -51,14 +51,14 @@ export interface DashboardFile {
 
 export const dashboardTexts = (): ReadonlyMap<string, string> =>
   new Map(
-    readdirSync(DASHBOARD_FOLDER)
+    readdirSync(DASHBOARD_DIRECTORY)
       .sort()
-      .map((name) => [name, readFileSync(path.join(DASHBOARD_FOLDER, name), 'utf8')]),
+      .map((name) => [name, readFileSync(path.join(DASHBOARD_DIRECTORY, name), 'utf8')]),
   );
 
 export const dashboardFiles = (): readonly DashboardFile[] =>
   [...dashboardTexts().values()].map((text) => JSON.parse(text) as DashboardFile);
 
 /** Returns the panels that run queries, which excludes row headers. */
-export const askingPanels = (dashboard: DashboardFile): readonly (Panel & { readonly targets: readonly Target[] })[] =>
+export const queryPanels = (dashboard: DashboardFile): readonly (Panel & { readonly targets: readonly Target[] })[] =>
   dashboard.panels.filter((panel) => panel.type !== 'row').map((panel) => ({ ...panel, targets: panel.targets ?? [] }));

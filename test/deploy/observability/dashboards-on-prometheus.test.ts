@@ -6,9 +6,9 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { Load, http } from '../../support/persistent-load.ts';
-import { RealRing, freePorts, until, type RealNode } from '../../support/real-ring.ts';
-import { askingPanels, dashboardFiles } from './dashboard-files.ts';
+import { Load, http } from '../../support/retrying-load.ts';
+import { RealRing, reservePorts, until, type RealNode } from '../../support/real-ring.ts';
+import { queryPanels, dashboardFiles } from './dashboard-files.ts';
 import { HAS_PROMETHEUS, OTHER_JOB, PrometheusServer } from './prometheus-server.ts';
 
 const JOB = 'dht';
@@ -71,7 +71,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
     const second = await cluster.startNew([bootstrapNode]);
     const third = await cluster.add();
     const address = (node: RealNode): string => `127.0.0.1:${node.adminPort}`;
-    const [canaryPort = 0] = await freePorts(1);
+    const [canaryPort = 0] = await reservePorts(1);
     canary = spawn(
       process.execPath,
       [
@@ -98,7 +98,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
     const load = new Load(bootstrapNode.url, 'shelf');
     await sleepSeconds(3);
     cluster.start(third, ['--join', bootstrapNode.name]);
-    await cluster.untilReady(third, 60_000);
+    await cluster.waitUntilReady(third, 60_000);
     await until(
       async () => (await bootstrapNode.ring()).phase === 'stable' && (await bootstrapNode.ring()).members.length === 3,
       60_000,
@@ -117,7 +117,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
     );
     await sleepSeconds(2);
     cluster.start(third, ['--join', bootstrapNode.name]);
-    await cluster.untilReady(third, 60_000);
+    await cluster.waitUntilReady(third, 60_000);
     await sleepSeconds(5);
     expect((await load.stop()).operations).toBeGreaterThan(0);
     // Wait for a scrape after the last operation.
@@ -132,7 +132,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
 
   test.each(
     dashboardFiles().flatMap((dashboard) =>
-      askingPanels(dashboard).map((panel) => [dashboard.uid, panel.title, panel] as const),
+      queryPanels(dashboard).map((panel) => [dashboard.uid, panel.title, panel] as const),
     ),
   )('%s: %s', async (_uid, title, { targets }) => {
     const empty: string[] = [];

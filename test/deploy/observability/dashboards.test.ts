@@ -7,17 +7,17 @@ import * as units from '@grafana/grafana-foundation-sdk/units';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { dashboardFiles as generateFiles } from '../../../charts/dashboards/all.ts';
+import { renderDashboards as generateFiles } from '../../../charts/dashboards/all.ts';
 import {
-  askingPanels,
+  queryPanels,
   dashboardFiles,
   dashboardTexts,
   type DashboardFile,
   type Panel,
   type Target,
 } from './dashboard-files.ts';
-import { knownMetrics } from './offered-metrics.ts';
-import { metricOf, seriesIn } from './series-names.ts';
+import { listMetricNames } from './exported-metrics.ts';
+import { toMetricName, extractSeriesNames } from './series-names.ts';
 
 type Rule = 'target-job-rule' | 'target-instance-rule' | 'target-rate-interval-rule';
 interface Lint {
@@ -41,7 +41,7 @@ const isExcluded = (rule: Rule, dashboard: DashboardFile, panel: Panel): boolean
   exclusions[rule].entries.some((entry) => entry.dashboard === dashboard.title && entry.panel === panel.title);
 
 const targets: readonly (readonly [where: string, DashboardFile, Panel, Target])[] = files.flatMap((dashboard) =>
-  askingPanels(dashboard).flatMap((panel) =>
+  queryPanels(dashboard).flatMap((panel) =>
     panel.targets.map(
       (target) => [`${dashboard.uid}, ${panel.title}, ${target.refId}`, dashboard, panel, target] as const,
     ),
@@ -124,7 +124,7 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
   });
 
   test('each panel has a unique title, a description, a unit and a legend', () => {
-    const panels = askingPanels(dashboard);
+    const panels = queryPanels(dashboard);
     expect(panels.length).toBeGreaterThan(10);
     expect(new Set(panels.map(({ title }) => title)).size).toBe(panels.length);
     for (const panel of panels) {
@@ -137,7 +137,7 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
   });
 
   test('per-node panels link to the node dashboard', () => {
-    const perNode = askingPanels(dashboard).filter(({ targets: panelTargets }) =>
+    const perNode = queryPanels(dashboard).filter(({ targets: panelTargets }) =>
       panelTargets.every(({ legendFormat }) => legendFormat.includes('{{instance}}')),
     );
     expect(perNode.length).toBeGreaterThan(0);
@@ -168,7 +168,7 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
 describe('queries', () => {
   let known: ReadonlySet<string>;
   beforeAll(async () => {
-    known = await knownMetrics();
+    known = await listMetricNames();
   });
 
   test.each(targets)(
@@ -178,12 +178,12 @@ describe('queries', () => {
         parseSelectors(expr)
           .map(({ series }) => series)
           .sort(),
-      ).toEqual(expect.arrayContaining([...seriesIn(expr)].sort()));
+      ).toEqual(expect.arrayContaining([...extractSeriesNames(expr)].sort()));
       for (const { series, matchers } of parseSelectors(expr)) {
         expect(matchers).toContain('namespace=~"$namespace"');
         if (!isExcluded('target-job-rule', dashboard, panel)) expect(matchers).toContain('job=~"$job"');
         if (!isExcluded('target-instance-rule', dashboard, panel)) expect(matchers).toContain('instance=~"$instance"');
-        if (NODE_METRIC.test(series) && series !== 'up') expect(known).toContain(metricOf(series, known));
+        if (NODE_METRIC.test(series) && series !== 'up') expect(known).toContain(toMetricName(series, known));
       }
     },
   );

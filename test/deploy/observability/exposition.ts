@@ -56,7 +56,7 @@ export function parseExposition(text: string): readonly Family[] {
 }
 
 /** Formats a series name and its sorted labels as a canonical string. */
-export function seriesText({ name, labels }: Series): string {
+export function formatSeries({ name, labels }: Series): string {
   return `${name}{${Object.entries(labels)
     .map(([label, value]) => `${label}="${value}"`)
     .sort()

@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { parseExposition, seriesText, type Family } from './exposition.ts';
-import { canaryScrape, familiesOf, ScrapedRing, TOKEN } from './offered-metrics.ts';
-import { REFERENCE, referenceOf } from '../../../scripts/generate/metrics-reference.ts';
+import { parseExposition, formatSeries, type Family } from './exposition.ts';
+import { scrapeCanary, mergeFamilies, MetricsCluster, TOKEN } from './exported-metrics.ts';
+import { METRICS_REFERENCE_PATH, renderMetricsReference } from '../../../scripts/generate/metrics-reference.ts';
 
 /** A distinctive object key, to detect leaks into metrics. */
 const NAME = 'conspicuous-name';
@@ -40,14 +40,14 @@ const LABELS = new Set([
   'peer',
 ]);
 
-let cluster: ScrapedRing;
+let cluster: MetricsCluster;
 let before = '';
 let after = '';
 
 beforeAll(async () => {
-  cluster = await ScrapedRing.start();
+  cluster = await MetricsCluster.start();
   before = await cluster.scrape();
-  await cluster.grow();
+  await cluster.addNode();
   await sendRequests(cluster.node.url);
   after = await cluster.scrape();
 }, 90_000);
@@ -91,14 +91,14 @@ const filterDhtFamilies = (families: readonly Family[]): readonly Family[] =>
 const isCumulative = ({ type }: Family): boolean => type === 'counter' || type === 'histogram';
 
 test('every counter and histogram series is initialized to 0 before the first request', async () => {
-  const initialSeries = new Set(parseExposition(before).flatMap(({ series }) => series.map(seriesText)));
+  const initialSeries = new Set(parseExposition(before).flatMap(({ series }) => series.map(formatSeries)));
   const finalSeries = filterDhtFamilies(parseExposition(after))
     .filter(isCumulative)
-    .flatMap(({ series }) => series.map(seriesText));
+    .flatMap(({ series }) => series.map(formatSeries));
   expect(finalSeries.length).toBeGreaterThan(500);
   expect(finalSeries.filter((series) => !initialSeries.has(series))).toEqual([]);
   expect(
-    filterDhtFamilies(parseExposition(await canaryScrape())).filter(
+    filterDhtFamilies(parseExposition(await scrapeCanary())).filter(
       (family) => isCumulative(family) && family.series.length === 0,
     ),
   ).toEqual([]);
@@ -109,26 +109,26 @@ test('every counter and histogram series is initialized to 0 before the first re
 
 test('labels contain no object keys and have low cardinality', async () => {
   expect(after).not.toContain(NAME);
-  for (const { name, labelNames } of filterDhtFamilies(await familiesOf(after)))
+  for (const { name, labelNames } of filterDhtFamilies(await mergeFamilies(after)))
     expect([name, labelNames.filter((label) => !LABELS.has(label))]).toEqual([name, []]);
 });
 
 test('every metric has a type, help text and no NaN values', async () => {
-  for (const { name, type, help, series } of await familiesOf(after)) {
+  for (const { name, type, help, series } of await mergeFamilies(after)) {
     expect([name, type]).toEqual([name, expect.stringMatching(/^(counter|gauge|histogram)$/)]);
     expect(help.length).toBeGreaterThan(10);
-    expect([name, series.filter(({ value }) => Number.isNaN(value)).map(seriesText)]).toEqual([name, []]);
+    expect([name, series.filter(({ value }) => Number.isNaN(value)).map(formatSeries)]).toEqual([name, []]);
   }
 });
 
 test('docs/reference/metrics.md matches the exported metrics', async () => {
-  expect(readFileSync(REFERENCE, 'utf8')).toBe(referenceOf(await familiesOf(after)));
+  expect(readFileSync(METRICS_REFERENCE_PATH, 'utf8')).toBe(renderMetricsReference(await mergeFamilies(after)));
 });
 
 const withPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
 
 withPromtool('promtool check metrics reports no problems', async () => {
-  for (const text of [after, await canaryScrape()]) {
+  for (const text of [after, await scrapeCanary()]) {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input: text, encoding: 'utf8' });
     expect(`${stdout}${stderr}`).toBe('');
     expect(status).toBe(0);

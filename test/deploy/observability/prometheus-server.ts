@@ -6,7 +6,7 @@ import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { freePorts, until } from '../../support/real-ring.ts';
+import { reservePorts, until } from '../../support/real-ring.ts';
 
 export const HAS_PROMETHEUS = spawnSync('prometheus', ['--version']).status === 0;
 
@@ -49,7 +49,7 @@ export class PrometheusServer {
   static async start(job: string, targets: readonly ScrapeTarget[]): Promise<PrometheusServer> {
     const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-prometheus-'));
     // The configuration is written as JSON, which is valid YAML.
-    const [port = 0] = await freePorts(1);
+    const [port = 0] = await reservePorts(1);
     await writeFile(
       path.join(directory, 'prometheus.yml'),
       JSON.stringify({

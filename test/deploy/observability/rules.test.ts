@@ -7,9 +7,9 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { CHART, HELM, ROOT, manifests, readText, render } from '../chart/chart-files.ts';
-import { knownMetrics } from './offered-metrics.ts';
-import { metricOf, seriesIn } from './series-names.ts';
+import { CHART, HELM, ROOT, parseManifests, readText, render } from '../chart/chart-files.ts';
+import { listMetricNames } from './exported-metrics.ts';
+import { toMetricName, extractSeriesNames } from './series-names.ts';
 
 interface Rule {
   readonly alert?: string;
@@ -56,13 +56,13 @@ describe('alert rules', () => {
   });
 
   test('each queries only exported metrics, scoped to one job', async () => {
-    const known = await knownMetrics();
+    const known = await listMetricNames();
     const recorded = rules.map((rule) => rule.record);
     for (const { expr } of rules) {
       expect(
-        seriesIn(expr).filter(
+        extractSeriesNames(expr).filter(
           (series) =>
-            !recorded.includes(series) && !EXTERNAL_SERIES.test(series) && !known.has(metricOf(series, known)),
+            !recorded.includes(series) && !EXTERNAL_SERIES.test(series) && !known.has(toMetricName(series, known)),
         ),
       ).toEqual([]);
       const selectors = [...expr.matchAll(/(?<=[a-z0-9])\{[^}]*\}/g)].map(([selector]) => selector);
@@ -98,7 +98,7 @@ withHelm('PrometheusRule', () => {
     return outcome.text;
   };
   const renderRules = (args: readonly string[]): readonly Rule[] => {
-    const resource = manifests(renderOrThrow(args)).find(({ kind }) => kind === 'PrometheusRule');
+    const resource = parseManifests(renderOrThrow(args)).find(({ kind }) => kind === 'PrometheusRule');
     return (resource?.['spec'] as Groups).groups.flatMap((group) => group.rules);
   };
 

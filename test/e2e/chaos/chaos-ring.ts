@@ -41,7 +41,7 @@ export type LinkFault =
  * The kind of on-disk corruption: `bodies` flips a bit in each body file, `missing-body` deletes the body files,
  * `log-tail` truncates the log, and `log` flips a bit in the middle of the log.
  */
-export type Damage = 'bodies' | 'missing-body' | 'log-tail' | 'log';
+export type CorruptionKind = 'bodies' | 'missing-body' | 'log-tail' | 'log';
 
 /** In step `half`, the certificate has been replaced but the private key has not. */
 export type CertificateStep = 'half' | 'renewed';
@@ -61,7 +61,7 @@ export interface ChaosNode extends AuditedNode {
 export interface ChaosRing {
   readonly capabilities: ReadonlySet<Capability>;
   /** Explains why a capability is unavailable. */
-  whyNot(capability: Capability): string;
+  explainUnsupported(capability: Capability): string;
   /** The desired node count. */
   readonly replicas: number;
   /** Indexed by ordinal. Includes unresponsive nodes. */
@@ -84,21 +84,21 @@ export interface ChaosRing {
   pause(ordinal: number): Promise<void>;
   resume(ordinal: number): Promise<void>;
   /** Applies a fault to the traffic from `from` to `to`. */
-  link(from: readonly number[], to: readonly number[], fault: LinkFault): Promise<void>;
+  setLinkFault(from: readonly number[], to: readonly number[], fault: LinkFault): Promise<void>;
   swapAddresses(a: number, b: number): Promise<void>;
   /** Kills the node and starts a node of another cluster at its address. */
   impersonate(ordinal: number): Promise<void>;
   fillDisk(ordinal: number): Promise<void>;
   freeDisk(ordinal: number): Promise<void>;
   /** Kills the node and corrupts its files before it restarts. Returns the number of files affected. */
-  damage(ordinal: number, kind: Damage): Promise<number>;
-  apiFault(fault: ApiFault): Promise<void>;
+  corruptFiles(ordinal: number, kind: CorruptionKind): Promise<number>;
+  setApiFault(fault: ApiFault): Promise<void>;
   /** Sets the offset of a node's wall clock. */
   shiftClock(ordinal: number, byMs: number): Promise<void>;
   /** Blocks the node's event loop for the given fraction of the time. */
-  slow(ordinal: number, busyShare: number): Promise<void>;
+  slowDown(ordinal: number, busyShare: number): Promise<void>;
   /** Caps the node's peer protocol version from its next start, to emulate an older release. */
-  chooseVersion(ordinal: number, protocolMax: number): Promise<void>;
+  setProtocolVersion(ordinal: number, protocolMax: number): Promise<void>;
   replaceCertificate(ordinal: number, step: CertificateStep): Promise<void>;
   /** Changes the cluster secret that nodes read at their next start. */
   rotateSecret(step: SecretStep): Promise<void>;
@@ -106,7 +106,7 @@ export interface ChaosRing {
    * Bootstraps a separate cluster with random start and connection delays. Returns the cluster IDs that its nodes
    * report.
    */
-  foundAnew(random: () => number): Promise<ReadonlySet<string>>;
+  bootstrapNewCluster(random: () => number): Promise<ReadonlySet<string>>;
 
   /** Clears all injected faults. */
   heal(): Promise<void>;
@@ -114,15 +114,15 @@ export interface ChaosRing {
    * Returns why the cluster is not healthy, or null if all desired nodes serve in one epoch and all data is fully
    * replicated.
    */
-  lack(): Promise<string | null>;
-  untilWhole(deadlineMs: number): Promise<number>;
-  untilReady(ordinals: readonly number[], deadlineMs: number): Promise<number>;
+  findHealthProblem(): Promise<string | null>;
+  waitUntilHealthy(deadlineMs: number): Promise<number>;
+  waitUntilReady(ordinals: readonly number[], deadlineMs: number): Promise<number>;
   /** Process exits that the scenario did not cause. */
-  readonly unexpectedEnds: readonly string[];
+  readonly unexpectedExits: readonly string[];
   /** Returns log lines that indicate a bug, such as unhandled rejections. */
-  neverLogged(): Promise<readonly string[]>;
+  findFatalLogLines(): Promise<readonly string[]>;
   /** Returns the open file count per process, or an empty map if unavailable. */
-  openFiles(): Promise<ReadonlyMap<string, number>>;
+  countOpenFiles(): Promise<ReadonlyMap<string, number>>;
   /** Stops the cluster and returns the location of its data and logs, which are deleted unless `keepData` is set. */
   stop(keepData: boolean): Promise<string>;
 }

@@ -4,18 +4,18 @@ import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { VersionApi } from '@kubernetes/client-node';
-import { findK6 } from '../../../loadtest/runner/k6-program.ts';
+import { findK6 } from '../../../loadtest/runner/k6-binary.ts';
 import { APIS } from '../histories/target.ts';
-import { IMAGE, KubeClient, whyNot } from '../../deploy/kube/kube-client.ts';
-import { http, showToken } from '../../support/persistent-load.ts';
-import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
+import { IMAGE, KubeClient, findMissingPrerequisite } from '../../deploy/kube/kube-client.ts';
+import { http, setBearerToken } from '../../support/retrying-load.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { KILL_METHOD_TEXT } from './cluster-kill.ts';
 import { ClusterRing } from './cluster-ring.ts';
-import { missing, playedOnCluster, type ClusterScenario } from './cluster-scenarios.ts';
+import { findMissingHooks, listClusterScenarios, type ClusterScenario } from './cluster-scenarios.ts';
 import { K6Load } from './k6-load.ts';
-import { runScenario, type Verdict } from './oracle.ts';
+import { runScenario, type OracleResult } from './oracle.ts';
 import { PodWatch } from './pod-watch.ts';
-import { conclude, report, type ScenarioResult } from './report.ts';
+import { conclude, renderChaosReport, type ScenarioResult } from './report.ts';
 
 /** Short enough that a node killed while leaving is removed before the scenario times out. */
 const HELM_VALUES: readonly string[] = ['membership.reapAfterSeconds=60'];
@@ -45,7 +45,7 @@ Optional environment variables; see test/e2e/chaos/README.md:
   DHT_TEST_CONTAINER_KILL   a program that sends SIGKILL to a container (default: through the Kubernetes API)
   TOKEN                     NAME:TOKEN of an existing release (default: from its cluster Secret)`;
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: {
     scenario: { type: 'string', multiple: true },
     random: { type: 'boolean', default: false },
@@ -64,31 +64,31 @@ const { values } = toolArguments(USAGE, {
   },
 });
 for (const name of ['minutes', 'clients', 'kills'] as const)
-  if (!(Number(values[name]) > 0)) endWithUsage(USAGE, `--${name} must be a positive number`);
-const api = APIS.find((name) => name === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1');
+  if (!(Number(values[name]) > 0)) exitWithUsage(USAGE, `--${name} must be a positive number`);
+const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1');
 const minutes = Number(values.minutes);
-const available = playedOnCluster(minutes, Number(values.kills));
+const available = listClusterScenarios(minutes, Number(values.kills));
 if (values.list) {
-  for (const { number, name, about, commands } of available)
+  for (const { number, name, description, commands } of available)
     console.log(
       `${String(number).padStart(2)}  ${name.padEnd(16)} ` +
-        `${about}${commands.length > 0 ? ` (needs ${commands.join(', ')})` : ''}`,
+        `${description}${commands.length > 0 ? ` (needs ${commands.join(', ')})` : ''}`,
     );
   process.exit(0);
 }
 const ownsRelease = values.release === undefined;
-const reason = ownsRelease ? whyNot() : null;
+const reason = ownsRelease ? findMissingPrerequisite() : null;
 if (reason !== null) fail(reason);
 const selected = [...(values.scenario ?? []), ...(values.random ? ['random'] : [])].map(
   (name) => available.find((scenario) => scenario.name === name) ?? fail(`Unknown scenario "${name}"; see --list.`),
 );
 if (selected.length === 0) fail('Specify --scenario NAME or --random.');
 for (const scenario of selected)
-  if (missing(scenario).length > 0)
-    fail(`${scenario.name} cannot run: set ${missing(scenario).join(' and ')} (see test/e2e/chaos/README.md)`);
+  if (findMissingHooks(scenario).length > 0)
+    fail(`${scenario.name} cannot run: set ${findMissingHooks(scenario).join(' and ')} (see test/e2e/chaos/README.md)`);
 if (!ownsRelease && values.namespace === undefined) fail('--release needs --namespace');
 const k6 = values.k6 ? findK6(process.env) : null;
-if (k6?.kind === 'missing') fail(k6.why);
+if (k6?.kind === 'missing') fail(k6.reason);
 const k6Program = k6?.program ?? null;
 
 const seed = Number(values.seed);
@@ -116,20 +116,20 @@ const enforcesTiming = !values.busy && !ring.usesPortForward;
 const route = ring.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
 console.log(`${route}; timing limits are ${enforcesTiming ? '' : 'not '}enforced`);
 const token = process.env['TOKEN'] ?? (await client.namedToken(release));
-if (token !== '') showToken(token);
+if (token !== '') setBearerToken(token);
 if ((await http('GET', `${ring.serviceUrl}/v1/objects?limit=1`)).status === 401)
   fail('The release requires authentication: set TOKEN to NAME:TOKEN');
 for (const scenario of selected) {
-  console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.about}`);
+  console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
   const verdict = await runOnCluster(scenario);
   results.push({ kind: 'ran', verdict, keptAt: directory });
   for (const line of verdict.summary) console.log(`  ${line}`);
-  console.log(verdict.wrong.length === 0 ? '  passed' : `  ${verdict.wrong.length} violations`);
+  console.log(verdict.violations.length === 0 ? '  passed' : `  ${verdict.violations.length} violations`);
 }
 const file = path.join(directory, 'report.md');
 await writeFile(
   file,
-  report(
+  renderChaosReport(
     {
       startedAt,
       command: `npm run chaos:cluster -- ${process.argv.slice(2).join(' ')}`,
@@ -147,9 +147,9 @@ console.log(text);
 process.exit(exitCode);
 
 /** Runs a scenario under the oracle, with concurrent k6 load if requested. */
-async function runOnCluster(scenario: ClusterScenario): Promise<Verdict> {
+async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
   if (ownsRelease && ring.replicas !== scenario.replicas) await ring.scale(scenario.replicas);
-  await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+  await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
   const url = (): string => ring.serviceUrl;
   const k6Directory = path.join(directory, `k6-${scenario.name}`);
   const k6Load =
@@ -164,11 +164,11 @@ async function runOnCluster(scenario: ClusterScenario): Promise<Verdict> {
     {
       api,
       ...(token !== '' && { token }),
-      areSpeedsChecked: enforcesTiming,
+      enforcesTiming,
       seed,
       clients: Number(values.clients),
       directory,
-      wholeMsMax: HEALTHY_TIMEOUT_MS,
+      healthyTimeoutMs: HEALTHY_TIMEOUT_MS,
       keyPrefix: `chaos/${scenario.name}-${Date.now().toString(36)}/`,
       print: (line) => {
         console.log(line);
@@ -178,10 +178,10 @@ async function runOnCluster(scenario: ClusterScenario): Promise<Verdict> {
   await watch.end();
   const load = (await k6Load?.check()) ?? { violations: [], summary: [] };
   for (const line of load.violations) console.error(`VIOLATION: ${line}`);
-  const exits = [...watch.ends].map(([code, count]) => `${code}: ${count}`).join(', ');
+  const exits = [...watch.exitCounts].map(([code, count]) => `${code}: ${count}`).join(', ');
   return {
     ...verdict,
-    wrong: [...verdict.wrong, ...load.violations],
+    violations: [...verdict.violations, ...load.violations],
     summary: [
       ...verdict.summary,
       ...[...ring.killMethods].map((method) => `kill method: ${KILL_METHOD_TEXT[method]}`),

@@ -13,7 +13,7 @@ export interface ClusterNemesisOptions {
 }
 
 /** The operations that the nemesis performs on a release. */
-export type ShakenRelease = Pick<
+export type NemesisTarget = Pick<
   ClusterRing,
   | 'replicas'
   | 'ordinals'
@@ -28,21 +28,21 @@ export type ShakenRelease = Pick<
   | 'upgrade'
   | 'partition'
   | 'healPartitions'
-  | 'cutNodeOf'
-  | 'killNodeOf'
-  | 'healNodes'
-  | 'drainNodeOf'
-  | 'untilWhole'
+  | 'disconnectHost'
+  | 'powerOffHost'
+  | 'restoreHosts'
+  | 'drainHost'
+  | 'waitUntilHealthy'
 >;
 
 /** Volume loss and scale-in are skipped if the cluster is not healthy within this time. */
 const HEALTHY_TIMEOUT_MS = 120_000;
 
 export class ClusterNemesis extends FaultLanes {
-  readonly #ring: ShakenRelease;
+  readonly #ring: NemesisTarget;
   readonly #options: ClusterNemesisOptions;
 
-  constructor(ring: ShakenRelease, random: SimRandom, options: ClusterNemesisOptions, note: (event: string) => void) {
+  constructor(ring: NemesisTarget, random: SimRandom, options: ClusterNemesisOptions, note: (event: string) => void) {
     super(random, note);
     this.#ring = ring;
     this.#options = options;
@@ -50,19 +50,19 @@ export class ClusterNemesis extends FaultLanes {
 
   async run(): Promise<void> {
     await Promise.all([
-      this.lane(
+      this.runLane(
         'pods',
         40_000,
         this.#logErrors('pods', (random) => this.#injectPodFault(random)),
         true,
       ),
-      this.lane(
+      this.runLane(
         'network',
         60_000,
         this.#logErrors('network', (random) => this.#injectNetworkFault(random)),
         true,
       ),
-      this.lane(
+      this.runLane(
         'members',
         60_000,
         this.#logErrors('members', (random) => this.#injectMembershipFault(random)),
@@ -70,7 +70,7 @@ export class ClusterNemesis extends FaultLanes {
       ),
     ]);
     await this.#ring.healPartitions();
-    await this.#ring.healNodes();
+    await this.#ring.restoreHosts();
   }
 
   /**
@@ -97,7 +97,7 @@ export class ClusterNemesis extends FaultLanes {
       this.#ring.pods.map((_, i) => i),
     ).slice(0, count);
     const names = victims.map((ordinal) => this.#ring.podName(ordinal)).join(', ');
-    this.count(kind, `of ${names}`);
+    this.recordFault(kind, `of ${names}`);
     await Promise.all(
       victims.map(async (ordinal) => {
         switch (kind) {
@@ -125,26 +125,32 @@ export class ClusterNemesis extends FaultLanes {
     const draw = random.float();
     const durationMs = between(random, 2_000, 40_000);
     if (draw < 0.15 && isCommandSet('DHT_TEST_NODE_CUT')) {
-      this.count('node disconnected', `${await this.#ring.cutNodeOf(victim)} with ${this.#ring.podName(victim)}`);
-      await this.pause(durationMs);
-      await this.#ring.healNodes();
+      this.recordFault(
+        'node disconnected',
+        `${await this.#ring.disconnectHost(victim)} with ${this.#ring.podName(victim)}`,
+      );
+      await this.sleep(durationMs);
+      await this.#ring.restoreHosts();
       this.note('node reconnected');
       return;
     }
     if (draw < 0.25 && isCommandSet('DHT_TEST_NODE_KILL')) {
-      this.count('node powered off', `${await this.#ring.killNodeOf(victim)} with ${this.#ring.podName(victim)}`);
-      await this.pause(durationMs);
-      await this.#ring.healNodes();
+      this.recordFault(
+        'node powered off',
+        `${await this.#ring.powerOffHost(victim)} with ${this.#ring.podName(victim)}`,
+      );
+      await this.sleep(durationMs);
+      await this.#ring.restoreHosts();
       this.note('node powered on');
       return;
     }
     const isolated = chance(random, 0.2) ? [victim, other] : [victim];
-    this.count(
+    this.recordFault(
       'partition',
       `of ${isolated.map((ordinal) => this.#ring.podName(ordinal)).join(' and ')} by NetworkPolicy`,
     );
     for (const ordinal of isolated) await this.#ring.partition(ordinal);
-    await this.pause(durationMs);
+    await this.sleep(durationMs);
     await this.#ring.healPartitions();
     this.note('network policies removed');
   }
@@ -163,24 +169,24 @@ export class ClusterNemesis extends FaultLanes {
       if (sizes.length === 0) return;
       const size = pick(random, sizes);
       const scale = async (): Promise<void> => {
-        this.count('scale', `from ${replicas} to ${size}`);
+        this.recordFault('scale', `from ${replicas} to ${size}`);
         await this.#ring.scale(size);
       };
       if (size < replicas)
-        await this.whenWhole('scale-in skipped', () => this.#ring.untilWhole(HEALTHY_TIMEOUT_MS), scale);
+        await this.runWhenHealthy('scale-in skipped', () => this.#ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS), scale);
       else await scale();
     } else if (draw < 0.9) {
-      this.count('rolling restart', '');
+      this.recordFault('rolling restart', '');
       await this.#ring.rollingRestart();
       this.note('rolled out');
     } else {
       const isDrain = chance(random, 0.5);
       if (isDrain) {
-        this.count('drain', `of the node of ${this.#ring.podName(0)}`);
-        await this.#ring.drainNodeOf(0);
+        this.recordFault('drain', `of the node of ${this.#ring.podName(0)}`);
+        await this.#ring.drainHost(0);
       } else {
         const level = pick(random, ['debug', 'info']);
-        this.count('helm upgrade', `log level ${level}`);
+        this.recordFault('helm upgrade', `log level ${level}`);
         await this.#ring.upgrade(`logging.level=${level}`);
       }
       this.note(isDrain ? 'drained' : 'upgraded');
@@ -188,12 +194,12 @@ export class ClusterNemesis extends FaultLanes {
   }
 
   async #loseVolume(random: SimRandom): Promise<void> {
-    await this.whenWhole(
+    await this.runWhenHealthy(
       'volume loss skipped',
-      () => this.#ring.untilWhole(HEALTHY_TIMEOUT_MS),
+      () => this.#ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS),
       async () => {
         const victim = pick(random, [...this.#ring.ordinals]);
-        this.count('lost volume', `of ${this.#ring.podName(victim)}`);
+        this.recordFault('lost volume', `of ${this.#ring.podName(victim)}`);
         await this.#ring.loseVolume(victim);
       },
     );

@@ -9,10 +9,10 @@ import { NetworkingV1Api } from '@kubernetes/client-node';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { CHART } from '../../deploy/chart/chart-files.ts';
 import {
-  command,
+  runCommand,
   fullname,
   helm,
-  imageSets,
+  imageArguments,
   install,
   nodeArgument,
   uninstall,
@@ -21,9 +21,9 @@ import {
   type PodState,
 } from '../../deploy/kube/kube-client.ts';
 import { forwardPort } from '../../deploy/kube/port-forward.ts';
-import { adminUrl, fetchJson, metric } from '../../deploy/kube/ring-watch.ts';
-import { http } from '../../support/persistent-load.ts';
-import { ringLack, untilWhole } from '../../support/ring-lack.ts';
+import { adminUrl, fetchJson, scrapeMetric } from '../../deploy/kube/ring-watch.ts';
+import { http } from '../../support/retrying-load.ts';
+import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import type { Capability, ChaosNode, ChaosRing } from './chaos-ring.ts';
 import { killPod, type Kill, type KillMethod } from './cluster-kill.ts';
 import type { PodWatch } from './pod-watch.ts';
@@ -54,7 +54,7 @@ class PodNode implements ChaosNode {
   constructor(ordinal: number, podName: string, pod: PodState | null, urls: PodUrls) {
     this.ordinal = ordinal;
     this.name = `${podName}:${PEER_PORT}`;
-    this.isReady = pod?.isReady === true && !pod.isEnding;
+    this.isReady = pod?.isReady === true && !pod.isTerminating;
     this.url = urls.gateway;
     this.#adminUrl = urls.admin;
   }
@@ -76,7 +76,7 @@ class PodNode implements ChaosNode {
   }
 
   metric(name: string, labels = ''): Promise<number | null> {
-    return metric(this.#adminUrl, name, labels);
+    return scrapeMetric(this.#adminUrl, name, labels);
   }
 }
 
@@ -120,7 +120,7 @@ export class ClusterRing implements ChaosRing {
     this.#networking = client.config.makeApiClient(NetworkingV1Api);
   }
 
-  whyNot(): string {
+  explainUnsupported(): string {
     return 'not supported on Kubernetes';
   }
 
@@ -202,19 +202,19 @@ export class ClusterRing implements ChaosRing {
     this.#watch = watch;
   }
 
-  get unexpectedEnds(): readonly string[] {
-    return this.#watch?.unexpectedEnds ?? [];
+  get unexpectedExits(): readonly string[] {
+    return this.#watch?.unexpectedExits ?? [];
   }
 
-  neverLogged(): Promise<readonly string[]> {
-    return Promise.resolve(this.#watch?.neverLogged ?? []);
+  findFatalLogLines(): Promise<readonly string[]> {
+    return Promise.resolve(this.#watch?.fatalLogLines ?? []);
   }
 
-  async openFiles(): Promise<ReadonlyMap<string, number>> {
+  async countOpenFiles(): Promise<ReadonlyMap<string, number>> {
     const files = new Map<string, number>();
     for (const pod of this.#pods) {
       const { name, uid, restarts, isReady } = pod;
-      const count = isReady ? await metric(this.#getUrls(pod).admin, 'process_open_fds') : null;
+      const count = isReady ? await scrapeMetric(this.#getUrls(pod).admin, 'process_open_fds') : null;
       if (count !== null) files.set(`${name} (${uid.slice(0, 8)}, start ${restarts + 1})`, count);
     }
     return files;
@@ -334,7 +334,7 @@ export class ClusterRing implements ChaosRing {
       CHART,
       '--namespace',
       this.client.namespace,
-      ...imageSets(),
+      ...imageArguments(),
       ...[`replicaCount=${this.#replicas}`, ...this.#helmValues, ...helmValues].flatMap((set) => ['--set', set]),
     );
     await this.#waitForRollout();
@@ -372,7 +372,7 @@ export class ClusterRing implements ChaosRing {
   }
 
   /** Disconnects the Kubernetes node that runs the pod. */
-  async cutNodeOf(ordinal: number): Promise<string> {
+  async disconnectHost(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     this.#disconnectedNodes.add(node);
     await this.#runHook('DHT_TEST_NODE_CUT', nodeArgument(node));
@@ -380,14 +380,14 @@ export class ClusterRing implements ChaosRing {
   }
 
   /** Powers off the Kubernetes node that runs the pod. */
-  async killNodeOf(ordinal: number): Promise<string> {
+  async powerOffHost(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     this.#poweredOffNodes.add(node);
     await this.#runHook('DHT_TEST_NODE_KILL', nodeArgument(node));
     return node;
   }
 
-  async healNodes(): Promise<void> {
+  async restoreHosts(): Promise<void> {
     for (const node of this.#disconnectedNodes) await this.#runHook('DHT_TEST_NODE_HEAL', nodeArgument(node));
     this.#disconnectedNodes.clear();
     for (const node of this.#poweredOffNodes) await this.#runHook('DHT_TEST_NODE_START', nodeArgument(node));
@@ -398,7 +398,7 @@ export class ClusterRing implements ChaosRing {
    * Like `kubectl drain`: cordons the pod's Kubernetes node and evicts its pods, retrying while the disruption budget
    * rejects the eviction.
    */
-  async drainNodeOf(ordinal: number): Promise<string> {
+  async drainHost(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     await this.#cordon(node, true);
     try {
@@ -414,10 +414,10 @@ export class ClusterRing implements ChaosRing {
 
   async heal(): Promise<void> {
     await this.healPartitions();
-    await this.healNodes();
+    await this.restoreHosts();
   }
 
-  async untilReady(ordinals: readonly number[], deadlineMs: number): Promise<number> {
+  async waitUntilReady(ordinals: readonly number[], deadlineMs: number): Promise<number> {
     return await until(
       () => {
         const { nodes } = this;
@@ -434,7 +434,7 @@ export class ClusterRing implements ChaosRing {
   resume(): Promise<void> {
     return this.#rejectUnsupported();
   }
-  link(): Promise<void> {
+  setLinkFault(): Promise<void> {
     return this.#rejectUnsupported();
   }
   swapAddresses(): Promise<void> {
@@ -449,19 +449,19 @@ export class ClusterRing implements ChaosRing {
   freeDisk(): Promise<void> {
     return this.#rejectUnsupported();
   }
-  damage(): Promise<number> {
+  corruptFiles(): Promise<number> {
     return this.#rejectUnsupported();
   }
-  apiFault(): Promise<void> {
+  setApiFault(): Promise<void> {
     return this.#rejectUnsupported();
   }
   shiftClock(): Promise<void> {
     return this.#rejectUnsupported();
   }
-  slow(): Promise<void> {
+  slowDown(): Promise<void> {
     return this.#rejectUnsupported();
   }
-  chooseVersion(): Promise<void> {
+  setProtocolVersion(): Promise<void> {
     return this.#rejectUnsupported();
   }
   replaceCertificate(): Promise<void> {
@@ -470,26 +470,26 @@ export class ClusterRing implements ChaosRing {
   rotateSecret(): Promise<void> {
     return this.#rejectUnsupported();
   }
-  foundAnew(): Promise<ReadonlySet<string>> {
+  bootstrapNewCluster(): Promise<ReadonlySet<string>> {
     return this.#rejectUnsupported();
   }
 
-  async lack(): Promise<string | null> {
+  async findHealthProblem(): Promise<string | null> {
     try {
       const pods = await this.#listPods();
       if (pods.length !== this.#replicas) return `${pods.length} pods, expected ${this.#replicas}`;
-      const unready = pods.filter(({ isReady, isEnding }) => !isReady || isEnding);
+      const unready = pods.filter(({ isReady, isTerminating }) => !isReady || isTerminating);
       if (unready.length > 0)
-        return `${unready.map(({ name, isEnding }) => `${name} is ${isEnding ? 'ending' : 'not ready'}`).join(', ')}`;
+        return `${unready.map(({ name, isTerminating }) => `${name} is ${isTerminating ? 'ending' : 'not ready'}`).join(', ')}`;
       const nodes = pods.map((pod, i) => new PodNode(i, pod.name, pod, this.#getUrls(pod)));
-      return await ringLack(nodes, this.#replicas);
+      return await findClusterProblem(nodes, this.#replicas);
     } catch (error) {
       return error instanceof Error ? error.message : String(error);
     }
   }
 
-  untilWhole(deadlineMs: number): Promise<number> {
-    return untilWhole(() => this.lack(), deadlineMs);
+  waitUntilHealthy(deadlineMs: number): Promise<number> {
+    return pollUntilHealthy(() => this.findHealthProblem(), deadlineMs);
   }
 
   async #isRoutable(serviceUrl: string): Promise<boolean> {
@@ -519,7 +519,7 @@ export class ClusterRing implements ChaosRing {
   #forwardService(): Promise<string> {
     let nextIndex = 0;
     return forwardPort(this.client.config, this.client.namespace, GATEWAY_PORT, () => {
-      const ready = this.#pods.filter(({ isReady, isEnding }) => isReady && !isEnding);
+      const ready = this.#pods.filter(({ isReady, isTerminating }) => isReady && !isTerminating);
       return ready[nextIndex++ % ready.length]?.name ?? null;
     });
   }
@@ -530,7 +530,7 @@ export class ClusterRing implements ChaosRing {
   }
 
   #rejectUnsupported(): Promise<never> {
-    return Promise.reject(new Error(this.whyNot()));
+    return Promise.reject(new Error(this.explainUnsupported()));
   }
 
   #markKilled(ordinal: number): void {
@@ -562,7 +562,7 @@ export class ClusterRing implements ChaosRing {
   async #runHook(variable: string, ...args: readonly string[]): Promise<void> {
     const program = process.env[variable] ?? '';
     if (program === '') throw new Error(`${variable} is not set`);
-    await command(program, args);
+    await runCommand(program, args);
   }
 
   async #ignoreNotFound(call: Promise<unknown>): Promise<void> {

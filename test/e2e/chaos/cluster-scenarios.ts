@@ -3,22 +3,22 @@
  * have no variant here and need no local-only capability also run on Kubernetes unchanged.
  */
 import { isCommandSet, until } from '../../deploy/kube/kube-client.ts';
-import { SCENARIOS } from './catalogue.ts';
+import { SCENARIOS } from './catalog.ts';
 import { KILL_METHOD_TEXT } from './cluster-kill.ts';
 import { ClusterNemesis } from './cluster-nemesis.ts';
 import { CLUSTER_CAPABILITIES, type ClusterRing } from './cluster-ring.ts';
-import { killFiguresText, killOne, type KillFigures } from './kill-figures.ts';
-import { availabilityText } from './oracle.ts';
-import { PROMISED, type AvailabilityLimits, type Stage } from './scenario.ts';
+import { formatKillStats, measureKill, type KillStats } from './kill-stats.ts';
+import { formatAvailability } from './oracle.ts';
+import { STRICT_LIMITS, type AvailabilityLimits, type ScenarioContext } from './scenario.ts';
 
 export interface ClusterScenario {
   readonly number: number;
   readonly name: string;
-  readonly about: string;
+  readonly description: string;
   readonly replicas: number;
   /** The DHT_TEST_* hook variables that must be set. */
   readonly commands: readonly string[];
-  readonly steps: (ring: ClusterRing, context: Stage) => Promise<void>;
+  readonly steps: (ring: ClusterRing, context: ScenarioContext) => Promise<void>;
 }
 
 const KILLS = 10;
@@ -35,29 +35,29 @@ function createKillScenario(count: number): ClusterScenario {
   return {
     number: 1,
     name: 'kill-pod',
-    about: `kills one pod of three under load, ${count} times: detection, availability, repair`,
+    description: `kills one pod of three under load, ${count} times: detection, availability, repair`,
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
-      const kills: KillFigures[] = [];
+      const kills: KillStats[] = [];
       for (let i = 0; i < count; i++) {
         const ordinal = i % ring.replicas;
         context.note(`kill ${ring.podName(ordinal)}`);
-        const stats = await killOne(ring, context.target, ordinal, context.areSpeedsChecked);
+        const stats = await measureKill(ring, context.target, ordinal, context.enforcesTiming);
         kills.push(stats);
         const { method, detection, restartMs, recoveryMs, availability } = stats;
         context.note(
           `death confirmed after ${KILL_METHOD_TEXT[method]}; suspect after ${formatSeconds(detection.suspectMs)}, ` +
             `down after ${formatSeconds(detection.downMs)}, ready after ${(restartMs / 1000).toFixed(1)} s, fully ` +
-            `replicated ${(recoveryMs / 1000).toFixed(1)} s later; ${availabilityText(availability)}`,
+            `replicated ${(recoveryMs / 1000).toFixed(1)} s later; ${formatAvailability(availability)}`,
         );
         const { failed, requests, longestGapMs } = availability;
-        checkAvailability(`kill ${i + 1}`, failed / requests, longestGapMs, PROMISED, context);
+        checkAvailability(`kill ${i + 1}`, failed / requests, longestGapMs, STRICT_LIMITS, context);
         // A deleted pod keeps running during its grace period.
         for (const ms of method === 'delete' ? [] : detection.suspectMs)
-          if (ms > MAX_DETECTION_MS) context.late(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
+          if (ms > MAX_DETECTION_MS) context.limitExceeded(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
       }
-      for (const line of killFiguresText(kills)) context.say(line);
+      for (const line of formatKillStats(kills)) context.report(line);
     },
   };
 }
@@ -67,7 +67,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   {
     number: 2,
     name: 'delete-pod',
-    about: 'deletes one pod with grace period 0 and one with the default, and evicts the third',
+    description: 'deletes one pod with grace period 0 and one with the default, and evicts the third',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
@@ -80,21 +80,21 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
           ] as const) {
             context.note(`delete ${ring.podName(ordinal)}${grace === 0 ? ' with grace 0' : ''}`);
             await ring.deletePod(ordinal, grace);
-            await ring.untilReady([ordinal], HEALTHY_TIMEOUT_MS);
-            await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+            await ring.waitUntilReady([ordinal], HEALTHY_TIMEOUT_MS);
+            await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           }
           context.note(`evict ${ring.podName(2)}`);
           if (!(await ring.evict(2))) context.fail('the eviction was rejected');
-          await ring.untilReady([2], HEALTHY_TIMEOUT_MS);
+          await ring.waitUntilReady([2], HEALTHY_TIMEOUT_MS);
         },
-        PROMISED,
+        STRICT_LIMITS,
       );
     },
   },
   {
     number: 5,
     name: 'rollout-restart',
-    about: 'kubectl rollout restart under load',
+    description: 'kubectl rollout restart under load',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
@@ -104,14 +104,14 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
           context.note('rollout restart');
           await ring.rollingRestart();
         },
-        PROMISED,
+        STRICT_LIMITS,
       );
     },
   },
   {
     number: 6,
     name: 'scale-pods',
-    about: 'kubectl scale from three to five and back',
+    description: 'kubectl scale from three to five and back',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
@@ -121,9 +121,9 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
           async () => {
             context.note(`scale to ${replicas}`);
             await ring.scale(replicas);
-            await ring.untilWhole(SCALE_IN_TIMEOUT_MS);
+            await ring.waitUntilHealthy(SCALE_IN_TIMEOUT_MS);
           },
-          PROMISED,
+          STRICT_LIMITS,
         );
       }
     },
@@ -131,21 +131,21 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   {
     number: 8,
     name: 'kill-leaver',
-    about: 'deletes one pod of four with grace period 0 while it is leaving',
+    description: 'deletes one pod of four with grace period 0 while it is leaving',
     replicas: 4,
     commands: [],
     steps: async (ring, context) => {
       context.note('scale to three and delete the leaving pod with grace period 0');
       await ring.scale(3);
-      await context.pause(2_000);
+      await context.sleep(2_000);
       await ring.deletePod(3, 0);
-      context.say(`healthy after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+      context.report(`healthy after ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
     },
   },
   {
     number: 9,
     name: 'sleep-pods',
-    about: 'scales to zero and back to three',
+    description: 'scales to zero and back to three',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
@@ -158,28 +158,28 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
       );
       context.note('scale to three');
       await ring.scale(3);
-      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
   {
     number: 11,
     name: 'change-of-mind',
-    about: 'scales from five to three, then back to five while two pods are leaving',
+    description: 'scales from five to three, then back to five while two pods are leaving',
     replicas: 5,
     commands: [],
     steps: async (ring, context) => {
       context.note('scale to three');
       await ring.scale(3);
-      await context.pause(12_000);
+      await context.sleep(12_000);
       context.note('scale to five');
       await ring.scale(5);
-      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
   {
     number: 14,
     name: 'lose-claim',
-    about: 'deletes the first pod and its PersistentVolumeClaim',
+    description: 'deletes the first pod and its PersistentVolumeClaim',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
@@ -188,26 +188,26 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
         async () => {
           context.note(`claim and pod of ${ring.podName(0)} deleted`);
           await ring.loseVolume(0);
-          await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
-        PROMISED,
+        STRICT_LIMITS,
       );
     },
   },
   {
     number: 18,
     name: 'network-policy',
-    about: 'isolates one pod, then all pods, with NetworkPolicies',
+    description: 'isolates one pod, then all pods, with NetworkPolicies',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
       for (const isolated of [[2], [0, 1, 2]]) {
         context.note(`isolate ${isolated.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
         for (const ordinal of isolated) await ring.partition(ordinal);
-        await context.pause(20_000);
+        await context.sleep(20_000);
         await ring.healPartitions();
-        context.say(
-          `healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after removing the policies`,
+        context.report(
+          `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after removing the policies`,
         );
       }
     },
@@ -215,50 +215,54 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   {
     number: 18,
     name: 'cut-node',
-    about: 'disconnects and reconnects a Kubernetes node',
+    description: 'disconnects and reconnects a Kubernetes node',
     replicas: 3,
     commands: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
     steps: async (ring, context) => {
-      context.note(`${await ring.cutNodeOf(1)} is disconnected`);
-      await context.pause(30_000);
-      await ring.healNodes();
-      context.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`);
+      context.note(`${await ring.disconnectHost(1)} is disconnected`);
+      await context.sleep(30_000);
+      await ring.restoreHosts();
+      context.report(
+        `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`,
+      );
     },
   },
   {
     number: 19,
     name: 'kill-machine',
-    about: 'powers a Kubernetes node off and on',
+    description: 'powers a Kubernetes node off and on',
     replicas: 3,
     commands: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
     steps: async (ring, context) => {
-      context.note(`${await ring.killNodeOf(1)} is powered off`);
-      await context.pause(30_000);
-      await ring.healNodes();
-      context.say(`healthy ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`);
+      context.note(`${await ring.powerOffHost(1)} is powered off`);
+      await context.sleep(30_000);
+      await ring.restoreHosts();
+      context.report(
+        `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`,
+      );
     },
   },
   {
     number: 26,
     name: 'drain',
-    about: 'cordons and drains a Kubernetes node',
+    description: 'cordons and drains a Kubernetes node',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
       await context.observe(
         'drain',
         async () => {
-          context.note(`${await ring.drainNodeOf(0)} is drained`);
-          await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+          context.note(`${await ring.drainHost(0)} is drained`);
+          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
-        PROMISED,
+        STRICT_LIMITS,
       );
     },
   },
   {
     number: 27,
     name: 'upgrade',
-    about: 'changes the configuration with a Helm upgrade, then reinstalls on the existing volumes',
+    description: 'changes the configuration with a Helm upgrade, then reinstalls on the existing volumes',
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
@@ -268,13 +272,13 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
           context.note('helm upgrade');
           await ring.upgrade('logging.level=debug');
         },
-        PROMISED,
+        STRICT_LIMITS,
       );
       context.note('helm uninstall');
       await ring.uninstall();
       context.note('helm install');
       await ring.install();
-      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
 ];
@@ -292,7 +296,7 @@ const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
  * @param minutes - The duration of `watch` and `random`.
  * @param kills - The number of kills in `kill-pod`.
  */
-export function playedOnCluster(minutes: number, kills = KILLS): readonly ClusterScenario[] {
+export function listClusterScenarios(minutes: number, kills = KILLS): readonly ClusterScenario[] {
   const specific = CLUSTER_SCENARIOS.map((scenario) =>
     scenario.name === 'kill-pod' ? createKillScenario(kills) : scenario,
   );
@@ -306,10 +310,10 @@ function createWatchScenario(minutes: number): ClusterScenario {
   return {
     number: 0,
     name: 'watch',
-    about: `checks the cluster for ${minutes} minutes while faults are injected externally`,
+    description: `checks the cluster for ${minutes} minutes while faults are injected externally`,
     replicas: 3,
     commands: [],
-    steps: (_ring, context) => context.pause(minutes * 60_000),
+    steps: (_ring, context) => context.sleep(minutes * 60_000),
   };
 }
 
@@ -317,7 +321,7 @@ function createRandomScenario(minutes: number): ClusterScenario {
   return {
     number: 30,
     name: 'random',
-    about: `random chaos for ${minutes} minutes`,
+    description: `random chaos for ${minutes} minutes`,
     replicas: 3,
     commands: [],
     steps: async (ring, context) => {
@@ -330,11 +334,11 @@ function createRandomScenario(minutes: number): ClusterScenario {
         },
       );
       const run = nemesis.run();
-      await Promise.race([context.pause(minutes * 60_000), run]);
+      await Promise.race([context.sleep(minutes * 60_000), run]);
       nemesis.end();
       await run;
       // If two nodes were killed before they finished leaving, some token ranges have no quorum until they return.
-      const isHealthy = await ring.untilWhole(SELF_RECOVERY_TIMEOUT_MS).then(
+      const isHealthy = await ring.waitUntilHealthy(SELF_RECOVERY_TIMEOUT_MS).then(
         () => true,
         () => false,
       );
@@ -342,13 +346,13 @@ function createRandomScenario(minutes: number): ClusterScenario {
         context.note(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
         await ring.scale(MAX_REPLICAS);
       }
-      context.say(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);
+      context.report(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);
     },
   };
 }
 
 /** Returns the required hook variables that are not set. */
-export const missing = ({ commands }: ClusterScenario): readonly string[] =>
+export const findMissingHooks = ({ commands }: ClusterScenario): readonly string[] =>
   commands.filter((name) => !isCommandSet(name));
 
 function checkAvailability(
@@ -356,11 +360,11 @@ function checkAvailability(
   failedShare: number,
   gapMs: number,
   { failedShareMax, gapMsMax }: AvailabilityLimits,
-  context: Stage,
+  context: ScenarioContext,
 ): void {
   if (failedShareMax !== null && failedShare > failedShareMax)
-    context.late(`${label}: ${(100 * failedShare).toFixed(2)} % of requests failed`);
-  if (gapMsMax !== null && gapMs > gapMsMax) context.late(`${label}: unavailable for ${gapMs.toFixed(0)} ms`);
+    context.limitExceeded(`${label}: ${(100 * failedShare).toFixed(2)} % of requests failed`);
+  if (gapMsMax !== null && gapMs > gapMsMax) context.limitExceeded(`${label}: unavailable for ${gapMs.toFixed(0)} ms`);
 }
 
 /** The list is empty if the process restarted before any peer suspected it. */

@@ -15,7 +15,7 @@ export interface DetectionWatch {
   end(): Promise<Detection>;
 }
 
-export function detectionOf(ring: ChaosRing, victim: number, deadlineMs: number): DetectionWatch {
+export function watchDetection(ring: ChaosRing, victim: number, deadlineMs: number): DetectionWatch {
   const suspectMs: number[] = [];
   const downMs: number[] = [];
   const name = ring.nodes[victim]?.name ?? '';
@@ -53,7 +53,7 @@ export function detectionOf(ring: ChaosRing, victim: number, deadlineMs: number)
   };
 }
 
-export function detectionText({ suspectMs, downMs }: Detection): string {
+export function formatDetection({ suspectMs, downMs }: Detection): string {
   const formatTimes = (values: readonly number[]): string => {
     const sorted = [...values].sort((a, b) => a - b);
     return sorted.length === 0

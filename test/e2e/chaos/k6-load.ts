@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { createWriteStream } from 'node:fs';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { CORRECTNESS } from '../../../loadtest/lib/limits.ts';
+import { CORRECTNESS } from '../../../loadtest/lib/thresholds.ts';
 import { AcknowledgedWrites, PREPARED_LINE } from '../../../loadtest/lib/log-lines.ts';
 import type { Report } from '../../../loadtest/lib/report.ts';
 import { ROOT } from '../../deploy/chart/chart-files.ts';

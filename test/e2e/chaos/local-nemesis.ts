@@ -28,9 +28,9 @@ export class LocalNemesis extends FaultLanes {
 
   async run(): Promise<void> {
     await Promise.all([
-      this.lane('processes', 2_500, (random) => this.#injectProcessFault(random), true),
-      this.lane('network', 2_500, (random) => this.#injectNetworkFault(random), true),
-      this.lane('members', 6_000, (random) => this.#injectMembershipFault(random), false),
+      this.runLane('processes', 2_500, (random) => this.#injectProcessFault(random), true),
+      this.runLane('network', 2_500, (random) => this.#injectNetworkFault(random), true),
+      this.runLane('members', 6_000, (random) => this.#injectMembershipFault(random), false),
     ]);
   }
 
@@ -55,14 +55,14 @@ export class LocalNemesis extends FaultLanes {
     await this.#withTargets(victims, async () => {
       if (chance(random, 0.6)) {
         const downMs = between(random, 0, 6_000);
-        this.count('SIGKILL', `${formatNodes(victims)}, down for ${downMs.toFixed(0)} ms`);
+        this.recordFault('SIGKILL', `${formatNodes(victims)}, down for ${downMs.toFixed(0)} ms`);
         await this.#ring.kill(victims, downMs);
-        await this.pause(downMs);
-        await this.#ring.untilReady(victims, 3_000).catch(() => undefined);
+        await this.sleep(downMs);
+        await this.#ring.waitUntilReady(victims, 3_000).catch(() => undefined);
       } else {
-        this.count('SIGSTOP', formatNodes(victims));
+        this.recordFault('SIGSTOP', formatNodes(victims));
         for (const ordinal of victims) await this.#ring.pause(ordinal);
-        await this.pause(between(random, 100, 8_000));
+        await this.sleep(between(random, 100, 8_000));
         for (const ordinal of victims) await this.#ring.resume(ordinal);
         this.note(`SIGCONT ${formatNodes(victims)}`);
       }
@@ -75,39 +75,39 @@ export class LocalNemesis extends FaultLanes {
     const victim = all.slice(0, 1);
     const others = all.slice(1);
     const linkBothWays = async (left: readonly number[], right: readonly number[], fault: LinkFault): Promise<void> => {
-      await ring.link(left, right, fault);
-      await ring.link(right, left, fault);
+      await ring.setLinkFault(left, right, fault);
+      await ring.setLinkFault(right, left, fault);
     };
     const kind = pick(random, ['isolate', 'one-way', 'one-way pair', 'partition', 'delay', 'reset'] as const);
     switch (kind) {
       case 'isolate':
-        this.count(kind, formatNodes(victim));
+        this.recordFault(kind, formatNodes(victim));
         await linkBothWays(victim, others, HELD);
         break;
       case 'one-way':
       case 'one-way pair': {
         const peers = kind === 'one-way' ? others : others.slice(0, 1);
         const [from, to] = chance(random, 0.5) ? [victim, peers] : [peers, victim];
-        this.count(kind, `from ${formatNodes(from)} to ${formatNodes(to)}`);
-        await ring.link(from, to, HELD);
+        this.recordFault(kind, `from ${formatNodes(from)} to ${formatNodes(to)}`);
+        await ring.setLinkFault(from, to, HELD);
         break;
       }
       case 'partition': {
         const minority = all.slice(0, Math.floor(all.length / 2));
         const fault = chance(random, 0.5) ? HELD : RESET;
-        this.count(kind, `${formatNodes(minority)} from the rest (${fault.kind})`);
+        this.recordFault(kind, `${formatNodes(minority)} from the rest (${fault.kind})`);
         await linkBothWays(minority, all.slice(minority.length), fault);
         break;
       }
       case 'delay':
-        this.count(kind, formatNodes(victim));
+        this.recordFault(kind, formatNodes(victim));
         await linkBothWays(victim, others, { kind: 'slow', delayMs: between(random, 5, 150) });
         break;
       case 'reset':
-        this.count(kind, `all connections of ${formatNodes(victim)}`);
-        await ring.link(victim, others, RESET);
+        this.recordFault(kind, `all connections of ${formatNodes(victim)}`);
+        await ring.setLinkFault(victim, others, RESET);
     }
-    if (kind !== 'reset') await this.pause(between(random, 300, 7_000));
+    if (kind !== 'reset') await this.sleep(between(random, 300, 7_000));
     ring.healLinks();
     this.note('network healed');
   }
@@ -116,25 +116,25 @@ export class LocalNemesis extends FaultLanes {
     const ring = this.#ring;
     const draw = random.float();
     if (draw < 0.35) {
-      await this.whenWhole(
+      await this.runWhenHealthy(
         'disk wipe skipped',
-        () => ring.untilWhole(HEALTHY_TIMEOUT_MS),
+        () => ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS),
         async () => {
           const victims = this.#pickNodes(random, 1);
-          this.count('disk wipe', formatNodes(victims));
+          this.recordFault('disk wipe', formatNodes(victims));
           await ring.loseVolumes(victims, between(random, 0, 3_000));
         },
       );
     } else if (draw < 0.7 || ring.replicas >= this.#maxNodes) {
       const [victim] = this.#pickNodes(random, 1);
       if (victim === undefined) return;
-      this.count('leave and rejoin', formatNodes([victim]));
+      this.recordFault('leave and rejoin', formatNodes([victim]));
       await this.#withTargets([victim], () => ring.leave(victim, LEAVE_TIMEOUT_MS).catch(this.#noteError));
     } else {
       const joining = [ring.replicas];
-      this.count('join', formatNodes(joining));
+      this.recordFault('join', formatNodes(joining));
       await ring.scale(ring.replicas + 1);
-      await this.#withTargets(joining, () => ring.untilReady(joining, JOIN_TIMEOUT_MS).catch(this.#noteError));
+      await this.#withTargets(joining, () => ring.waitUntilReady(joining, JOIN_TIMEOUT_MS).catch(this.#noteError));
     }
   }
 

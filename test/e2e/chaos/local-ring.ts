@@ -12,15 +12,15 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
-import { freePorts, RealRing, until, type RealNode } from '../../support/real-ring.ts';
-import { ringLack, untilWhole } from '../../support/ring-lack.ts';
+import { reservePorts, RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import type {
   ApiFault,
   Capability,
   CertificateStep,
   ChaosNode,
   ChaosRing,
-  Damage,
+  CorruptionKind,
   LinkFault,
   SecretStep,
 } from './chaos-ring.ts';
@@ -28,7 +28,14 @@ import { LocalCredentials } from './local-credentials.ts';
 import type { Control } from './local-node.ts';
 import { LocalService } from './local-service.ts';
 import { LocalStatefulSet, type Pod } from './local-stateful-set.ts';
-import { damageFiles, fillVolume, freeVolume, mountVolume, unmountVolume, whyNoVolumes } from './local-volumes.ts';
+import {
+  corruptNodeFiles,
+  fillVolume,
+  freeVolume,
+  mountVolume,
+  unmountVolume,
+  checkVolumeSupport,
+} from './local-volumes.ts';
 import { PeerLinks } from './peer-links.ts';
 
 export interface LocalRingOptions {
@@ -68,7 +75,7 @@ class LocalNode implements ChaosNode {
     return this.#pod.ordinal;
   }
   get isReady(): boolean {
-    return this.#pod.isReady && !this.#pod.isEnding;
+    return this.#pod.isReady && !this.#pod.isTerminating;
   }
   get isRunning(): boolean {
     return this.#pod.node.isRunning;
@@ -176,7 +183,7 @@ export class LocalRing implements ChaosRing {
       hasSecretFile: false,
     });
     await mkdir(path.join(ring.directory, 'data'), { recursive: true });
-    const local = new LocalRing(ring, await MockApi.start(), options, await whyNoVolumes());
+    const local = new LocalRing(ring, await MockApi.start(), options, await checkVolumeSupport());
     // The seed list needs the addresses of the initial nodes before any of them starts.
     for (let ordinal = 0; ordinal < BOOTSTRAP_NODE_COUNT; ordinal++) await local.#prepare();
     local.#service = await LocalService.start(
@@ -190,7 +197,7 @@ export class LocalRing implements ChaosRing {
     return local;
   }
 
-  whyNot(capability: Capability): string {
+  explainUnsupported(capability: Capability): string {
     return this.#unsupportedReasons.get(capability) ?? 'not supported by the local driver';
   }
 
@@ -206,8 +213,8 @@ export class LocalRing implements ChaosRing {
     return this.#service?.url ?? '';
   }
 
-  get unexpectedEnds(): readonly string[] {
-    return this.#statefulSet.unexpectedEnds;
+  get unexpectedExits(): readonly string[] {
+    return this.#statefulSet.unexpectedExits;
   }
 
   async kill(ordinals: readonly number[], downMs = 0): Promise<void> {
@@ -227,7 +234,7 @@ export class LocalRing implements ChaosRing {
     if (
       this.#statefulSet.pods
         .slice(0, this.replicas)
-        .some((pod) => pod.ordinal !== ordinal && (!pod.isReady || pod.isEnding))
+        .some((pod) => pod.ordinal !== ordinal && (!pod.isReady || pod.isTerminating))
     )
       return false;
     void this.#statefulSet.terminate(this.#statefulSet.pod(ordinal));
@@ -243,7 +250,7 @@ export class LocalRing implements ChaosRing {
   async loseVolumes(ordinals: readonly number[], downMs = 0): Promise<void> {
     await this.#statefulSet.kill(ordinals, Math.max(downMs, 1_000));
     for (const ordinal of ordinals)
-      await rm(this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node), { recursive: true, force: true });
+      await rm(this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node), { recursive: true, force: true });
   }
 
   pause(ordinal: number): Promise<void> {
@@ -260,7 +267,7 @@ export class LocalRing implements ChaosRing {
     return Promise.resolve();
   }
 
-  link(from: readonly number[], to: readonly number[], fault: LinkFault): Promise<void> {
+  setLinkFault(from: readonly number[], to: readonly number[], fault: LinkFault): Promise<void> {
     for (const a of from) for (const b of to) if (a !== b) this.#links.set(a, b, fault);
     return Promise.resolve();
   }
@@ -292,23 +299,23 @@ export class LocalRing implements ChaosRing {
   }
 
   async fillDisk(ordinal: number): Promise<void> {
-    const directory = this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node);
+    const directory = this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node);
     this.#fullVolumes.add(directory);
     await fillVolume(directory);
   }
 
   async freeDisk(ordinal: number): Promise<void> {
-    const directory = this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node);
+    const directory = this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node);
     this.#fullVolumes.delete(directory);
     await freeVolume(directory);
   }
 
-  async damage(ordinal: number, kind: Damage): Promise<number> {
+  async corruptFiles(ordinal: number, kind: CorruptionKind): Promise<number> {
     await this.#statefulSet.kill([ordinal], 2_000);
-    return await damageFiles(this.#ring.directoryOf(this.#statefulSet.pod(ordinal).node), kind);
+    return await corruptNodeFiles(this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node), kind);
   }
 
-  apiFault(fault: ApiFault): Promise<void> {
+  setApiFault(fault: ApiFault): Promise<void> {
     this.#api.fault = fault;
     return Promise.resolve();
   }
@@ -317,11 +324,11 @@ export class LocalRing implements ChaosRing {
     await this.#writeControl(ordinal, { ...NO_FAULTS, clockShiftMs: byMs });
   }
 
-  async slow(ordinal: number, busyShare: number): Promise<void> {
+  async slowDown(ordinal: number, busyShare: number): Promise<void> {
     await this.#writeControl(ordinal, { ...NO_FAULTS, busyShare });
   }
 
-  chooseVersion(ordinal: number, protocolMax: number): Promise<void> {
+  setProtocolVersion(ordinal: number, protocolMax: number): Promise<void> {
     this.#protocolMax.set(ordinal, protocolMax);
     return Promise.resolve();
   }
@@ -335,7 +342,7 @@ export class LocalRing implements ChaosRing {
     return Promise.resolve();
   }
 
-  async foundAnew(random: () => number): Promise<ReadonlySet<string>> {
+  async bootstrapNewCluster(random: () => number): Promise<ReadonlySet<string>> {
     const startDelaysMs = Array.from({ length: BOOTSTRAP_NODE_COUNT }, () => random() * 3_000);
     const ring = await LocalRing.create({
       ...this.#options,
@@ -352,9 +359,9 @@ export class LocalRing implements ChaosRing {
         await sleep(random() * 3_000);
         for (const other of [0, 1, 2]) if (other !== ordinal) ring.#links.set(other, ordinal, { kind: 'open' });
       });
-      await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
       await Promise.all(linkOpenings);
-      await ring.untilWhole(READY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(READY_TIMEOUT_MS);
       for (const node of ring.nodes) ids.add((await node.view()).clusterId ?? 'none');
       keepData = ids.size !== 1;
     } finally {
@@ -379,23 +386,23 @@ export class LocalRing implements ChaosRing {
     this.#api.fault = null;
   }
 
-  async lack(): Promise<string | null> {
+  async findHealthProblem(): Promise<string | null> {
     const { nodes, replicas } = this;
     const pods = this.#statefulSet.pods.slice(0, replicas);
     const surplusPod = this.#statefulSet.pods.find((pod) => pod.ordinal >= replicas && pod.node.isRunning);
     if (surplusPod !== undefined) return `${surplusPod.node.name} is still running`;
-    const unready = pods.filter(({ isReady, isEnding }) => !isReady || isEnding);
+    const unready = pods.filter(({ isReady, isTerminating }) => !isReady || isTerminating);
     if (unready.length > 0 || pods.length < replicas)
       return `${unready.map(({ node }) => node.name).join(', ') || 'a new pod'} is not ready`;
     if (!this.#links.isIntact) return 'a network fault is active';
-    return ringLack(nodes, replicas);
+    return findClusterProblem(nodes, replicas);
   }
 
-  untilWhole(deadlineMs: number): Promise<number> {
-    return untilWhole(() => this.lack(), deadlineMs);
+  waitUntilHealthy(deadlineMs: number): Promise<number> {
+    return pollUntilHealthy(() => this.findHealthProblem(), deadlineMs);
   }
 
-  untilReady(ordinals: readonly number[], deadlineMs: number): Promise<number> {
+  waitUntilReady(ordinals: readonly number[], deadlineMs: number): Promise<number> {
     return until(
       () => Promise.resolve(ordinals.every((ordinal) => this.nodes[ordinal]?.isReady === true)),
       deadlineMs,
@@ -403,7 +410,7 @@ export class LocalRing implements ChaosRing {
     );
   }
 
-  async neverLogged(): Promise<readonly string[]> {
+  async findFatalLogLines(): Promise<readonly string[]> {
     const matches = await Promise.all(
       this.#ring.nodes.map(async ({ name, logFile }) => {
         const text = await readFile(logFile, 'utf8').catch(() => '');
@@ -417,7 +424,7 @@ export class LocalRing implements ChaosRing {
     return matches.flat();
   }
 
-  openFiles(): Promise<ReadonlyMap<string, number>> {
+  countOpenFiles(): Promise<ReadonlyMap<string, number>> {
     const counts = new Map<string, number>();
     for (const { node } of this.#statefulSet.pods) {
       const pid = node.isRunning ? node.process?.pid : undefined;
@@ -448,10 +455,10 @@ export class LocalRing implements ChaosRing {
   async #prepare(): Promise<RealNode> {
     const node = await this.#ring.add(`dht-${this.#ring.nodes.length}`);
     await this.#credentials.prepare(node);
-    const [port = 0] = await freePorts(1);
+    const [port = 0] = await reservePorts(1);
     this.#proxyPorts[node.index] = await this.#links.listen(node.index, node.port, port);
     if (this.#options.hasOwnVolumes === true) {
-      const directory = this.#ring.directoryOf(node);
+      const directory = this.#ring.getDataDirectory(node);
       await mountVolume(directory);
       this.#mountedVolumes.push(directory);
     }

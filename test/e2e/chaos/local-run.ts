@@ -1,6 +1,6 @@
 /** Bootstraps a local cluster, runs one scenario under the oracle, and tears the cluster down. */
 import { LocalRing } from './local-ring.ts';
-import { runScenario, textOf, type OracleOptions } from './oracle.ts';
+import { runScenario, formatChaosError, type OracleOptions } from './oracle.ts';
 import type { ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
 
@@ -22,15 +22,15 @@ export async function runLocally(
     const missing = scenario.needs.find((capability) => !ring.capabilities.has(capability));
     if (missing !== undefined) {
       await ring.stop(false);
-      return { kind: 'skipped', scenario: scenario.name, why: ring.whyNot(missing) };
+      return { kind: 'skipped', scenario: scenario.name, why: ring.explainUnsupported(missing) };
     }
-    await ring.untilWhole(BOOTSTRAP_TIMEOUT_MS);
+    await ring.waitUntilHealthy(BOOTSTRAP_TIMEOUT_MS);
     const verdict = await runScenario(ring, scenario, options);
-    const keepData = verdict.wrong.length > 0;
+    const keepData = verdict.violations.length > 0;
     const keptAt = await ring.stop(keepData);
     return { kind: 'ran', verdict, keptAt: keepData ? keptAt : null };
   } catch (error) {
-    throw new Error(`${scenario.name}: ${textOf(error)}; data and logs are in ${await ring.stop(true)}`, {
+    throw new Error(`${scenario.name}: ${formatChaosError(error)}; data and logs are in ${await ring.stop(true)}`, {
       cause: error,
     });
   }

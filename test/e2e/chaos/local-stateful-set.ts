@@ -20,7 +20,7 @@ export interface Pod {
   readonly ordinal: number;
   readonly node: RealNode;
   isReady: boolean;
-  isEnding: boolean;
+  isTerminating: boolean;
   /** Killed deliberately, so any exit is expected. */
   isKilled: boolean;
   /** A leave was requested, so the next exit with code 0 is expected. */
@@ -38,7 +38,7 @@ const RESTART_MS = 300;
 
 export class LocalStatefulSet {
   readonly pods: Pod[] = [];
-  readonly unexpectedEnds: string[] = [];
+  readonly unexpectedExits: string[] = [];
   mayExitWith: readonly number[] = [];
   #replicas = 0;
   readonly #options: StatefulSetOptions;
@@ -77,10 +77,10 @@ export class LocalStatefulSet {
 
   /** Sends SIGTERM, then SIGKILL after the grace period. Returns the exit code. */
   async terminate(pod: Pod): Promise<number | null> {
-    pod.isEnding = true;
+    pod.isTerminating = true;
     pod.node.kill('SIGTERM');
     const timer = setTimeout(() => {
-      this.unexpectedEnds.push(
+      this.unexpectedExits.push(
         `${pod.node.name} was still running ${this.#options.graceMs} ms after SIGTERM; see ${pod.node.logFile}`,
       );
       pod.isKilled = true;
@@ -89,7 +89,7 @@ export class LocalStatefulSet {
     const code = await pod.node.exited;
     clearTimeout(timer);
     pod.isReady = false;
-    pod.isEnding = false;
+    pod.isTerminating = false;
     return code;
   }
 
@@ -133,7 +133,7 @@ export class LocalStatefulSet {
         ordinal,
         node: await this.#options.add(ordinal),
         isReady: false,
-        isEnding: false,
+        isTerminating: false,
         isKilled: false,
         isLeaving: false,
         startAt: 0,
@@ -143,10 +143,10 @@ export class LocalStatefulSet {
     for (const pod of this.pods) {
       const { node, ordinal } = pod;
       if (ordinal >= this.#replicas) {
-        if (node.isRunning && !pod.isEnding) void this.terminate(pod);
+        if (node.isRunning && !pod.isTerminating) void this.terminate(pod);
         continue;
       }
-      if (node.isRunning || pod.isEnding || performance.now() < pod.startAt) continue;
+      if (node.isRunning || pod.isTerminating || performance.now() < pod.startAt) continue;
       if (this.#options.isOrdered && !this.pods.slice(0, ordinal).every(({ isReady }) => isReady)) return;
       this.#start(pod);
     }
@@ -155,7 +155,7 @@ export class LocalStatefulSet {
   #start(pod: Pod): void {
     const { node } = pod;
     pod.isKilled = false;
-    pod.isEnding = false;
+    pod.isTerminating = false;
     pod.starts += 1;
     this.#options.start(node);
     const { process: child } = node;
@@ -167,8 +167,9 @@ export class LocalStatefulSet {
         pod.isLeaving = false;
         return;
       }
-      if (pod.isKilled || (pod.isEnding && code === 0) || (code !== null && this.mayExitWith.includes(code))) return;
-      this.unexpectedEnds.push(
+      if (pod.isKilled || (pod.isTerminating && code === 0) || (code !== null && this.mayExitWith.includes(code)))
+        return;
+      this.unexpectedExits.push(
         `${node.name} exited with ${code === null ? 'a signal' : `code ${code}`}; see ${node.logFile}`,
       );
     });

@@ -5,7 +5,7 @@ import { execFile } from 'node:child_process';
 import { mkdir, readdir, rm, stat, truncate, unlink, open } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import type { Damage } from './chaos-ring.ts';
+import type { CorruptionKind } from './chaos-ring.ts';
 
 const run = promisify(execFile);
 
@@ -31,7 +31,7 @@ export async function unmountVolume(directory: string): Promise<void> {
 }
 
 /** Returns why volumes cannot be mounted on this machine, or null if they can. */
-export async function whyNoVolumes(): Promise<string | null> {
+export async function checkVolumeSupport(): Promise<string | null> {
   if (process.getuid?.() !== 0) return 'mounting a volume requires root';
   return await run('sh', ['-c', 'command -v mkfs.ext4 mount truncate fallocate && test -e /dev/loop-control']).then(
     () => null,
@@ -51,7 +51,7 @@ export async function freeVolume(directory: string): Promise<void> {
 }
 
 /** Corrupts the files of a stopped node. Returns the number of files affected. */
-export async function damageFiles(directory: string, kind: Damage): Promise<number> {
+export async function corruptNodeFiles(directory: string, kind: CorruptionKind): Promise<number> {
   switch (kind) {
     case 'bodies': {
       const files = await listFiles(path.join(directory, 'bodies'));

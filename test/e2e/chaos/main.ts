@@ -2,12 +2,12 @@
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { playedLocally, SCENARIOS, scenarioOf } from './catalogue.ts';
+import { listLocalScenarios, SCENARIOS, findScenario } from './catalog.ts';
 import { CLUSTER_SCENARIOS } from './cluster-scenarios.ts';
-import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { APIS } from '../histories/target.ts';
 import { runLocally } from './local-run.ts';
-import { conclude, report, type ScenarioResult } from './report.ts';
+import { conclude, renderChaosReport, type ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
 
 const HEALTHY_TIMEOUT_MS = 180_000;
@@ -30,7 +30,7 @@ requested scenario could not run.
   --directory DIR   output directory for histories and the report
   --busy            report timing and availability limits without enforcing them`;
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: {
     scenario: { type: 'string', multiple: true },
     all: { type: 'boolean', default: false },
@@ -45,14 +45,15 @@ const { values } = toolArguments(USAGE, {
     busy: { type: 'boolean', default: false },
   },
 });
-const api = APIS.find((name) => name === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1');
+const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1');
 const minutes = Number(values.minutes);
 if (values.list) {
-  for (const { number, name, about, isShort } of playedLocally(minutes))
-    console.log(`${String(number).padStart(2)}  ${name.padEnd(20)} ${isShort === true ? '*' : ' '} ${about}`);
+  for (const { number, name, description, isShort } of listLocalScenarios(minutes))
+    console.log(`${String(number).padStart(2)}  ${name.padEnd(20)} ${isShort === true ? '*' : ' '} ${description}`);
   console.log('* in the short set\n\nOn a cluster only, with npm run chaos:cluster:');
-  for (const { number, name, about } of CLUSTER_SCENARIOS)
-    if (scenarioOf(name, minutes) === null) console.log(`${String(number).padStart(2)}  ${name.padEnd(20)}   ${about}`);
+  for (const { number, name, description } of CLUSTER_SCENARIOS)
+    if (findScenario(name, minutes) === null)
+      console.log(`${String(number).padStart(2)}  ${name.padEnd(20)}   ${description}`);
   console.log('\nScenario 23, a crash at every disk operation, is simulated in test/integration/crash.');
   process.exit(0);
 }
@@ -61,7 +62,7 @@ const selected: Scenario[] = values.all
   : values.short
     ? SCENARIOS.filter(({ isShort }) => isShort)
     : (values.scenario ?? []).map((text) => {
-        const scenario = scenarioOf(text, minutes);
+        const scenario = findScenario(text, minutes);
         if (scenario === null) {
           console.error(`Unknown scenario "${text}"; see --list.`);
           process.exit(2);
@@ -80,7 +81,7 @@ const results: ScenarioResult[] = [];
 for (let round = 0; round < Number(values.times); round++) {
   const seed = Number(values.seed) + round;
   for (const scenario of selected) {
-    console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.about}`);
+    console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
     const result = await runLocally(scenario, {
       api,
       seed,
@@ -89,17 +90,17 @@ for (let round = 0; round < Number(values.times); round++) {
       print: (line) => {
         console.log(line);
       },
-      wholeMsMax: values.busy ? BUSY_HEALTHY_TIMEOUT_MS : HEALTHY_TIMEOUT_MS,
-      areSpeedsChecked: !values.busy,
+      healthyTimeoutMs: values.busy ? BUSY_HEALTHY_TIMEOUT_MS : HEALTHY_TIMEOUT_MS,
+      enforcesTiming: !values.busy,
     });
     results.push(result);
     if (result.kind === 'skipped') console.log(`  did not run: ${result.why}`);
     else {
       for (const line of result.verdict.summary) console.log(`  ${line}`);
       console.log(
-        result.verdict.wrong.length === 0
+        result.verdict.violations.length === 0
           ? '  passed'
-          : `  ${result.verdict.wrong.length} violations; data and logs are in ${result.keptAt ?? ''}`,
+          : `  ${result.verdict.violations.length} violations; data and logs are in ${result.keptAt ?? ''}`,
       );
     }
   }
@@ -107,7 +108,7 @@ for (let round = 0; round < Number(values.times); round++) {
 const file = path.join(directory, 'report.md');
 await writeFile(
   file,
-  report(
+  renderChaosReport(
     {
       startedAt,
       command: `npm run chaos -- ${process.argv.slice(2).join(' ')}`,

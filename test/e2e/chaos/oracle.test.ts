@@ -3,19 +3,19 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { APIS, type Api } from '../histories/target.ts';
-import { LyingRing, type Lie } from './lying-ring.ts';
-import { runScenario, type Verdict } from './oracle.ts';
-import { report } from './report.ts';
-import { PROMISED, type Scenario } from './scenario.ts';
+import { BuggyRing, type InjectedBug } from './buggy-ring.ts';
+import { runScenario, type OracleResult } from './oracle.ts';
+import { renderChaosReport } from './report.ts';
+import { STRICT_LIMITS, type Scenario } from './scenario.ts';
 
 const NO_FAULTS: Scenario = {
   number: 0,
   name: 'quiet',
-  about: 'no faults',
+  description: 'no faults',
   replicas: 3,
   needs: [],
   steps: async (_ring, context) => {
-    await context.observe('nothing', () => context.pause(100), PROMISED);
+    await context.observe('nothing', () => context.sleep(100), STRICT_LIMITS);
   },
 };
 const TEST_TIMEOUT_MS = 60_000;
@@ -28,8 +28,8 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-async function runOracle(api: Api, bug: Lie | null): Promise<Verdict> {
-  const ring = await LyingRing.start(bug);
+async function runOracle(api: Api, bug: InjectedBug | null): Promise<OracleResult> {
+  const ring = await BuggyRing.start(bug);
   try {
     return await runScenario(ring, NO_FAULTS, {
       api,
@@ -38,8 +38,8 @@ async function runOracle(api: Api, bug: Lie | null): Promise<Verdict> {
       clients: 12,
       directory,
       print: () => undefined,
-      wholeMsMax: 5_000,
-      auditMsMax: 500,
+      healthyTimeoutMs: 5_000,
+      auditTimeoutMs: 500,
     });
   } finally {
     await ring.stop();
@@ -50,8 +50,8 @@ test.each(APIS)(
   'a correct cluster passes over %s, and the report lists the actions',
   async (api) => {
     const verdict = await runOracle(api, null);
-    expect(verdict.wrong).toEqual([]);
-    const text = report({ startedAt: 'now', command: 'chaos', driver: 'memory' }, [
+    expect(verdict.violations).toEqual([]);
+    const text = renderChaosReport({ startedAt: 'now', command: 'chaos', driver: 'memory' }, [
       { kind: 'ran', verdict, keptAt: null },
     ]);
     expect(text).toContain('| quiet | 3 |');
@@ -60,7 +60,7 @@ test.each(APIS)(
   TEST_TIMEOUT_MS,
 );
 
-test.each<[Api, Lie, RegExp]>([
+test.each<[Api, InjectedBug, RegExp]>([
   ['s3', 'lost-write', /is not linearizable/],
   ['s3', 'lost-noncurrent-version', /listing omits version/],
   ['s3', 'stale-read', /is not linearizable/],
@@ -79,8 +79,8 @@ test.each<[Api, Lie, RegExp]>([
 ])(
   'over %s the oracle detects the injected bug %s',
   async (api, bug, pattern) => {
-    const { wrong } = await runOracle(api, bug);
-    expect(wrong.join('\n')).toMatch(pattern);
+    const { violations } = await runOracle(api, bug);
+    expect(violations.join('\n')).toMatch(pattern);
   },
   TEST_TIMEOUT_MS,
 );

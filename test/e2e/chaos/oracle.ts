@@ -14,11 +14,11 @@ import { checkHistory } from '../histories/history-check.ts';
 import { describeOperations, HistoryRecorder } from '../histories/history-file.ts';
 import type { ClientDeps } from '../histories/register-client.ts';
 import { prepareTarget, type Api, type Target } from '../histories/target.ts';
-import { Availability as OutcomeStats, workload } from '../histories/workload.ts';
+import { Availability as OutcomeStats, runWorkload } from '../histories/workload.ts';
 import type { ChaosRing } from './chaos-ring.ts';
 import { Probe, type Availability } from './probe.ts';
 import { RingMonitor } from './ring-monitor.ts';
-import { LOOSE, type AvailabilityLimits, type Scenario, type Stage } from './scenario.ts';
+import { LOOSE_LIMITS, type AvailabilityLimits, type Scenario, type ScenarioContext } from './scenario.ts';
 
 export interface OracleOptions {
   /** The API of the recorded clients and of the probe. Defaults to s3; a scenario's own `api` takes precedence. */
@@ -31,11 +31,11 @@ export interface OracleOptions {
   readonly directory: string;
   readonly print: (line: string) => void;
   /** Time allowed for the cluster to become healthy after the last fault. */
-  readonly wholeMsMax: number;
+  readonly healthyTimeoutMs: number;
   /** Time allowed for every replica to store the committed value. Defaults to one minute. */
-  readonly auditMsMax?: number;
+  readonly auditTimeoutMs?: number;
   /** If false, timing and availability limits are reported but not enforced. For loaded machines. */
-  readonly areSpeedsChecked?: boolean;
+  readonly enforcesTiming?: boolean;
   /** Prefix for all keys. Must be unused if the cluster is shared between runs. */
   readonly keyPrefix?: string;
   /** Defaults to a file in `directory` named after the scenario and seed. */
@@ -52,13 +52,13 @@ export interface TimelineEntry {
   readonly text: string;
 }
 
-export interface Verdict {
+export interface OracleResult {
   readonly scenario: string;
-  readonly about: string;
+  readonly description: string;
   readonly seed: number;
   readonly seconds: number;
   /** Empty if the run passed. */
-  readonly wrong: readonly string[];
+  readonly violations: readonly string[];
   readonly timeline: readonly TimelineEntry[];
   readonly summary: readonly string[];
   readonly historyFile: string;
@@ -78,7 +78,7 @@ const PROBE_MARGIN_MS = 500;
 /** Allows for normal variation in connections and log segments. */
 const OPEN_FILES_SLACK = 64;
 
-export async function runScenario(ring: ChaosRing, scenario: Scenario, options: OracleOptions): Promise<Verdict> {
+export async function runScenario(ring: ChaosRing, scenario: Scenario, options: OracleOptions): Promise<OracleResult> {
   await mkdir(options.directory, { recursive: true });
   const historyFile = options.historyFile ?? path.join(options.directory, `${scenario.name}-${options.seed}.jsonl`);
   const random = new SimRandom(`chaos ${scenario.name} ${options.seed}`);
@@ -105,12 +105,12 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   const deps: ClientDeps = {
     target,
     history,
-    entries: getEndpoints,
-    corrupt: fail,
-    answered: (text, key) => {
-      outcomes.answered(text, key);
+    endpoints: getEndpoints,
+    onViolation: fail,
+    onOutcome: (text, key) => {
+      outcomes.record(text, key);
     },
-    silenceMs: options.idleTimeoutMs ?? IDLE_TIMEOUT_MS,
+    idleTimeoutMs: options.idleTimeoutMs ?? IDLE_TIMEOUT_MS,
   };
   const context = createContext(
     ring,
@@ -125,10 +125,10 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       logEvent('measurement', text);
     },
     fail,
-    options.areSpeedsChecked ?? true,
+    options.enforcesTiming ?? true,
   );
   const monitor = new RingMonitor(ring);
-  const filesBefore = await ring.openFiles();
+  const filesBefore = await ring.countOpenFiles();
   let isStopped = false;
   let operationCount: number;
   const progress = setInterval(() => {
@@ -139,7 +139,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     );
   }, PROGRESS_MS);
   try {
-    const workloadDone = workload(
+    const workloadDone = runWorkload(
       options.clients,
       deps,
       random,
@@ -148,9 +148,9 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       options.isUnthrottled === true ? undefined : MAX_THINK_TIME_MS,
       options.isUnthrottled === true ? undefined : SET_WRITE_INTERVAL_MS,
       options.keyPrefix,
-    ).then(() => null, textOf);
+    ).then(() => null, formatChaosError);
     await outcomes.waitForSuccesses(options.clients * WARM_UP_OPERATIONS_PER_CLIENT);
-    const scenarioDone = scenario.steps(ring, context).then(() => null, textOf);
+    const scenarioDone = scenario.steps(ring, context).then(() => null, formatChaosError);
     // Report a workload failure immediately, because the scenario may run much longer.
     void workloadDone.then((error) => {
       if (error !== null) fail(`the workload failed: ${error}`);
@@ -169,7 +169,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       `API ${target.api}, ${describeOperations(history.lines)}`,
     );
     try {
-      const recoveryMs = await ring.untilWhole(options.wholeMsMax);
+      const recoveryMs = await ring.waitUntilHealthy(options.healthyTimeoutMs);
       logEvent('measurement', `healthy ${(recoveryMs / 1000).toFixed(1)} s after the last fault`);
       const { nodes } = ring;
       await auditReads(nodes, deps, [...keys], random);
@@ -179,7 +179,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
         deps,
         [...keys],
         random,
-        options.auditMsMax,
+        options.auditTimeoutMs,
       );
       for (const text of lost) fail(text);
       if (underReplicated > 0)
@@ -194,10 +194,10 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       );
       await checkOpenFiles(ring, filesBefore, fail);
     } catch (error) {
-      fail(`final audit: ${textOf(error)}`);
+      fail(`final audit: ${formatChaosError(error)}`);
     }
     const verdict = checkHistory(history.lines);
-    for (const text of verdict.wrong) fail(text);
+    for (const text of verdict.violations) fail(text);
     summary.push(`${verdict.operations} operations on ${verdict.keys} keys checked for linearizability`);
   } finally {
     isStopped = true;
@@ -205,18 +205,18 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     await monitor.end();
     await history.close();
   }
-  for (const text of [...monitor.wrong, ...ring.unexpectedEnds, ...(await ring.neverLogged())]) fail(text);
+  for (const text of [...monitor.violations, ...ring.unexpectedExits, ...(await ring.findFatalLogLines())]) fail(text);
   summary.push(
     `monitor: ${monitor.clusterIds.size} cluster ID, at least ${monitor.readyMin} nodes ready, a token range ` +
-      `without quorum in ${monitor.unavailableLooks} of ${monitor.looks} samples, at most ` +
+      `without quorum in ${monitor.unavailableSamples} of ${monitor.samples} samples, at most ` +
       `${monitor.underReplicatedMax} under-replicated objects`,
   );
   return {
     scenario: scenario.name,
-    about: scenario.about,
+    description: scenario.description,
     seed: options.seed,
     seconds: seconds(),
-    wrong: violations,
+    violations,
     timeline,
     summary,
     historyFile,
@@ -232,7 +232,7 @@ function createContext(
   report: (text: string) => void,
   fail: (text: string) => void,
   enforcesTiming: boolean,
-): Stage {
+): ScenarioContext {
   const reportLimitExceeded = enforcesTiming
     ? fail
     : (text: string): void => {
@@ -242,12 +242,12 @@ function createContext(
     target,
     random,
     note,
-    say: report,
+    report,
     fail,
-    late: reportLimitExceeded,
-    areSpeedsChecked: enforcesTiming,
-    pause: sleep,
-    observe: async (text, action, limits = LOOSE) => {
+    limitExceeded: reportLimitExceeded,
+    enforcesTiming,
+    sleep,
+    observe: async (text, action, limits = LOOSE_LIMITS) => {
       const probe = await Probe.begin(ring.serviceUrl, target, PROBES_PER_SECOND);
       await sleep(PROBE_MARGIN_MS);
       let stats: Availability;
@@ -257,7 +257,7 @@ function createContext(
       } finally {
         stats = await probe.end();
       }
-      report(`${text}: ${availabilityText(stats)}`);
+      report(`${text}: ${formatAvailability(stats)}`);
       checkAvailability(text, stats, limits, reportLimitExceeded);
       return stats;
     },
@@ -282,14 +282,14 @@ async function checkOpenFiles(
   before: ReadonlyMap<string, number>,
   fail: (text: string) => void,
 ): Promise<void> {
-  for (const [id, count] of await ring.openFiles()) {
+  for (const [id, count] of await ring.countOpenFiles()) {
     const earlier = before.get(id);
     if (earlier !== undefined && count > 1.1 * earlier + OPEN_FILES_SLACK)
       fail(`${id} has ${count} open files, up from ${earlier}`);
   }
 }
 
-export function availabilityText({ requests, failed, longestGapMs, median, p99, reasons }: Availability): string {
+export function formatAvailability({ requests, failed, longestGapMs, median, p99, reasons }: Availability): string {
   const causes = [...reasons].map(([reason, count]) => `${reason} ${count}`).join(', ');
   return (
     `${failed} of ${requests} requests failed (${((100 * failed) / Math.max(1, requests)).toFixed(2)} ` +
@@ -298,4 +298,4 @@ export function availabilityText({ requests, failed, longestGapMs, median, p99, 
   );
 }
 
-export const textOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+export const formatChaosError = (error: unknown): string => (error instanceof Error ? error.message : String(error));

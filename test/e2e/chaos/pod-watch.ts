@@ -20,7 +20,7 @@ const DIRECTORY_IN_USE_CODE = 'DHT_ERR_DATA_DIR_IN_USE';
 export class PodWatch {
   readonly #fatalLogLines = new Set<string>();
   /** Number of container exits, by exit code. */
-  readonly ends = new Map<number, number>();
+  readonly exitCounts = new Map<number, number>();
   readonly #client: KubeClient;
   readonly #release: string;
   readonly #directory: string;
@@ -50,11 +50,11 @@ export class PodWatch {
     return new PodWatch(client, release, directory);
   }
 
-  get neverLogged(): readonly string[] {
+  get fatalLogLines(): readonly string[] {
     return [...this.#fatalLogLines];
   }
 
-  get unexpectedEnds(): readonly string[] {
+  get unexpectedExits(): readonly string[] {
     return this.#unexpectedExits
       .filter(({ uid, code }) => code !== 1 || !this.#lockedOutPods.has(uid))
       .map(({ text }) => text);
@@ -92,7 +92,7 @@ export class PodWatch {
       const id = terminated?.containerID ?? containerID ?? '';
       if (terminated === undefined || this.#seen.has(id)) continue;
       this.#seen.add(id);
-      this.ends.set(terminated.exitCode, (this.ends.get(terminated.exitCode) ?? 0) + 1);
+      this.exitCounts.set(terminated.exitCode, (this.exitCounts.get(terminated.exitCode) ?? 0) + 1);
       if (!EXPECTED_CODES.includes(terminated.exitCode) || terminated.reason === 'OOMKilled') {
         this.#unexpectedExits.push({
           uid: pod.metadata?.uid ?? '',

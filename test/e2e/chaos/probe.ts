@@ -77,7 +77,7 @@ export class Probe {
   async end(): Promise<Availability> {
     clearInterval(this.#timer);
     await Promise.all(this.#inFlight);
-    return availabilityOf(this.#samples);
+    return computeAvailability(this.#samples);
   }
 
   async #send(i: number): Promise<void> {
@@ -89,7 +89,7 @@ export class Probe {
   }
 }
 
-export function availabilityOf(samples: readonly Sample[]): Availability {
+export function computeAvailability(samples: readonly Sample[]): Availability {
   const inOrder = [...samples].sort((a, b) => a.sentAt - b.sentAt);
   const reasons = new Map<string, number>();
   let longestGapMs = 0;

@@ -1,19 +1,19 @@
 /** Renders scenario results as a Markdown report with a summary, the violations and a timeline. */
-import type { Verdict } from './oracle.ts';
+import type { OracleResult } from './oracle.ts';
 
-export interface ReportHead {
+export interface ReportHeader {
   readonly startedAt: string;
   readonly command: string;
   readonly driver: string;
 }
 
 export type ScenarioResult =
-  | { readonly kind: 'ran'; readonly verdict: Verdict; readonly keptAt: string | null }
+  | { readonly kind: 'ran'; readonly verdict: OracleResult; readonly keptAt: string | null }
   | { readonly kind: 'skipped'; readonly scenario: string; readonly why: string };
 
 /** The last line of a run and its exit code. A run passes only if every requested scenario ran without a violation. */
 export function conclude(results: readonly ScenarioResult[]): { readonly text: string; readonly exitCode: 0 | 1 } {
-  const violations = results.flatMap((result) => (result.kind === 'ran' ? result.verdict.wrong : [])).length;
+  const violations = results.flatMap((result) => (result.kind === 'ran' ? result.verdict.violations : [])).length;
   const failures = [
     ...(results.length === 0 ? ['no scenario ran'] : []),
     ...(violations > 0 ? [`${violations} violations`] : []),
@@ -26,7 +26,7 @@ export function conclude(results: readonly ScenarioResult[]): { readonly text: s
     : { text: `FAILED: ${failures.join('; ')}`, exitCode: 1 };
 }
 
-export function report(header: ReportHead, results: readonly ScenarioResult[]): string {
+export function renderChaosReport(header: ReportHeader, results: readonly ScenarioResult[]): string {
   const lines = [
     '# Chaos',
     '',
@@ -40,19 +40,19 @@ export function report(header: ReportHead, results: readonly ScenarioResult[]): 
       result.kind === 'skipped'
         ? `| ${result.scenario} | | | **did not run**: ${result.why} |`
         : `| ${result.verdict.scenario} | ${result.verdict.seed} | ${result.verdict.seconds.toFixed(0)} | ` +
-          `${result.verdict.wrong.length === 0 ? 'passed' : `**${result.verdict.wrong.length} violations**`} |`,
+          `${result.verdict.violations.length === 0 ? 'passed' : `**${result.verdict.violations.length} violations**`} |`,
     ),
     '',
   ];
   for (const result of results) {
     if (result.kind === 'skipped') continue;
-    const { scenario, about, seed, wrong, timeline, summary, historyFile } = result.verdict;
-    lines.push(`## ${scenario}`, '', `${about}.`, '', ...summary.map((text) => `- ${text}`), '');
-    if (wrong.length > 0)
+    const { scenario, description, seed, violations, timeline, summary, historyFile } = result.verdict;
+    lines.push(`## ${scenario}`, '', `${description}.`, '', ...summary.map((text) => `- ${text}`), '');
+    if (violations.length > 0)
       lines.push(
         `**Violations** (seed ${seed}):`,
         '',
-        ...wrong.map((text) => `- ${text.replaceAll('\n', '\n  ')}`),
+        ...violations.map((text) => `- ${text.replaceAll('\n', '\n  ')}`),
         '',
       );
     lines.push(

@@ -8,10 +8,10 @@ const POLL_INTERVAL_MS = 1_000;
 
 export class RingMonitor {
   readonly clusterIds = new Map<string, string>();
-  looks = 0;
+  samples = 0;
   underReplicatedMax = 0;
   /** Samples in which some node reported a token range without quorum. */
-  unavailableLooks = 0;
+  unavailableSamples = 0;
   readyMin: number;
   readonly #ring: ChaosRing;
   readonly #loop: Promise<void>;
@@ -23,7 +23,7 @@ export class RingMonitor {
     this.#loop = this.#run();
   }
 
-  get wrong(): readonly string[] {
+  get violations(): readonly string[] {
     return this.clusterIds.size <= 1
       ? []
       : [`split brain: ${[...this.clusterIds].map(([id, nodeName]) => `${id} (${nodeName})`).join(', ')}`];
@@ -62,7 +62,7 @@ export class RingMonitor {
         if (((await node.metric('dht_ring_ranges', 'status="unavailable"')) ?? 0) > 0) isUnavailable = true;
       }),
     );
-    this.looks += 1;
-    if (isUnavailable) this.unavailableLooks += 1;
+    this.samples += 1;
+    if (isUnavailable) this.unavailableSamples += 1;
   }
 }

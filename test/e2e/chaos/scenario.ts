@@ -7,23 +7,23 @@ import type { Api, Target } from '../histories/target.ts';
 import type { SimRandom } from '../../simulation/harness/sim-random.ts';
 import type { Capability, ChaosRing } from './chaos-ring.ts';
 
-export interface Stage {
+export interface ScenarioContext {
   /** The API and credentials of this run. */
   readonly target: Target;
   readonly random: SimRandom;
   /** Whether `limitExceeded` fails the run. */
-  readonly areSpeedsChecked: boolean;
+  readonly enforcesTiming: boolean;
   /** Adds an action to the timeline. */
   note(text: string): void;
   /** Adds a measurement to the report. */
-  say(text: string): void;
+  report(text: string): void;
   /** Records a violation. */
   fail(text: string): void;
   /** Records an exceeded timing or availability limit. It is a violation only if `enforcesTiming` is set. */
-  late(text: string): void;
+  limitExceeded(text: string): void;
   /** Runs the availability probe during `action`, reports its statistics and checks them against `limits`. */
   observe(text: string, action: () => Promise<void>, limits?: AvailabilityLimits): Promise<Availability>;
-  pause(ms: number): Promise<void>;
+  sleep(ms: number): Promise<void>;
 }
 
 /** Limits for the availability probe. Null means unlimited. */
@@ -33,17 +33,17 @@ export interface AvailabilityLimits {
 }
 
 /** For faults that preserve every quorum, with a margin for a loaded machine. */
-export const LOOSE: AvailabilityLimits = { failedShareMax: 0.1, gapMsMax: 10_000 };
+export const LOOSE_LIMITS: AvailabilityLimits = { failedShareMax: 0.1, gapMsMax: 10_000 };
 /** The documented availability target, for an otherwise idle machine. */
-export const PROMISED: AvailabilityLimits = { failedShareMax: 0.01, gapMsMax: 5_000 };
-export const UNLIMITED: AvailabilityLimits = { failedShareMax: null, gapMsMax: null };
+export const STRICT_LIMITS: AvailabilityLimits = { failedShareMax: 0.01, gapMsMax: 5_000 };
+export const NO_LIMITS: AvailabilityLimits = { failedShareMax: null, gapMsMax: null };
 
 export interface Scenario {
   /** The number in the README's table. */
   readonly number: number;
   readonly name: string;
   /** A one-line description. */
-  readonly about: string;
+  readonly description: string;
   readonly replicas: number;
   readonly needs: readonly Capability[];
   /** Set if the scenario works with only one API. */
@@ -54,5 +54,5 @@ export interface Scenario {
    * Exit codes that the scenario may cause, such as 0 for a node that completes its leave after being scaled back up.
    */
   readonly mayExitWith?: readonly number[];
-  readonly steps: (ring: ChaosRing, stage: Stage) => Promise<void>;
+  readonly steps: (ring: ChaosRing, stage: ScenarioContext) => Promise<void>;
 }

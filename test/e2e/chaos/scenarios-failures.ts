@@ -1,7 +1,7 @@
 /** Scenarios 1 to 5: crashes and restarts, with and without loss of quorum. */
-import { detectionOf, detectionText } from './detection.ts';
+import { watchDetection, formatDetection } from './detection.ts';
 import { quantile } from './probe.ts';
-import { LOOSE, PROMISED, type Scenario } from './scenario.ts';
+import { LOOSE_LIMITS, STRICT_LIMITS, type Scenario } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
@@ -14,10 +14,10 @@ const KILL_INTERVAL_MS = 3_000;
 const MAX_RECOVERY_MS = 60_000;
 
 /** Measures ten consecutive kills against the strict limits, so it needs an idle machine. */
-export const KILL_FIGURES: Scenario = {
+export const REPEATED_KILLS: Scenario = {
   number: 1,
   name: 'kill-figures',
-  about: 'kills a node ten times and measures detection, availability and time to full replication',
+  description: 'kills a node ten times and measures detection, availability and time to full replication',
   replicas: 3,
   needs: [],
   steps: async (ring, context) => {
@@ -29,22 +29,22 @@ export const KILL_FIGURES: Scenario = {
       async () => {
         for (let i = 0; i < KILLS; i++) {
           const victim = i % ring.replicas;
-          const detection = detectionOf(ring, victim, HEALTHY_TIMEOUT_MS);
+          const detection = watchDetection(ring, victim, HEALTHY_TIMEOUT_MS);
           context.note(`SIGKILL of node ${victim}`);
           detection.begin();
           await ring.kill([victim], DOWN_MS);
-          await ring.untilReady([victim], READY_TIMEOUT_MS);
-          recoveryMs.push(await ring.untilWhole(HEALTHY_TIMEOUT_MS));
+          await ring.waitUntilReady([victim], READY_TIMEOUT_MS);
+          recoveryMs.push(await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS));
           const detectionTimes = await detection.end();
           suspectMs.push(...detectionTimes.suspectMs);
           downMs.push(...detectionTimes.downMs);
-          await context.pause(KILL_INTERVAL_MS);
+          await context.sleep(KILL_INTERVAL_MS);
         }
       },
-      PROMISED,
+      STRICT_LIMITS,
     );
-    context.say(detectionText({ suspectMs, downMs }));
-    context.say(
+    context.report(formatDetection({ suspectMs, downMs }));
+    context.report(
       `fully replicated ${(
         quantile(
           recoveryMs.toSorted((a, b) => a - b),
@@ -53,9 +53,9 @@ export const KILL_FIGURES: Scenario = {
       ).toFixed(1)} s (median), ` + `${(Math.max(...recoveryMs) / 1000).toFixed(1)} s (max) after a restart`,
     );
     if (Math.max(...suspectMs) > MAX_DETECTION_MS)
-      context.late(`failure detection took ${Math.max(...suspectMs).toFixed(0)} ms`);
+      context.limitExceeded(`failure detection took ${Math.max(...suspectMs).toFixed(0)} ms`);
     if (Math.max(...recoveryMs) > MAX_RECOVERY_MS)
-      context.late(`re-replication took ${Math.max(...recoveryMs).toFixed(0)} ms`);
+      context.limitExceeded(`re-replication took ${Math.max(...recoveryMs).toFixed(0)} ms`);
   },
 };
 
@@ -63,33 +63,33 @@ export const FAILURES: readonly Scenario[] = [
   {
     number: 1,
     name: 'kill-pod',
-    about: 'kills one node of three; the failure is detected, no data is lost, and the node keeps its ID',
+    description: 'kills one node of three; the failure is detected, no data is lost, and the node keeps its ID',
     replicas: 3,
     needs: [],
     isShort: true,
     steps: async (ring, context) => {
       const victim = context.random.below(3);
       const before = await ring.nodes[victim]?.view();
-      const detection = detectionOf(ring, victim, HEALTHY_TIMEOUT_MS);
+      const detection = watchDetection(ring, victim, HEALTHY_TIMEOUT_MS);
       await context.observe(
         'one of three killed',
         async () => {
           context.note(`SIGKILL of node ${victim}`);
           detection.begin();
           await ring.kill([victim], DOWN_MS);
-          await ring.untilReady([victim], READY_TIMEOUT_MS);
+          await ring.waitUntilReady([victim], READY_TIMEOUT_MS);
           context.note(`node ${victim} is ready`);
-          const recoveryMs = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-          context.say(`fully replicated ${(recoveryMs / 1000).toFixed(1)} s after the restart`);
+          const recoveryMs = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          context.report(`fully replicated ${(recoveryMs / 1000).toFixed(1)} s after the restart`);
         },
-        LOOSE,
+        LOOSE_LIMITS,
       );
       const detectionTimes = await detection.end();
-      context.say(detectionText(detectionTimes));
-      if (detectionTimes.suspectMs.length === 0) context.late('no peer detected the failure');
+      context.report(formatDetection(detectionTimes));
+      if (detectionTimes.suspectMs.length === 0) context.limitExceeded('no peer detected the failure');
       // The limit assumes an idle machine. Three times the limit indicates a bug on any machine.
       for (const ms of detectionTimes.suspectMs)
-        if (ms > 3 * MAX_DETECTION_MS) context.late(`failure detection took ${ms.toFixed(0)} ms`);
+        if (ms > 3 * MAX_DETECTION_MS) context.limitExceeded(`failure detection took ${ms.toFixed(0)} ms`);
       const after = await ring.nodes[victim]?.view();
       if (after?.nodeId !== before?.nodeId)
         context.fail(`the node ID changed from ${before?.nodeId ?? 'none'} to ${after?.nodeId ?? 'none'}`);
@@ -98,22 +98,22 @@ export const FAILURES: readonly Scenario[] = [
   {
     number: 2,
     name: 'restart-node',
-    about: 'restarts a node with SIGTERM; the membership does not change',
+    description: 'restarts a node with SIGTERM; the membership does not change',
     replicas: 3,
     needs: [],
     isShort: true,
     steps: async (ring, context) => {
       const before = await ring.nodes[0]?.ring();
-      const detection = detectionOf(ring, 1, HEALTHY_TIMEOUT_MS);
+      const detection = watchDetection(ring, 1, HEALTHY_TIMEOUT_MS);
       await context.observe('one of three restarted', async () => {
         context.note('SIGTERM of node 1');
         detection.begin();
         await ring.restart(1);
-        await ring.untilReady([1], READY_TIMEOUT_MS);
+        await ring.waitUntilReady([1], READY_TIMEOUT_MS);
         context.note('node 1 is ready');
       });
       const detectionTimes = await detection.end();
-      context.say(detectionText(detectionTimes));
+      context.report(formatDetection(detectionTimes));
       const after = await ring.nodes[0]?.ring();
       if (after?.members.some(({ nodeId }) => before?.members.every((member) => member.nodeId !== nodeId)) !== false)
         context.fail('the restart changed the membership');
@@ -122,7 +122,7 @@ export const FAILURES: readonly Scenario[] = [
   {
     number: 3,
     name: 'kill-majority',
-    about: 'kills two nodes of three; writes fail promptly with 503, and no data is lost',
+    description: 'kills two nodes of three; writes fail promptly with 503, and no data is lost',
     replicas: 3,
     needs: ['kill-for'],
     steps: async (ring, context) => {
@@ -130,7 +130,7 @@ export const FAILURES: readonly Scenario[] = [
       const downMs = 15_000;
       const killedAt = performance.now();
       await ring.kill([1, 2], downMs);
-      await context.pause(5_000);
+      await context.sleep(5_000);
       let longestMs = 0;
       while (performance.now() - killedAt < downMs - 2_000) {
         const startedAt = performance.now();
@@ -142,35 +142,35 @@ export const FAILURES: readonly Scenario[] = [
         await response.arrayBuffer();
         longestMs = Math.max(longestMs, performance.now() - startedAt);
         if (response.status !== 503) context.fail(`a PUT without a quorum returned ${response.status}`);
-        await context.pause(200);
+        await context.sleep(200);
       }
-      context.say(`without a quorum, a PUT fails within ${(longestMs / 1000).toFixed(1)} s`);
-      if (longestMs > 11_000) context.late(`a PUT without a quorum took ${longestMs.toFixed(0)} ms`);
-      await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
-      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      context.report(`without a quorum, a PUT fails within ${(longestMs / 1000).toFixed(1)} s`);
+      if (longestMs > 11_000) context.limitExceeded(`a PUT without a quorum took ${longestMs.toFixed(0)} ms`);
+      await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
   {
     number: 4,
     name: 'kill-all',
-    about: 'kills all nodes at once; the same cluster is ready within a minute with all its data',
+    description: 'kills all nodes at once; the same cluster is ready within a minute with all its data',
     replicas: 3,
     needs: [],
     isShort: true,
     steps: async (ring, context) => {
-      await context.pause(1_500);
+      await context.sleep(1_500);
       context.note('SIGKILL of all nodes');
       await ring.kill([0, 1, 2]);
-      const readyMs = await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
-      context.say(`all ready ${(readyMs / 1000).toFixed(1)} s after the kill`);
-      if (readyMs > 60_000) context.late(`recovery took ${readyMs.toFixed(0)} ms`);
-      await context.pause(1_500);
+      const readyMs = await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+      context.report(`all ready ${(readyMs / 1000).toFixed(1)} s after the kill`);
+      if (readyMs > 60_000) context.limitExceeded(`recovery took ${readyMs.toFixed(0)} ms`);
+      await context.sleep(1_500);
     },
   },
   {
     number: 5,
     name: 'rolling-restart',
-    about: 'restarts the nodes one at a time under load; at most one is unavailable at any time',
+    description: 'restarts the nodes one at a time under load; at most one is unavailable at any time',
     replicas: 3,
     needs: [],
     isShort: true,
@@ -184,7 +184,7 @@ export const FAILURES: readonly Scenario[] = [
         await ring.rollingRestart();
         clearInterval(timer);
         context.note('all nodes restarted');
-        if (readyMin < ring.replicas - 1) context.late(`the number of ready nodes dropped to ${readyMin}`);
+        if (readyMin < ring.replicas - 1) context.limitExceeded(`the number of ready nodes dropped to ${readyMin}`);
       });
     },
   },

@@ -1,6 +1,6 @@
 /** Scenarios 16 to 26: network, process, disk and clock faults, and evictions. */
 import type { ChaosRing } from './chaos-ring.ts';
-import { UNLIMITED, type Scenario } from './scenario.ts';
+import { NO_LIMITS, type Scenario } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
@@ -15,24 +15,25 @@ export const FAULTS: readonly Scenario[] = [
   {
     number: 16,
     name: 'swapped-addresses',
-    about: 'swaps the addresses of two nodes; peers do not confuse their identities',
+    description: 'swaps the addresses of two nodes; peers do not confuse their identities',
     replicas: 3,
     needs: ['swap-addresses'],
     steps: async (ring, context) => {
       const before = await listNodeIds(ring);
       context.note('the addresses of nodes 1 and 2 are swapped');
       await ring.swapAddresses(1, 2);
-      await context.pause(8_000);
+      await context.sleep(8_000);
       context.note('addresses restored');
       await ring.heal();
-      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
     },
   },
   {
     number: 17,
     name: 'foreign-node',
-    about: "puts a node of another cluster at a member's address; it is rejected and the membership does not change",
+    description:
+      "puts a node of another cluster at a member's address; it is rejected and the membership does not change",
     replicas: 3,
     needs: ['foreign-node'],
     isShort: true,
@@ -41,15 +42,15 @@ export const FAULTS: readonly Scenario[] = [
       const rejectionsBefore = await countRejectedHandshakes(ring);
       context.note('node 2 is replaced by a node of another cluster');
       await ring.impersonate(2);
-      await context.pause(FOREIGN_MS);
+      await context.sleep(FOREIGN_MS);
       let rejections = (await countRejectedHandshakes(ring)) - rejectionsBefore;
       for (
         const deadline = performance.now() + REJECTION_TIMEOUT_MS;
         rejections <= 0 && performance.now() < deadline;
         rejections = (await countRejectedHandshakes(ring)) - rejectionsBefore
       )
-        await context.pause(250);
-      context.say(`${rejections} handshakes were rejected`);
+        await context.sleep(250);
+      context.report(`${rejections} handshakes were rejected`);
       if (rejections <= 0) context.fail('no node counted a rejected handshake');
       for (const node of ring.nodes.slice(0, 2)) {
         const view = await node.ring();
@@ -57,15 +58,16 @@ export const FAULTS: readonly Scenario[] = [
       }
       context.note('the foreign node is stopped');
       await ring.heal();
-      await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
-      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
     },
   },
   {
     number: 18,
     name: 'partition',
-    about: 'minority, complete and one-way partitions; a minority acknowledges no writes, and the cluster reconverges',
+    description:
+      'minority, complete and one-way partitions; a minority acknowledges no writes, and the cluster reconverges',
     replicas: 3,
     needs: ['links'],
     isShort: true,
@@ -91,8 +93,8 @@ export const FAULTS: readonly Scenario[] = [
       ];
       for (const [kind, links] of partitions) {
         context.note(`partition: ${kind}`);
-        for (const [from, to] of links) await ring.link(from, to, HELD);
-        await context.pause(1_000);
+        for (const [from, to] of links) await ring.setLinkFault(from, to, HELD);
+        await context.sleep(1_000);
         const isolated = kind === 'inbound traffic to node 1 blocked' ? 1 : 2;
         const response = await fetch(ring.nodes[isolated]?.objectUrl('minority') ?? '', {
           method: 'PUT',
@@ -101,19 +103,19 @@ export const FAULTS: readonly Scenario[] = [
         });
         await response.arrayBuffer();
         if (response.status < 500) context.fail(`an isolated node returned ${response.status} for a PUT`);
-        await context.pause(2_000);
+        await context.sleep(2_000);
         await ring.heal();
         context.note('partition healed');
-        const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-        if (ms > 30_000) context.late(`${kind}: convergence took ${ms.toFixed(0)} ms`);
-        context.say(`${kind}: converged ${(ms / 1000).toFixed(1)} s after healing`);
+        const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        if (ms > 30_000) context.limitExceeded(`${kind}: convergence took ${ms.toFixed(0)} ms`);
+        context.report(`${kind}: converged ${(ms / 1000).toFixed(1)} s after healing`);
       }
     },
   },
   {
     number: 19,
     name: 'pause',
-    about:
+    description:
       'pauses a process for one second, then for one minute; the long pause is detected, and the node recovers ' +
       'with its ID',
     replicas: 3,
@@ -126,17 +128,17 @@ export const FAULTS: readonly Scenario[] = [
           async () => {
             context.note(`SIGSTOP of node 1 for ${ms / 1000} s`);
             await ring.pause(1);
-            await context.pause(ms);
+            await context.sleep(ms);
             const liveness = (await ring.nodes[0]?.ring())?.members.find(
               ({ name }) => name === ring.nodes[1]?.name,
             )?.liveness;
-            context.say(`after ${ms / 1000} s its liveness is ${liveness ?? 'absent'}`);
+            context.report(`after ${ms / 1000} s its liveness is ${liveness ?? 'absent'}`);
             if (ms > 30_000 && liveness !== 'down')
-              context.late(`after ${ms} ms its liveness is ${liveness ?? 'absent'}, expected down`);
+              context.limitExceeded(`after ${ms} ms its liveness is ${liveness ?? 'absent'}, expected down`);
             await ring.resume(1);
-            await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+            await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           },
-          UNLIMITED,
+          NO_LIMITS,
         );
       }
       if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
@@ -145,7 +147,7 @@ export const FAULTS: readonly Scenario[] = [
   {
     number: 20,
     name: 'slow-node',
-    about: "blocks one node's event loop 90% of the time; no healthy node is marked down",
+    description: "blocks one node's event loop 90% of the time; no healthy node is marked down",
     replicas: 3,
     needs: ['slow'],
     steps: async (ring, context) => {
@@ -153,7 +155,7 @@ export const FAULTS: readonly Scenario[] = [
         'a slow node',
         async () => {
           context.note('node 2 is busy');
-          await ring.slow(2, 0.9);
+          await ring.slowDown(2, 0.9);
           const deadline = performance.now() + 15_000;
           let falsePositives = 0;
           while (performance.now() < deadline) {
@@ -161,28 +163,28 @@ export const FAULTS: readonly Scenario[] = [
             for (const view of views)
               for (const { name, liveness } of view?.members ?? [])
                 if (name !== ring.nodes[2]?.name && liveness === 'down') falsePositives += 1;
-            await context.pause(250);
+            await context.sleep(250);
           }
-          if (falsePositives > 0) context.late(`a healthy node was marked down in ${falsePositives} samples`);
-          await ring.slow(2, 0);
-          await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+          if (falsePositives > 0) context.limitExceeded(`a healthy node was marked down in ${falsePositives} samples`);
+          await ring.slowDown(2, 0);
+          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
-        UNLIMITED,
+        NO_LIMITS,
       );
     },
   },
   {
     number: 21,
     name: 'full-disk',
-    about: "fills one node's volume; it becomes read-only, loses no data and recovers automatically",
+    description: "fills one node's volume; it becomes read-only, loses no data and recovers automatically",
     replicas: 3,
     needs: ['full-disk'],
     steps: async (ring, context) => {
       context.note('the volume of node 1 is full');
       await ring.fillDisk(1);
-      await context.pause(8_000);
+      await context.sleep(8_000);
       const view = await ring.nodes[1]?.view();
-      context.say(`space level: ${view?.storage.level ?? 'unknown'}`);
+      context.report(`space level: ${view?.storage.level ?? 'unknown'}`);
       if (view?.storage.isReadOnly !== true)
         context.fail(`not read-only with a full volume (space level ${view?.storage.level ?? 'unknown'})`);
       const response = await fetch(ring.nodes[1]?.objectUrl('full') ?? '', {
@@ -191,17 +193,17 @@ export const FAULTS: readonly Scenario[] = [
         signal: AbortSignal.timeout(30_000),
       });
       await response.arrayBuffer();
-      context.say(`a PUT through the node returned ${response.status}`);
+      context.report(`a PUT through the node returned ${response.status}`);
       context.note('space freed');
       await ring.freeDisk(1);
-      const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      context.say(`healthy ${(ms / 1000).toFixed(1)} s after freeing space`);
+      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      context.report(`healthy ${(ms / 1000).toFixed(1)} s after freeing space`);
     },
   },
   {
     number: 22,
     name: 'damaged-files',
-    about:
+    description:
       'corrupts and deletes body files and truncates and corrupts the log of one node; all data is repaired ' +
       'from its peers',
     replicas: 3,
@@ -211,12 +213,12 @@ export const FAULTS: readonly Scenario[] = [
     steps: async (ring, context) => {
       for (let i = 0; i < 4; i++) await putFixture(ring, `marked/${i}`);
       for (const kind of ['bodies', 'missing-body', 'log-tail', 'log'] as const) {
-        const fileCount = await ring.damage(2, kind);
+        const fileCount = await ring.corruptFiles(2, kind);
         context.note(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
         if (fileCount === 0) context.fail(`${kind}: no files to corrupt`);
-        await ring.untilReady([2], READY_TIMEOUT_MS);
-        const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-        context.say(`${kind}: healthy ${(ms / 1000).toFixed(1)} s after the node was ready`);
+        await ring.waitUntilReady([2], READY_TIMEOUT_MS);
+        const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        context.report(`${kind}: healthy ${(ms / 1000).toFixed(1)} s after the node was ready`);
         for (let i = 0; i < 4; i++) {
           for (const node of ring.nodes) {
             const { status, bytes } = await fetchWithRetry(node.objectUrl(`marked/${i}`), 'GET');
@@ -233,7 +235,7 @@ export const FAULTS: readonly Scenario[] = [
   {
     number: 24,
     name: 'clock',
-    about: 'skews two wall clocks by an hour in opposite directions; timeouts and ordering are unaffected',
+    description: 'skews two wall clocks by an hour in opposite directions; timeouts and ordering are unaffected',
     replicas: 3,
     needs: ['clock'],
     // A node whose clock is more than 15 minutes off must reject signed requests (RequestTimeTooSkewed).
@@ -243,15 +245,15 @@ export const FAULTS: readonly Scenario[] = [
         context.note('node 0 is an hour ahead, node 1 an hour behind');
         await ring.shiftClock(0, 3_600_000);
         await ring.shiftClock(1, -3_600_000);
-        await context.pause(5_000);
+        await context.sleep(5_000);
         context.note('SIGKILL of node 0');
         await ring.kill([0]);
-        await ring.untilReady([0], READY_TIMEOUT_MS);
-        await context.pause(2_000);
+        await ring.waitUntilReady([0], READY_TIMEOUT_MS);
+        await context.sleep(2_000);
         context.note('clocks restored');
         await ring.shiftClock(0, 0);
         await ring.shiftClock(1, 0);
-        await context.pause(3_000);
+        await context.sleep(3_000);
       });
       for (const node of ring.nodes) {
         const down = (await node.ring()).members.filter(({ liveness }) => liveness === 'down');
@@ -262,7 +264,7 @@ export const FAULTS: readonly Scenario[] = [
   {
     number: 26,
     name: 'drain',
-    about: 'evicts each pod in turn; the disruption budget allows one eviction at a time',
+    description: 'evicts each pod in turn; the disruption budget allows one eviction at a time',
     replicas: 3,
     needs: ['evict'],
     steps: async (ring, context) => {
@@ -271,14 +273,14 @@ export const FAULTS: readonly Scenario[] = [
         for (const ordinal of [0, 1, 2]) {
           while (!(await ring.evict(ordinal))) {
             rejectedEvictions += 1;
-            await context.pause(250);
+            await context.sleep(250);
           }
           context.note(`node ${ordinal} is evicted`);
-          await context.pause(100);
+          await context.sleep(100);
           if (await ring.evict((ordinal + 1) % 3)) context.fail('a second concurrent eviction was allowed');
         }
-        await ring.untilReady([0, 1, 2], READY_TIMEOUT_MS);
-        context.say(`${rejectedEvictions} evictions were rejected and retried`);
+        await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+        context.report(`${rejectedEvictions} evictions were rejected and retried`);
       });
     },
   },

@@ -2,7 +2,7 @@
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import { until } from '../../support/real-ring.ts';
 import type { ChaosRing } from './chaos-ring.ts';
-import { LOOSE, type Scenario, type Stage } from './scenario.ts';
+import { LOOSE_LIMITS, type Scenario, type ScenarioContext } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
@@ -22,11 +22,11 @@ export const MEMBERS: readonly Scenario[] = [
   {
     number: 6,
     name: 'scale-out',
-    about: 'scales from three to five under load; ownership stays balanced',
+    description: 'scales from three to five under load; ownership stays balanced',
     replicas: 3,
     needs: [],
     steps: async (ring, context) => {
-      await context.pause(LOAD_MS);
+      await context.sleep(LOAD_MS);
       const before = await sumTransferredBytes(ring);
       await scaleTo(ring, context, 5);
       const moved = (await sumTransferredBytes(ring)) - before;
@@ -36,7 +36,7 @@ export const MEMBERS: readonly Scenario[] = [
       const stored = (
         await Promise.all(ring.nodes.map((node) => node.metric('dht_storage_objects_bytes')))
       ).reduce<number>((sum, bytes) => sum + (bytes ?? 0), 0);
-      context.say(
+      context.report(
         `${moved} bytes moved of ${stored} bytes on all replicas (${(moved / Math.max(1, stored)).toFixed(2)}); ` +
           `largest share ${ratio.toFixed(2)} times the mean`,
       );
@@ -46,7 +46,7 @@ export const MEMBERS: readonly Scenario[] = [
   {
     number: 7,
     name: 'scale-in',
-    about:
+    description:
       'scales from five to three in one step; both nodes leave within the grace period and no token range loses ' +
       'quorum',
     replicas: 5,
@@ -59,7 +59,7 @@ export const MEMBERS: readonly Scenario[] = [
   {
     number: 8,
     name: 'kill-leaver',
-    about:
+    description:
       'kills a scaled-in node during its leave, then before its leave; both times the cluster becomes healthy ' +
       'with three nodes',
     replicas: 4,
@@ -67,18 +67,22 @@ export const MEMBERS: readonly Scenario[] = [
     mayExitWith: [0],
     steps: async (ring, context) => {
       await killLeavingNodes(ring, context, [3], 3, true);
-      context.say(`leave completed after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+      context.report(
+        `leave completed after ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
+      );
       context.note('scale to 4');
       await ring.scale(4);
-      await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       await killLeavingNodes(ring, context, [3], 3, false);
-      context.say(`removed automatically after ${((await ring.untilWhole(REMOVAL_TIMEOUT_MS)) / 1000).toFixed(0)} s`);
+      context.report(
+        `removed automatically after ${((await ring.waitUntilHealthy(REMOVAL_TIMEOUT_MS)) / 1000).toFixed(0)} s`,
+      );
     },
   },
   {
     number: 8,
     name: 'kill-leavers',
-    about:
+    description:
       'kills two scaled-in nodes of five before they leave; their shared token ranges lose quorum, and scaling ' +
       'back up restores all data',
     replicas: 5,
@@ -86,70 +90,72 @@ export const MEMBERS: readonly Scenario[] = [
     mayExitWith: [0],
     steps: async (ring, context) => {
       await killLeavingNodes(ring, context, [3, 4], 3, false);
-      await context.pause(DETECTION_MS);
+      await context.sleep(DETECTION_MS);
       const ranges = await ring.nodes[0]?.metric('dht_ring_ranges', 'status="unavailable"');
-      context.say(`${ranges ?? 'unknown'} token ranges without quorum`);
+      context.report(`${ranges ?? 'unknown'} token ranges without quorum`);
       context.note('scale to 5');
       await ring.scale(5);
-      context.say(`healthy with five nodes after ${((await ring.untilWhole(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+      context.report(
+        `healthy with five nodes after ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
+      );
     },
   },
   {
     number: 9,
     name: 'sleep',
-    about: 'scales to zero and back; no node leaves and no data is lost',
+    description: 'scales to zero and back; no node leaves and no data is lost',
     replicas: 3,
     needs: [],
     isShort: true,
     steps: async (ring, context) => {
       const before = await listMemberIds(ring);
-      await context.pause(1_000);
+      await context.sleep(1_000);
       context.note('scale to 0');
       await ring.scale(0);
-      await context.pause(8_000);
+      await context.sleep(8_000);
       context.note('scale to 3');
       await ring.scale(3);
-      const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      context.say(`healthy ${(ms / 1000).toFixed(1)} s after scaling up`);
+      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      context.report(`healthy ${(ms / 1000).toFixed(1)} s after scaling up`);
       if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) context.fail('the membership changed');
     },
   },
   {
     number: 10,
     name: 'leave-and-return',
-    about:
+    description:
       'scales from five to three and back on the old volumes; returning nodes reuse their data as a cache and ' +
       'resurrect no deleted objects',
     replicas: 5,
     needs: [],
     steps: async (ring, context) => {
       await scaleTo(ring, context, 3);
-      await context.pause(LOAD_MS);
+      await context.sleep(LOAD_MS);
       await scaleTo(ring, context, 5);
     },
   },
   {
     number: 11,
     name: 'change-of-mind',
-    about: 'scales from five to three, then back to five while two nodes are leaving',
+    description: 'scales from five to three, then back to five while two nodes are leaving',
     replicas: 5,
     needs: [],
     steps: async (ring, context) => {
       for (const afterMs of [300, 1_500]) {
         context.note('scale to 3');
         await ring.scale(3);
-        await context.pause(afterMs);
+        await context.sleep(afterMs);
         context.note('scale to 5');
         await ring.scale(5);
-        const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-        context.say(`healthy with five nodes after ${(ms / 1000).toFixed(1)} s`);
+        const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        context.report(`healthy with five nodes after ${(ms / 1000).toFixed(1)} s`);
       }
     },
   },
   {
     number: 12,
     name: 'no-api',
-    about: 'sends SIGTERM while the Kubernetes API hangs or fails; the node restarts instead of leaving',
+    description: 'sends SIGTERM while the Kubernetes API hangs or fails; the node restarts instead of leaving',
     replicas: 3,
     needs: ['api-faults'],
     isShort: true,
@@ -157,20 +163,20 @@ export const MEMBERS: readonly Scenario[] = [
       const before = await listMemberIds(ring);
       for (const [i, fault] of (['silent', 403, 404, 500] as const).entries()) {
         const ordinal = i % 3;
-        await ring.apiFault(fault);
+        await ring.setApiFault(fault);
         context.note(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
         const startedAt = performance.now();
         await ring.restart(ordinal);
         const ms = performance.now() - startedAt;
-        context.say(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
+        context.report(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
         // The leave decision takes up to ten seconds, and draining in-flight requests up to another ten.
-        if (ms > 25_000) context.late(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
+        if (ms > 25_000) context.limitExceeded(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
         // A starting node queries the API for its cluster ID, but must become ready even if that fails.
         await ring
-          .untilReady([ordinal], READY_TIMEOUT_MS)
+          .waitUntilReady([ordinal], READY_TIMEOUT_MS)
           .catch(() => context.fail(`node ${ordinal} did not become ready with API fault ${String(fault)}`));
-        await ring.apiFault(null);
-        await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+        await ring.setApiFault(null);
+        await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       }
       if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) context.fail('the membership changed');
     },
@@ -178,14 +184,14 @@ export const MEMBERS: readonly Scenario[] = [
   {
     number: 13,
     name: 'cold-start',
-    about: 'bootstraps five times with random pod and DNS delays; each attempt forms exactly one cluster',
+    description: 'bootstraps five times with random pod and DNS delays; each attempt forms exactly one cluster',
     replicas: 3,
     needs: ['fresh-ring'],
     isShort: true,
     steps: async (ring, context) => {
       for (let i = 0; i < 5; i++) {
         context.note(`bootstrap ${i + 1} of 5`);
-        const ids = await ring.foundAnew(() => context.random.float());
+        const ids = await ring.bootstrapNewCluster(() => context.random.float());
         if (ids.size !== 1) context.fail(`bootstrap formed ${ids.size} clusters: ${[...ids].join(', ')}`);
       }
     },
@@ -193,7 +199,7 @@ export const MEMBERS: readonly Scenario[] = [
   {
     number: 14,
     name: 'lose-volume',
-    about: "wipes the first node's volume while its peers are up; it rejoins as a new node",
+    description: "wipes the first node's volume while its peers are up; it rejoins as a new node",
     replicas: 3,
     needs: [],
     isShort: true,
@@ -204,11 +210,11 @@ export const MEMBERS: readonly Scenario[] = [
         async () => {
           context.note('node 0 loses its volume');
           await ring.loseVolumes([0]);
-          await ring.untilReady([0], READY_TIMEOUT_MS);
-          const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-          context.say(`fully replicated ${(ms / 1000).toFixed(1)} s after the node was ready`);
+          await ring.waitUntilReady([0], READY_TIMEOUT_MS);
+          const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          context.report(`fully replicated ${(ms / 1000).toFixed(1)} s after the node was ready`);
         },
-        LOOSE,
+        LOOSE_LIMITS,
       );
       const now = await ring.nodes[0]?.view();
       if (now?.nodeId === old?.nodeId) context.fail('the wiped node kept its old ID');
@@ -217,7 +223,8 @@ export const MEMBERS: readonly Scenario[] = [
   {
     number: 15,
     name: 'lose-volume-alone',
-    about: "wipes the first node's volume while its peers are down; it waits instead of bootstrapping a new cluster",
+    description:
+      "wipes the first node's volume while its peers are down; it waits instead of bootstrapping a new cluster",
     replicas: 3,
     needs: ['kill-for'],
     steps: async (ring, context) => {
@@ -230,27 +237,27 @@ export const MEMBERS: readonly Scenario[] = [
         if (view?.clusterId !== null && view?.clusterId !== undefined)
           context.fail(`the wiped node is in cluster ${view.clusterId} while its peers are down`);
         if (ring.nodes[0]?.isReady === true) context.fail('the wiped node is ready while its peers are down');
-        await context.pause(500);
+        await context.sleep(500);
       }
-      const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      context.say(`healthy after another ${(ms / 1000).toFixed(1)} s`);
+      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      context.report(`healthy after another ${(ms / 1000).toFixed(1)} s`);
     },
   },
 ];
 
-async function scaleTo(ring: ChaosRing, context: Stage, replicas: number): Promise<void> {
+async function scaleTo(ring: ChaosRing, context: ScenarioContext, replicas: number): Promise<void> {
   await context.observe(`scaling to ${replicas}`, async () => {
     context.note(`scale to ${replicas}`);
     await ring.scale(replicas);
-    const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-    context.say(`healthy with ${replicas} nodes after ${(ms / 1000).toFixed(1)} s`);
+    const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+    context.report(`healthy with ${replicas} nodes after ${(ms / 1000).toFixed(1)} s`);
   });
 }
 
 /** Scales in and kills the surplus nodes, either after the layout marks them as leaving or before they request it. */
 async function killLeavingNodes(
   ring: ChaosRing,
-  context: Stage,
+  context: ScenarioContext,
   ordinals: readonly number[],
   replicas: number,
   waitsForLeave: boolean,
@@ -267,7 +274,7 @@ async function killLeavingNodes(
     return states.every((state) => state !== 'member');
   };
   if (waitsForLeave) await until(areLeaving, LEAVE_REQUEST_TIMEOUT_MS, 'the layout marks the nodes as leaving');
-  else await context.pause(EARLY_KILL_MS);
+  else await context.sleep(EARLY_KILL_MS);
   await ring.kill(ordinals);
   if (!waitsForLeave) await areLeaving();
   context.note(`SIGKILL of ${ordinals.join(' and ')} (layout state: ${states.join(' and ')})`);

@@ -8,22 +8,22 @@ import type { Scenario } from './scenario.ts';
 const HEALTHY_TIMEOUT_MS = 300_000;
 const API_OUTAGE_MS = 15_000;
 
-export const API_AWAY: Scenario = {
+export const API_OUTAGE: Scenario = {
   number: 28,
   name: 'api-away',
-  about: 'the Kubernetes API hangs or returns 410 or 500; the running cluster is unaffected',
+  description: 'the Kubernetes API hangs or returns 410 or 500; the running cluster is unaffected',
   replicas: 3,
   needs: ['api-faults'],
   steps: async (ring, context) => {
     await context.observe('API outage', async () => {
       for (const fault of ['silent', 410, 500] as const) {
         context.note(`API fault ${String(fault)}`);
-        await ring.apiFault(fault);
-        await context.pause(API_OUTAGE_MS / 3);
+        await ring.setApiFault(fault);
+        await context.sleep(API_OUTAGE_MS / 3);
         if (fault === 'silent') await ring.kill([1]);
       }
-      await ring.untilReady([0, 1, 2], HEALTHY_TIMEOUT_MS);
-      await ring.apiFault(null);
+      await ring.waitUntilReady([0, 1, 2], HEALTHY_TIMEOUT_MS);
+      await ring.setApiFault(null);
     });
   },
 };
@@ -32,11 +32,11 @@ export const API_AWAY: Scenario = {
 const EXCLUDED = ['cold-start', 'kill-leaver', 'kill-leavers'];
 
 export function randomScenario(minutes: number): Scenario {
-  const candidates = [...FAILURES, ...MEMBERS, ...FAULTS, API_AWAY].filter(({ name }) => !EXCLUDED.includes(name));
+  const candidates = [...FAILURES, ...MEMBERS, ...FAULTS, API_OUTAGE].filter(({ name }) => !EXCLUDED.includes(name));
   return {
     number: 30,
     name: 'random',
-    about: `runs randomly chosen scenarios for ${minutes} minutes`,
+    description: `runs randomly chosen scenarios for ${minutes} minutes`,
     replicas: 3,
     needs: [],
     mayExitWith: [1],
@@ -53,13 +53,13 @@ export function randomScenario(minutes: number): Scenario {
         if (ring.replicas !== scenario.replicas) {
           context.note(`scale to ${scenario.replicas}`);
           await ring.scale(scenario.replicas);
-          await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         }
         await scenario.steps(ring, context);
         await ring.heal();
-        await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+        await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       }
-      context.say(`scenarios: ${[...counts].map(([name, count]) => `${name} ${count}`).join(', ')}`);
+      context.report(`scenarios: ${[...counts].map(([name, count]) => `${name} ${count}`).join(', ')}`);
     },
   };
 }

@@ -2,7 +2,7 @@
 import { connect } from 'node:tls';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import type { ChaosRing } from './chaos-ring.ts';
-import { LOOSE, PROMISED, type Scenario, type Stage } from './scenario.ts';
+import { LOOSE_LIMITS, STRICT_LIMITS, type Scenario, type ScenarioContext } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
@@ -18,7 +18,7 @@ export const UPGRADES: readonly Scenario[] = [
   {
     number: 25,
     name: 'mixed-versions',
-    about:
+    description:
       'a rolling upgrade that is rolled back halfway and repeated; every operation works through every node of ' +
       'the mixed cluster',
     replicas: 3,
@@ -57,26 +57,26 @@ export const UPGRADES: readonly Scenario[] = [
           async () => {
             for (const [ordinal, version] of steps) {
               context.note(`node ${ordinal} restarts with version ${version}`);
-              await ring.chooseVersion(ordinal, version);
+              await ring.setProtocolVersion(ordinal, version);
               await ring.restart(ordinal);
-              await ring.untilReady([ordinal], READY_TIMEOUT_MS);
+              await ring.waitUntilReady([ordinal], READY_TIMEOUT_MS);
               const reportedVersion = (await ring.nodes[ordinal]?.view())?.protocolMax;
               if (reportedVersion !== version)
                 context.fail(`node ${ordinal} reports version ${reportedVersion ?? 'none'}, expected ${version}`);
               await checkOperations(ring, context, `with node ${ordinal} at version ${version}`);
             }
           },
-          LOOSE,
+          LOOSE_LIMITS,
         );
       }
-      const ms = await ring.untilWhole(HEALTHY_TIMEOUT_MS);
-      context.say(`healthy ${(ms / 1000).toFixed(1)} s after the last upgrade`);
+      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      context.report(`healthy ${(ms / 1000).toFixed(1)} s after the last upgrade`);
     },
   },
   {
     number: 29,
     name: 'renewed-certificate',
-    about: 'replaces the gateway certificate and then its key; no handshake fails and no process restarts',
+    description: 'replaces the gateway certificate and then its key; no handshake fails and no process restarts',
     replicas: 3,
     needs: ['certificate'],
     steps: async (ring, context) => {
@@ -87,25 +87,25 @@ export const UPGRADES: readonly Scenario[] = [
           for (const step of CERTIFICATE_STEPS) {
             context.note(`certificate step on all nodes: ${step}`);
             for (const { ordinal } of ring.nodes) await ring.replaceCertificate(ordinal, step);
-            await context.pause(CERTIFICATE_STEP_MS);
+            await context.sleep(CERTIFICATE_STEP_MS);
           }
           const deadline = performance.now() + RELOAD_TIMEOUT_MS;
           let now = await fetchFingerprints(ring);
           while (now.some((fingerprint, i) => fingerprint === before[i]) && performance.now() < deadline) {
-            await context.pause(250);
+            await context.sleep(250);
             now = await fetchFingerprints(ring);
           }
           if (now.some((fingerprint, i) => fingerprint === before[i]))
             context.fail(`a node still serves the old certificate ${RELOAD_TIMEOUT_MS} ms after the renewal`);
         },
-        { ...PROMISED, failedShareMax: 0 },
+        { ...STRICT_LIMITS, failedShareMax: 0 },
       );
     },
   },
   {
     number: 29,
     name: 'rotated-secret',
-    about: 'rotates the cluster secret in three rolling restarts; no handshake is rejected',
+    description: 'rotates the cluster secret in three rolling restarts; no handshake is rejected',
     replicas: 3,
     needs: ['secret'],
     steps: async (ring, context) => {
@@ -118,12 +118,12 @@ export const UPGRADES: readonly Scenario[] = [
             for (const { ordinal } of ring.nodes) {
               await checkNoRejectedHandshakes(ring, context, step);
               await ring.restart(ordinal);
-              await ring.untilReady([ordinal], READY_TIMEOUT_MS);
+              await ring.waitUntilReady([ordinal], READY_TIMEOUT_MS);
             }
-            await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+            await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
             await checkNoRejectedHandshakes(ring, context, step);
           },
-          LOOSE,
+          LOOSE_LIMITS,
         );
       }
     },
@@ -131,7 +131,7 @@ export const UPGRADES: readonly Scenario[] = [
 ];
 
 /** Writes a key through each node, reads it through all nodes, and deletes it through another node. */
-async function checkOperations(ring: ChaosRing, context: Stage, label: string): Promise<void> {
+async function checkOperations(ring: ChaosRing, context: ScenarioContext, label: string): Promise<void> {
   const { nodes } = ring;
   const key = (i: number): string => `mixed/${i}`;
   const call = async (
@@ -181,7 +181,7 @@ function fetchFingerprints(ring: ChaosRing): Promise<readonly string[]> {
   );
 }
 
-async function checkNoRejectedHandshakes(ring: ChaosRing, context: Stage, step: string): Promise<void> {
+async function checkNoRejectedHandshakes(ring: ChaosRing, context: ScenarioContext, step: string): Promise<void> {
   for (const node of ring.nodes) {
     const rejections = await node.metric('dht_peer_handshake_failures_total', 'reason="auth"');
     if (rejections !== 0) context.fail(`${step}: ${node.name} rejected ${rejections ?? 'unknown'} handshakes`);

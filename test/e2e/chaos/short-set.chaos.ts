@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { SCENARIOS } from './catalogue.ts';
+import { SCENARIOS } from './catalog.ts';
 
 /** Each cluster is three nodes and a driver, all mostly idle. */
 const CLUSTER_CONCURRENCY = Math.max(2, Math.min(3, availableParallelism() - 1));
@@ -22,7 +22,7 @@ interface Run {
 }
 
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-chaos-short-'));
-const short = SCENARIOS.filter(({ isShort }) => isShort).map(({ name, about }) => [name, about] as const);
+const short = SCENARIOS.filter(({ isShort }) => isShort).map(({ name, description }) => [name, description] as const);
 
 function spawnScenario(name: string): Promise<Run> {
   return new Promise((resolve) => {

@@ -9,18 +9,18 @@ import { createHash } from 'node:crypto';
 
 export const KEY_BITS = 16;
 
-export interface ShownAddress {
+export interface ChordAddress {
   readonly host: string;
   readonly port: number;
   readonly key: number;
 }
 
-export interface ShownNode extends ShownAddress {
+export interface ChordNodeState extends ChordAddress {
   readonly M: number;
   readonly N: number;
-  readonly successor: ShownAddress | null;
-  readonly predecessor: ShownAddress | null;
-  readonly successors: readonly ShownAddress[];
+  readonly successor: ChordAddress | null;
+  readonly predecessor: ChordAddress | null;
+  readonly successors: readonly ChordAddress[];
   readonly files: readonly string[];
   readonly backUpFiles: readonly string[];
 }
@@ -30,7 +30,7 @@ export interface ExerciseRing {
   readonly names: readonly string[];
   /** Starts a node that joins through `seed`, or bootstraps the ring if it is null. Resolves once the node responds. */
   start(name: string, seed: string | null): Promise<void>;
-  show(name: string): Promise<ShownNode>;
+  getState(name: string): Promise<ChordNodeState>;
   put(through: string, file: string, body: Buffer): Promise<void>;
   /** Returns null if the file does not exist. */
   get(through: string, file: string): Promise<Buffer | null>;
@@ -38,9 +38,9 @@ export interface ExerciseRing {
   /** Crashes the node. */
   kill(name: string): Promise<void>;
   /** Whether the node has exited cleanly. */
-  hasEnded(name: string): boolean;
+  hasExited(name: string): boolean;
   /** Polls until `problem` returns null. Throws the last problem after `withinMs`. */
-  within(withinMs: number, problem: () => Promise<string | null>): Promise<void>;
+  waitFor(withinMs: number, problem: () => Promise<string | null>): Promise<void>;
 }
 
 export interface ExpectedNode {
@@ -51,19 +51,19 @@ export interface ExpectedNode {
 const hashToPosition = (text: string): number =>
   Number(BigInt(`0x${createHash('sha256').update(text).digest('hex')}`) % BigInt(2 ** KEY_BITS));
 
-export function keyOf(name: string): number {
+export function computeNodeKey(name: string): number {
   const colon = name.lastIndexOf(':');
   return hashToPosition(name.slice(0, colon) + name.slice(colon + 1));
 }
 
 /** Returns the nodes in key order. */
-export function ringOf(names: readonly string[]): readonly ExpectedNode[] {
-  return names.map((name) => ({ name, key: keyOf(name) })).sort((a, b) => a.key - b.key);
+export function buildExpectedRing(names: readonly string[]): readonly ExpectedNode[] {
+  return names.map((name) => ({ name, key: computeNodeKey(name) })).sort((a, b) => a.key - b.key);
 }
 
 /** Returns the file's replicas, starting with its owner. */
-export function holdersOf(file: string, names: readonly string[], replicaCount: number): readonly string[] {
-  const ring = ringOf(names);
+export function findExpectedReplicas(file: string, names: readonly string[], replicaCount: number): readonly string[] {
+  const ring = buildExpectedRing(names);
   const position = hashToPosition(file);
   const first = ring.findIndex(({ key }) => key >= position);
   const start = first === -1 ? 0 : first;
@@ -73,44 +73,44 @@ export function holdersOf(file: string, names: readonly string[], replicaCount: 
   );
 }
 
-export function ownerOf(file: string, names: readonly string[]): string {
-  return holdersOf(file, names, 1)[0] ?? '';
+export function findExpectedOwner(file: string, names: readonly string[]): string {
+  return findExpectedReplicas(file, names, 1)[0] ?? '';
 }
 
-export function textOf(address: ShownAddress | null): string {
+export function formatChordAddress(address: ChordAddress | null): string {
   return address === null ? 'none' : `${address.host}:${address.port}`;
 }
 
 /** Describes the first incorrect successor or predecessor pointer, or returns null. */
-export function pointerProblem(nodes: readonly ShownNode[], names: readonly string[]): string | null {
-  const ring = ringOf(names);
+export function checkPointers(nodes: readonly ChordNodeState[], names: readonly string[]): string | null {
+  const ring = buildExpectedRing(names);
   for (const node of nodes) {
-    const nodeName = textOf(node);
+    const nodeName = formatChordAddress(node);
     const index = ring.findIndex(({ name }) => name === nodeName);
     const getNeighbor = (offset: number): string => ring[(index + offset + ring.length) % ring.length]?.name ?? '';
-    if (textOf(node.predecessor) !== getNeighbor(-1))
-      return `${nodeName} has predecessor ${textOf(node.predecessor)}, expected ${getNeighbor(-1)}`;
-    if (textOf(node.successor) !== getNeighbor(1))
-      return `${nodeName} has successor ${textOf(node.successor)}, expected ${getNeighbor(1)}`;
+    if (formatChordAddress(node.predecessor) !== getNeighbor(-1))
+      return `${nodeName} has predecessor ${formatChordAddress(node.predecessor)}, expected ${getNeighbor(-1)}`;
+    if (formatChordAddress(node.successor) !== getNeighbor(1))
+      return `${nodeName} has successor ${formatChordAddress(node.successor)}, expected ${getNeighbor(1)}`;
     const successors = Array.from({ length: Math.max(1, Math.min(4, ring.length - 1)) }, (_, i) =>
       getNeighbor(i + 1),
     ).join(' ');
-    if (node.successors.map(textOf).join(' ') !== successors)
-      return `${nodeName} has successors ${node.successors.map(textOf).join(' ')}, expected ${successors}`;
+    if (node.successors.map(formatChordAddress).join(' ') !== successors)
+      return `${nodeName} has successors ${node.successors.map(formatChordAddress).join(' ')}, expected ${successors}`;
   }
   return null;
 }
 
 /** Describes the first incorrect `files` list, or returns null. */
-export function ownershipProblem(
-  nodes: readonly ShownNode[],
+export function checkOwnership(
+  nodes: readonly ChordNodeState[],
   names: readonly string[],
   files: readonly string[],
 ): string | null {
   for (const node of nodes) {
-    const nodeName = textOf(node);
+    const nodeName = formatChordAddress(node);
     const expected = files
-      .filter((file) => ownerOf(file, names) === nodeName)
+      .filter((file) => findExpectedOwner(file, names) === nodeName)
       .sort()
       .join(' ');
     const actual = [...node.files].sort().join(' ');
@@ -120,15 +120,15 @@ export function ownershipProblem(
 }
 
 /** Describes the first incorrect `backUpFiles` list, or returns null. Valid only after rebalancing. */
-export function backUpProblem(
-  nodes: readonly ShownNode[],
+export function checkBackUpFiles(
+  nodes: readonly ChordNodeState[],
   names: readonly string[],
   files: readonly string[],
 ): string | null {
   for (const node of nodes) {
-    const nodeName = textOf(node);
+    const nodeName = formatChordAddress(node);
     const expected = files
-      .filter((file) => holdersOf(file, names, 3).slice(1).includes(nodeName))
+      .filter((file) => findExpectedReplicas(file, names, 3).slice(1).includes(nodeName))
       .sort()
       .join(' ');
     const actual = [...node.backUpFiles].sort().join(' ');

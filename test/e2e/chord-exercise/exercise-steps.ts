@@ -2,8 +2,16 @@
  * The acceptance cases of the Chord exercise, as sequential steps: initialization, joins, put and get, rebalancing, a
  * leave, and the failure of an owner.
  */
-import type { ExerciseRing, ShownNode } from './exercise-ring.ts';
-import { backUpProblem, keyOf, KEY_BITS, ownerOf, ownershipProblem, pointerProblem, textOf } from './exercise-ring.ts';
+import type { ExerciseRing, ChordNodeState } from './exercise-ring.ts';
+import {
+  checkBackUpFiles,
+  computeNodeKey,
+  KEY_BITS,
+  findExpectedOwner,
+  checkOwnership,
+  checkPointers,
+  formatChordAddress,
+} from './exercise-ring.ts';
 
 /** Time limits for all nodes to observe a membership change and a failure. */
 const CHANGE_MS = 2000;
@@ -39,17 +47,21 @@ export class ExerciseSteps {
     const before = ring.names.slice(0, 9);
     const after = ring.names.slice(0, 12);
     const candidates = Array.from({ length: 2000 }, (_, i) => `file-${i}.txt`);
-    const moving = candidates.filter((file) => ownerOf(file, before) !== ownerOf(file, after)).slice(0, 3);
+    const moving = candidates
+      .filter((file) => findExpectedOwner(file, before) !== findExpectedOwner(file, after))
+      .slice(0, 3);
     this.#leavingNode = after[4] ?? '';
     const remaining = after.filter((name) => name !== this.#leavingNode);
     this.#victim = remaining[6] ?? '';
     const leavingNodeFiles = candidates
-      .filter((file) => !moving.includes(file) && ownerOf(file, after) === this.#leavingNode)
+      .filter((file) => !moving.includes(file) && findExpectedOwner(file, after) === this.#leavingNode)
       .slice(0, 1);
     const victimFiles = candidates
       .filter(
         (file) =>
-          !moving.includes(file) && ownerOf(file, remaining) === this.#victim && !leavingNodeFiles.includes(file),
+          !moving.includes(file) &&
+          findExpectedOwner(file, remaining) === this.#victim &&
+          !leavingNodeFiles.includes(file),
       )
       .slice(0, 1);
     const selected = [...moving, ...leavingNodeFiles, ...victimFiles];
@@ -74,12 +86,12 @@ export class ExerciseSteps {
     const name = this.#ring.names[0] ?? '';
     await this.#ring.start(name, null);
     this.#members = [name];
-    await this.#ring.within(CHANGE_MS, async () => pointerProblem(await this.#getStates(), this.#members));
-    const state = await this.#ring.show(name);
-    assertEqual('name', textOf(state), name);
-    assertEqual('key', state.key, keyOf(name));
+    await this.#ring.waitFor(CHANGE_MS, async () => checkPointers(await this.#getStates(), this.#members));
+    const state = await this.#ring.getState(name);
+    assertEqual('name', formatChordAddress(state), name);
+    assertEqual('key', state.key, computeNodeKey(name));
     assertEqual('M and N', [state.M, state.N], [KEY_BITS, 2 ** KEY_BITS]);
-    assertEqual('successors', state.successors.map(textOf), [name]);
+    assertEqual('successors', state.successors.map(formatChordAddress), [name]);
     assertEqual('files', [state.files, state.backUpFiles], [[], []]);
   }
 
@@ -92,16 +104,16 @@ export class ExerciseSteps {
     const through = this.#members[this.#members.length >> 1] ?? this.#members[0] ?? '';
     await this.#ring.start(name, through);
     this.#members = [...this.#members, name];
-    await this.#ring.within(CHANGE_MS, async () => pointerProblem(await this.#getStates(), this.#members));
+    await this.#ring.waitFor(CHANGE_MS, async () => checkPointers(await this.#getStates(), this.#members));
   }
 
   async #put(): Promise<void> {
     for (const [index, file] of this.files.entries()) {
       await this.#ring.put(this.#members[index % this.#members.length] ?? '', file, createBody(file));
     }
-    await this.#ring.within(CHANGE_MS, async () => {
+    await this.#ring.waitFor(CHANGE_MS, async () => {
       const state = await this.#getStates();
-      return ownershipProblem(state, this.#members, this.files) ?? backUpProblem(state, this.#members, this.files);
+      return checkOwnership(state, this.#members, this.files) ?? checkBackUpFiles(state, this.#members, this.files);
     });
   }
 
@@ -123,36 +135,36 @@ export class ExerciseSteps {
   async #joinAndMove(): Promise<void> {
     const before = [...this.#members];
     for (let i = 0; i < 3; i++) await this.#joinOne();
-    const moved = this.files.filter((file) => ownerOf(file, before) !== ownerOf(file, this.#members));
-    if (moved.length < 3) throw new Error(`only ${moved.length} files would move`);
-    await this.#ring.within(CHANGE_MS, async () =>
-      ownershipProblem(await this.#getStates(), this.#members, this.files),
+    const moved = this.files.filter(
+      (file) => findExpectedOwner(file, before) !== findExpectedOwner(file, this.#members),
     );
-    await this.#ring.within(10_000, async () => backUpProblem(await this.#getStates(), this.#members, this.files));
+    if (moved.length < 3) throw new Error(`only ${moved.length} files would move`);
+    await this.#ring.waitFor(CHANGE_MS, async () => checkOwnership(await this.#getStates(), this.#members, this.files));
+    await this.#ring.waitFor(10_000, async () => checkBackUpFiles(await this.#getStates(), this.#members, this.files));
   }
 
   async #leave(): Promise<void> {
     await this.#ring.leave(this.#leavingNode);
     this.#members = this.#members.filter((name) => name !== this.#leavingNode);
-    await this.#ring.within(CHANGE_MS, () => this.#checkRing());
-    await this.#ring.within(10_000, async () =>
-      this.#ring.hasEnded(this.#leavingNode) ? null : 'the leaving node has not exited',
+    await this.#ring.waitFor(CHANGE_MS, () => this.#checkRing());
+    await this.#ring.waitFor(10_000, async () =>
+      this.#ring.hasExited(this.#leavingNode) ? null : 'the leaving node has not exited',
     );
   }
 
   async #kill(): Promise<void> {
     await this.#ring.kill(this.#victim);
     this.#members = this.#members.filter((name) => name !== this.#victim);
-    await this.#ring.within(FAILURE_MS, () => this.#checkRing());
+    await this.#ring.waitFor(FAILURE_MS, () => this.#checkRing());
   }
 
   async #checkRing(): Promise<string | null> {
     const state = await this.#getStates();
-    return pointerProblem(state, this.#members) ?? ownershipProblem(state, this.#members, this.files);
+    return checkPointers(state, this.#members) ?? checkOwnership(state, this.#members, this.files);
   }
 
-  #getStates(): Promise<ShownNode[]> {
-    return Promise.all(this.#members.map((name) => this.#ring.show(name)));
+  #getStates(): Promise<ChordNodeState[]> {
+    return Promise.all(this.#members.map((name) => this.#ring.getState(name)));
   }
 }
 

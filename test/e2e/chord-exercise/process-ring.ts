@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
-import { KEY_BITS, type ExerciseRing, type ShownNode } from './exercise-ring.ts';
+import { KEY_BITS, type ExerciseRing, type ChordNodeState } from './exercise-ring.ts';
 
 const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 const NODE_COUNT = 12;
@@ -31,7 +31,7 @@ export class ProcessRing implements ExerciseRing {
     await until(async () => (await node.view().catch(() => null)) !== null, START_TIMEOUT_MS, `${name} responds`);
   }
 
-  show(name: string): Promise<ShownNode> {
+  getState(name: string): Promise<ChordNodeState> {
     return this.#getNode(name).admin('/v1/node?files=true');
   }
 
@@ -59,11 +59,11 @@ export class ProcessRing implements ExerciseRing {
     await node.exited;
   }
 
-  hasEnded(name: string): boolean {
+  hasExited(name: string): boolean {
     return this.#getNode(name).process?.exitCode === 0;
   }
 
-  async within(timeoutMs: number, findProblem: () => Promise<string | null>): Promise<void> {
+  async waitFor(timeoutMs: number, findProblem: () => Promise<string | null>): Promise<void> {
     let problem: string | null = null;
     await until(async () => (problem = await findProblem()) === null, timeoutMs, 'the step completes').catch(
       (error: unknown) => {

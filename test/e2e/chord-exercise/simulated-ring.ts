@@ -2,12 +2,12 @@
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
-import { dhtProgram } from '../../simulation/harness/dht-program.ts';
+import { createDhtProgram } from '../../simulation/harness/dht-program.ts';
 import { SimCluster } from '../../simulation/harness/sim-cluster.ts';
-import { CALM_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
 import type { SimNode } from '../../simulation/harness/sim-node.ts';
 import type { Simulation } from '../../simulation/harness/simulation.ts';
-import type { ExerciseRing, ShownNode } from './exercise-ring.ts';
+import type { ExerciseRing, ChordNodeState } from './exercise-ring.ts';
 import { KEY_BITS } from './exercise-ring.ts';
 
 export class SimulatedRing implements ExerciseRing {
@@ -18,8 +18,8 @@ export class SimulatedRing implements ExerciseRing {
 
   constructor(sim: Simulation) {
     this.#sim = sim;
-    const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, CALM_NETWORK);
-    const startProgram = dhtProgram({
+    const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+    const startProgram = createDhtProgram({
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
       outAfterMs: 600_000,
@@ -43,7 +43,7 @@ export class SimulatedRing implements ExerciseRing {
     if (!(await this.#sim.waitUntil(() => node.program() !== null, 1000, 10))) throw new Error(`${name} did not start`);
   }
 
-  async show(name: string): Promise<ShownNode> {
+  async getState(name: string): Promise<ChordNodeState> {
     const { service } = this.#getProgram(name);
     const { files, backUpFiles } = await service.files(null, 1000);
     return { ...service.view(), files, backUpFiles };
@@ -79,12 +79,12 @@ export class SimulatedRing implements ExerciseRing {
     await Promise.resolve();
   }
 
-  hasEnded(name: string): boolean {
+  hasExited(name: string): boolean {
     const node = this.#nodes.get(name);
     return node !== undefined && node.isGone() && !node.isUp();
   }
 
-  async within(withinMs: number, findProblem: () => Promise<string | null>): Promise<void> {
+  async waitFor(withinMs: number, findProblem: () => Promise<string | null>): Promise<void> {
     const endMs = this.#sim.clock.nowMs() + withinMs;
     for (;;) {
       const found = await findProblem();

@@ -3,7 +3,7 @@
  * responses. DIFFERENTIAL_SEEDS=FIRST-LAST selects the sequences; a seed always produces the same one.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { freePorts } from '../../support/real-ring.ts';
+import { reservePorts } from '../../support/real-ring.ts';
 import { startServer } from './background-server.ts';
 import { compare } from './differential/compare.ts';
 import { findUnexplainedFields } from './differential/differences.ts';
@@ -26,7 +26,7 @@ beforeAll(async () => {
   const minio = requireProgram('minio');
   const cluster = await S3Cluster.start('http');
   runningCluster = cluster;
-  const [port] = await freePorts(1);
+  const [port] = await reservePorts(1);
   const host = `127.0.0.1:${String(port)}`;
   const env = {
     HOME: cluster.directory('minio-home'),

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { S3, type PutObjectRequest } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { freePorts, RealRing } from '../../support/real-ring.ts';
+import { reservePorts, RealRing } from '../../support/real-ring.ts';
 import { requireProgram, run } from './installed.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
@@ -37,7 +37,7 @@ beforeAll(async () => {
     ([, block = '']) => block,
   );
   directory = await mkdtemp(path.join(os.tmpdir(), 'dht-migration-'));
-  const [port] = await freePorts(1);
+  const [port] = await reservePorts(1);
   minio = spawn(requireProgram('minio'), ['server', '--address', `127.0.0.1:${port}`, `${directory}/minio`], {
     env: { HOME: directory, MINIO_ROOT_USER: KEY, MINIO_ROOT_PASSWORD: SECRET, MINIO_BROWSER: 'off' },
     stdio: 'ignore',

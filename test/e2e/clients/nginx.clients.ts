@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { request, type IncomingHttpHeaders } from 'node:http';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { freePorts } from '../../support/real-ring.ts';
+import { reservePorts } from '../../support/real-ring.ts';
 import { signedHeaders, signedQuery } from '../../support/sign-request.ts';
 import { startServer } from './background-server.ts';
 import { requirePythonProgram, requireProgram, run } from './installed.ts';
@@ -30,7 +30,7 @@ function buildConfiguration(upstream: S3Cluster): string {
 beforeAll(async () => {
   const nginx = requireProgram('nginx');
   cluster = await S3Cluster.start('http', ['--trusted-proxies', '127.0.0.1/32']);
-  const [port] = await freePorts(1);
+  const [port] = await reservePorts(1);
   host = `127.0.0.1:${String(port)}`;
   credential = cluster.credential;
   environment = { ...cluster.environment, ENDPOINT: `http://${host}`, OTHER_ENDPOINT: `http://${host}` };

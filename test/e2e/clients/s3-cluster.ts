@@ -61,7 +61,7 @@ export class S3Cluster {
       const node = await this.#cluster.startNew(this.#cluster.nodes.slice(0, 1));
       node.authorization = `Bearer ${ROOT_KEY}`;
     }
-    await this.#cluster.untilStable();
+    await this.#cluster.waitUntilStable();
     const output = await run(process.execPath, [MAIN, 'user', 'add', 'clients', '--create-buckets', '--json'], {
       env: { ...this.environment, DHT_URL: this.endpoint(2), DHT_TOKEN: ROOT_KEY },
     });
@@ -114,8 +114,8 @@ export class S3Cluster {
   async restart(index: 0 | 1 | 2): Promise<void> {
     const node = this.#getNode(index);
     this.#cluster.start(node, ['--join', this.#getNode(index === 0 ? 1 : 0).name]);
-    await this.#cluster.untilReady(node);
-    await this.#cluster.untilStable();
+    await this.#cluster.waitUntilReady(node);
+    await this.#cluster.waitUntilStable();
   }
 
   async stop(): Promise<void> {

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { chromium, type Browser, type Page } from 'playwright-core';
-import { freePorts, RealRing, type RealNode } from '../../support/real-ring.ts';
+import { reservePorts, RealRing, type RealNode } from '../../support/real-ring.ts';
 
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 export const ROOT = { id: 'rootkey', secret: 'root-secret' };
@@ -30,12 +30,12 @@ export class ConsoleFixture {
   static async start(nodeCount: number): Promise<ConsoleFixture> {
     const ring = await RealRing.create();
     const browser = await chromium.launch({ executablePath: BROWSER ?? '', args: ['--no-sandbox'] });
-    const fixture = new ConsoleFixture(ring, browser, await freePorts(nodeCount));
+    const fixture = new ConsoleFixture(ring, browser, await reservePorts(nodeCount));
     try {
       for (let i = 0; i < nodeCount; i++) {
         const node = await ring.add();
         fixture.startNode(node);
-        await ring.untilReady(node, START_TIMEOUT_MS);
+        await ring.waitUntilReady(node, START_TIMEOUT_MS);
       }
       return fixture;
     } catch (error) {

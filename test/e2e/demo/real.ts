@@ -7,12 +7,12 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
-import { lackedBytes } from '../../support/lacked-bytes.ts';
+import { computeMinMovedBytes } from '../../support/rebalance-bytes.ts';
 import { peakResidentMiB } from '../../support/process-memory.ts';
 import { RealRing, type RealNode } from '../../support/real-ring.ts';
-import { ringLack, untilWhole } from '../../support/ring-lack.ts';
-import { toolArguments } from '../../support/tool-arguments.ts';
-import { hugeBody, realFiles, sha256Of, type Source } from './sources.ts';
+import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
+import { parseToolArguments } from '../../support/tool-arguments.ts';
+import { generateHugeBody, selectLocalFiles, hashStream, type Source } from './sources.ts';
 import { getDigest, putSource } from './transfer.ts';
 
 const CONCURRENCY = 16;
@@ -37,7 +37,7 @@ and each node's peak memory. Needs about 30 GB of disk for a few minutes. Exits 
   --huge 4096       size of the large object, in MiB; 0 omits it
   --seed 1          seed for the content of the large object`;
 
-const { values: args } = toolArguments(USAGE, {
+const { values: args } = parseToolArguments(USAGE, {
   options: {
     files: { type: 'string', default: '2000' },
     mib: { type: 'string', default: '1500' },
@@ -81,7 +81,7 @@ async function sendWithRetry<T extends { readonly status: number }>(
 }
 
 async function put(source: Source, index: number): Promise<void> {
-  const sha256 = await sha256Of(source.open());
+  const sha256 = await hashStream(source.open());
   const { status, text } = await sendWithRetry(source, index, (url) => putSource(url, source, index % 3 !== 0));
   if (status > 201) throw new Error(`PUT ${source.name}: ${status} ${text}`);
   stored.set(source.name, { sha256, version: (JSON.parse(text) as { version: string }).version });
@@ -148,7 +148,7 @@ async function sumReceivedBytes(nodes: readonly RealNode[]): Promise<number> {
 }
 
 async function waitForRebalance(nodeCount: number): Promise<void> {
-  await untilWhole(() => ringLack(listLiveNodes(), nodeCount), REBALANCE_TIMEOUT_MS);
+  await pollUntilHealthy(() => findClusterProblem(listLiveNodes(), nodeCount), REBALANCE_TIMEOUT_MS);
 }
 
 async function leave(node: RealNode): Promise<void> {
@@ -159,10 +159,10 @@ async function leave(node: RealNode): Promise<void> {
 
 try {
   const directories = ['/usr/share', '/usr/lib', path.join(ROOT, 'node_modules'), path.join(ROOT, '.git/objects/pack')];
-  const files = await realFiles(directories, Number(args.files), Number(args.mib) * 2 ** 20);
+  const files = await selectLocalFiles(directories, Number(args.files), Number(args.mib) * 2 ** 20);
   check(files.length >= Number(args.files), `${args.files} local files are available (found ${files.length})`);
   // The large object comes first, so that its transfer overlaps all the others.
-  const sources = Number(args.huge) > 0 ? [hugeBody(Number(args.huge), Number(args.seed)), ...files] : files;
+  const sources = Number(args.huge) > 0 ? [generateHugeBody(Number(args.huge), Number(args.seed)), ...files] : files;
   await ring.startStable(5);
   const [seed, leaving] = ring.nodes as [RealNode, RealNode];
 
@@ -186,7 +186,8 @@ try {
   await checkMemory();
 
   const minimum =
-    lackedBytes(initialLayout, expandedLayout, sources) + lackedBytes(expandedLayout, await seed.ring(), sources);
+    computeMinMovedBytes(initialLayout, expandedLayout, sources) +
+    computeMinMovedBytes(expandedLayout, await seed.ring(), sources);
   const moved = (await sumReceivedBytes(listLiveNodes())) + receivedByLeavingNode - receivedBefore;
   console.log(`Rebalancing moved ${formatMiB(moved)}; the minimum is ${formatMiB(minimum)}`);
   check(moved <= MAX_MOVED_RATIO * minimum, `rebalancing moves at most ${MAX_MOVED_RATIO} times the minimum`);

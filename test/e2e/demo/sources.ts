@@ -22,7 +22,11 @@ export interface Source {
 }
 
 /** Selects up to `count` files totaling at most `bytesMax`. At most a fifth of them are above the inline limit. */
-export async function realFiles(directories: readonly string[], count: number, bytesMax: number): Promise<Source[]> {
+export async function selectLocalFiles(
+  directories: readonly string[],
+  count: number,
+  bytesMax: number,
+): Promise<Source[]> {
   const files = (await Promise.all(directories.map((root) => walk(root)))).flat();
   const small = files.filter(({ size }) => size <= MAX_INLINE_BYTES);
   const large = files
@@ -64,7 +68,7 @@ async function walk(root: string): Promise<Source[]> {
 }
 
 /** Returns a generated body of `mib` MiB in which every block is unique. */
-export function hugeBody(mib: number, seed: number): Source {
+export function generateHugeBody(mib: number, seed: number): Source {
   const base = Buffer.alloc(BLOCK_BYTES);
   for (let offset = 0; offset < BLOCK_BYTES; offset += 32)
     createHash('sha256').update(`${seed} ${offset}`).digest().copy(base, offset);
@@ -82,7 +86,7 @@ export function hugeBody(mib: number, seed: number): Source {
   };
 }
 
-export async function sha256Of(body: Readable): Promise<string> {
+export async function hashStream(body: Readable): Promise<string> {
   const digest = createHash('sha256');
   for await (const chunk of body) digest.update(chunk as Buffer);
   return digest.digest('hex');

@@ -8,19 +8,19 @@ import type { Source } from './sources.ts';
 const IDLE_TIMEOUT_MS = 35_000;
 const agent = new Agent({ keepAlive: true, maxSockets: 256 });
 
-export interface Answer {
+export interface PutResponse {
   readonly status: number;
   readonly text: string;
 }
 
-export interface Received {
+export interface DigestResponse {
   readonly status: number;
   readonly bytes: number;
   readonly sha256: string;
 }
 
 /** @param isLengthKnown - Send Content-Length instead of using chunked encoding. */
-export async function putSource(url: string, source: Source, isLengthKnown: boolean): Promise<Answer> {
+export async function putSource(url: string, source: Source, isLengthKnown: boolean): Promise<PutResponse> {
   const call = request(url, {
     method: 'PUT',
     agent,
@@ -29,7 +29,7 @@ export async function putSource(url: string, source: Source, isLengthKnown: bool
   call.setTimeout(IDLE_TIMEOUT_MS, () => {
     call.destroy(new Error('idle timeout'));
   });
-  const pendingResponse = new Promise<Answer>((resolve, reject) => {
+  const pendingResponse = new Promise<PutResponse>((resolve, reject) => {
     call.once('error', reject);
     call.once('response', (response) => {
       text(response).then((body) => {
@@ -43,7 +43,7 @@ export async function putSource(url: string, source: Source, isLengthKnown: bool
   return await pendingResponse;
 }
 
-export async function getDigest(url: string): Promise<Received> {
+export async function getDigest(url: string): Promise<DigestResponse> {
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     const call = request(url, { agent }, resolve);
     call.setTimeout(IDLE_TIMEOUT_MS, () => {

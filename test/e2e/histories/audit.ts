@@ -7,16 +7,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
 import type { ExplainView } from '../../../src/node/status/node-service.ts';
 import { pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
-import { writtenLengths } from './history-check.ts';
-import { AUDITOR, entriesOf } from './history-file.ts';
-import { bodyOf, KnownVersions, type ClientDeps, type Entry } from './register-client.ts';
+import { collectWrittenLengths } from './history-check.ts';
+import { AUDITOR, toHistoryEntries } from './history-file.ts';
+import { encodeWorkloadBody, KnownVersions, type ClientDeps, type GatewayEndpoint } from './register-client.ts';
 import { createS3Client, sendRequest, type Target } from './target.ts';
-import { versionIdsIn } from './version-check.ts';
+import { extractVersionIds } from './version-check.ts';
 import { VersionedClient } from './versioned-client.ts';
 import { createClient } from './workload.ts';
 
 /** A local process or a pod. */
-export interface AuditedNode extends Entry {
+export interface AuditedNode extends GatewayEndpoint {
   readonly explain: (key: string) => Promise<ExplainView>;
 }
 
@@ -51,8 +51,8 @@ export async function auditReads(
   if (target.api !== 's3') return;
   const reader = new VersionedClient(AUDITOR, auditDeps, target, random.fork(AUDITOR), new KnownVersions());
   await forEachConcurrently(keys, (key) => retryRead(`the versions of "${key}"`, () => reader.listVersions(key)));
-  const versions = [...Map.groupBy(entriesOf(history.lines), ({ key }) => key)].flatMap(([key, entries]) =>
-    [...new Set(entries.flatMap(versionIdsIn))].map((id) => ({ key, id })),
+  const versions = [...Map.groupBy(toHistoryEntries(history.lines), ({ key }) => key)].flatMap(([key, entries]) =>
+    [...new Set(entries.flatMap(extractVersionIds))].map((id) => ({ key, id })),
   );
   await forEachConcurrently(versions, ({ key, id }) =>
     retryRead(`version ${id} of "${key}"`, () => reader.get(key, undefined, id)),
@@ -94,7 +94,7 @@ export async function auditListings(
 ): Promise<string[]> {
   const violations: string[] = [];
   const setPrefix = `${prefix}set/`;
-  const writes = entriesOf(lines).filter(({ key, op }) => key.startsWith(setPrefix) && op.f === 'put');
+  const writes = toHistoryEntries(lines).filter(({ key, op }) => key.startsWith(setPrefix) && op.f === 'put');
   const acknowledged = writes.filter(({ result }) => result?.kind === 'stored').map(({ key }) => key);
   const possible = new Set(writes.filter(({ result }) => result?.kind !== 'precondition-failed').map(({ key }) => key));
   for (const node of nodes) {
@@ -120,14 +120,14 @@ export async function auditReplicas(
   timeoutMs = AUDIT_TIMEOUT_MS,
 ): Promise<{ underReplicated: number; lost: string[]; waitedMs: number }> {
   const { target, history } = deps;
-  const lengths = writtenLengths(history.lines);
+  const lengths = collectWrittenLengths(history.lines);
   const startedAt = performance.now();
   const lost: string[] = [];
   let pendingKeys: readonly string[] = keys;
   for (;;) {
     const isLast = performance.now() - startedAt > timeoutMs;
     const finalValues = new Map(
-      entriesOf(history.lines).flatMap(({ client, key, op, result }) =>
+      toHistoryEntries(history.lines).flatMap(({ client, key, op, result }) =>
         client === AUDITOR && op.f === 'get' && result?.kind === 'value' ? [[key, result.value] as const] : [],
       ),
     );
@@ -135,7 +135,7 @@ export async function auditReplicas(
     const changed: string[] = [];
     await forEachConcurrently(pendingKeys, async (key) => {
       const value = finalValues.get(key) ?? null;
-      const body = value === null ? null : bodyOf(value, lengths.get(value) ?? 0);
+      const body = value === null ? null : encodeWorkloadBody(value, lengths.get(value) ?? 0);
       const { preferenceList } = await pick(random, nodes).explain(
         target.api === 's3' ? `${target.bucket}/${key}` : key,
       );

@@ -5,14 +5,14 @@
  */
 import {
   checkLinearizability,
-  type LinearizabilityVerdict,
+  type LinearizabilityResult,
   type SequentialModel,
 } from '../../simulation/harness/checkers/linearizability.ts';
 import { OBJECT_MODEL, type ModelOp, type ObjectCell } from '../../simulation/harness/checkers/object-model.ts';
 import {
   AUDITOR,
-  entriesOf,
-  entryText,
+  toHistoryEntries,
+  formatHistoryEntry,
   type FileEntry,
   type HistoryLine,
   type HistoryOp,
@@ -59,21 +59,21 @@ function toModelOp(op: HistoryOp): ModelOp {
   }
 }
 
-export interface HistoryVerdict {
+export interface HistoryCheckResult {
   readonly keys: number;
   readonly operations: number;
   /** One multiline message per violation. Empty if the history is valid. */
-  readonly wrong: readonly string[];
+  readonly violations: readonly string[];
 }
 
-export function checkHistory(lines: readonly HistoryLine[]): HistoryVerdict {
-  const entries = entriesOf(lines);
+export function checkHistory(lines: readonly HistoryLine[]): HistoryCheckResult {
+  const entries = toHistoryEntries(lines);
   const byKey = Map.groupBy(entries, ({ key }) => key);
   const isS3 = lines[0]?.type === 'head' && lines[0].api === 's3';
   const violations = [...byKey].flatMap(([key, keyEntries]) =>
     isS3 ? checkVersionedKey(key, keyEntries) : checkRegister(key, keyEntries),
   );
-  return { keys: byKey.size, operations: entries.length, wrong: [...checkLengths(lines, entries), ...violations] };
+  return { keys: byKey.size, operations: entries.length, violations: [...checkLengths(lines, entries), ...violations] };
 }
 
 function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
@@ -84,19 +84,19 @@ function checkRegister(key: string, entries: readonly FileEntry[]): readonly str
 }
 
 function checkVersionedKey(key: string, keyEntries: readonly FileEntry[]): readonly string[] {
-  const { wrong: violations, entries, model } = analyzeVersions(key, keyEntries);
+  const { violations, entries, model } = analyzeVersions(key, keyEntries);
   return [...violations, ...describeVerdict(checkLinearizability(entries, model, MAX_SEARCH_STEPS))];
 }
 
-function describeVerdict(verdict: LinearizabilityVerdict<HistoryOp, HistoryResult>): readonly string[] {
+function describeVerdict(verdict: LinearizabilityResult<HistoryOp, HistoryResult>): readonly string[] {
   switch (verdict.kind) {
     case 'undecided':
       return [`"${verdict.key}" is undecided after ${MAX_SEARCH_STEPS} search steps, which counts as a failure`];
     case 'violation':
       return [
         `"${verdict.key}" is not linearizable. The longest valid prefix ends ` +
-          `with\n${verdict.prefix.slice(-8).map(entryText).join('\n')}\nand none of these can ` +
-          `follow:\n${verdict.stuck.map(entryText).join('\n')}`,
+          `with\n${verdict.prefix.slice(-8).map(formatHistoryEntry).join('\n')}\nand none of these can ` +
+          `follow:\n${verdict.stuck.map(formatHistoryEntry).join('\n')}`,
       ];
     case 'linearizable':
       return [];
@@ -105,17 +105,19 @@ function describeVerdict(verdict: LinearizabilityVerdict<HistoryOp, HistoryResul
 
 /** A body is its value repeated, so a missing last part is detectable only by its length. */
 function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
-  const written = writtenLengths(lines);
+  const written = collectWrittenLengths(lines);
   return entries.flatMap((entry) => {
     const { key, result } = entry;
     if (result?.kind !== 'value' || result.value === null || result.bytes === undefined) return [];
     const bytes = written.get(result.value) ?? result.bytes;
-    return bytes === result.bytes ? [] : [`"${key}": read ${result.bytes} of ${bytes} bytes\n${entryText(entry)}`];
+    return bytes === result.bytes
+      ? []
+      : [`"${key}": read ${result.bytes} of ${bytes} bytes\n${formatHistoryEntry(entry)}`];
   });
 }
 
 /** Returns the body length in bytes of each value that was put. */
-export function writtenLengths(lines: readonly HistoryLine[]): ReadonlyMap<string, number | undefined> {
+export function collectWrittenLengths(lines: readonly HistoryLine[]): ReadonlyMap<string, number | undefined> {
   return new Map(
     lines.flatMap((line) => (line.type === 'invoke' && line.call.f === 'put' ? [[line.call.value, line.bytes]] : [])),
   );
@@ -144,6 +146,6 @@ function checkFinalState(key: string, entries: readonly FileEntry[]): readonly s
     ? []
     : [
         `"${key}" is ${value ?? 'absent'} in the final audit, but the last writes ` +
-          `are\n${last.map(entryText).join('\n')}`,
+          `are\n${last.map(formatHistoryEntry).join('\n')}`,
       ];
 }

@@ -5,14 +5,14 @@ import { describe, expect, test } from '@jest/globals';
 import { checkHistory } from './history-check.ts';
 import {
   AUDITOR,
-  entriesOf,
+  toHistoryEntries,
   HistoryRecorder,
   parseHistory,
   type HistoryLine,
   type HistoryOp,
   type HistoryResult,
 } from './history-file.ts';
-import { bodyOf, valueOf } from './register-client.ts';
+import { encodeWorkloadBody, decodeWorkloadBody } from './register-client.ts';
 
 /** Builds a sequential history by hand. */
 class HistoryBuilder {
@@ -55,7 +55,7 @@ class HistoryBuilder {
   }
 }
 
-const findViolations = (history: HistoryBuilder): string => checkHistory(history.lines).wrong.join('\n');
+const findViolations = (history: HistoryBuilder): string => checkHistory(history.lines).violations.join('\n');
 
 describe('checkHistory', () => {
   test('accepts a linearizable history', () => {
@@ -123,10 +123,10 @@ describe('history file', () => {
       await recorder.close();
       const text = readFileSync(file, 'utf8');
       expect(parseHistory(text)).toEqual(recorder.lines);
-      expect(entriesOf(parseHistory(text))).toHaveLength(2);
-      expect(checkHistory(parseHistory(text)).wrong).toEqual([]);
+      expect(toHistoryEntries(parseHistory(text))).toHaveLength(2);
+      expect(checkHistory(parseHistory(text)).violations).toEqual([]);
       const tampered = text.replace('"result":{"kind":"value","value":"a"}', '"result":{"kind":"value","value":"b"}');
-      expect(checkHistory(parseHistory(tampered)).wrong).not.toEqual([]);
+      expect(checkHistory(parseHistory(tampered)).violations).not.toEqual([]);
     } finally {
       rmSync(directory, { recursive: true });
     }
@@ -144,17 +144,19 @@ describe('history file', () => {
 
   test('rejects a response without an invocation', () => {
     const history = new HistoryBuilder().get(null);
-    expect(() => entriesOf([...history.lines, { type: 'fail', op: 0, ms: 0, why: '' }])).toThrow(/operation 0/);
+    expect(() => toHistoryEntries([...history.lines, { type: 'fail', op: 0, ms: 0, why: '' }])).toThrow(/operation 0/);
   });
 });
 
 describe('workload body', () => {
   test('encodes its value and detects mixed or empty content', () => {
-    const body = bodyOf('c1.7', 1000);
+    const body = encodeWorkloadBody('c1.7', 1000);
     expect(body).toHaveLength(1000);
-    expect(valueOf(body)).toBe('c1.7');
-    expect(valueOf(bodyOf('c1.7', 0))).toBe('c1.7');
-    expect(valueOf(Buffer.concat([body.subarray(0, 500), bodyOf('c2.7', 1000).subarray(500)]))).toBeNull();
-    expect(valueOf(Buffer.alloc(0))).toBeNull();
+    expect(decodeWorkloadBody(body)).toBe('c1.7');
+    expect(decodeWorkloadBody(encodeWorkloadBody('c1.7', 0))).toBe('c1.7');
+    expect(
+      decodeWorkloadBody(Buffer.concat([body.subarray(0, 500), encodeWorkloadBody('c2.7', 1000).subarray(500)])),
+    ).toBeNull();
+    expect(decodeWorkloadBody(Buffer.alloc(0))).toBeNull();
   });
 });

@@ -157,7 +157,7 @@ export function parseHistory(text: string): HistoryLine[] {
 }
 
 /** Pairs invocations with responses, using line indexes as timestamps. Omits failed operations and incomplete reads. */
-export function entriesOf(lines: readonly HistoryLine[]): FileEntry[] {
+export function toHistoryEntries(lines: readonly HistoryLine[]): FileEntry[] {
   const operations = new Map<number, { entry: FileEntry; isCompleted: boolean }>();
   for (const [index, line] of lines.entries()) {
     switch (line.type) {
@@ -198,7 +198,7 @@ export function entriesOf(lines: readonly HistoryLine[]): FileEntry[] {
 
 /** Counts the completed operations of each kind, to show what a run covered. */
 export function describeOperations(lines: readonly HistoryLine[]): string {
-  const completed = entriesOf(lines).filter(({ client, result }) => client !== AUDITOR && result !== null);
+  const completed = toHistoryEntries(lines).filter(({ client, result }) => client !== AUDITOR && result !== null);
   const kinds = Map.groupBy(completed, ({ op }) => ('isMultipart' in op ? 'multipart' : op.f));
   const counts = [...kinds].map(([kind, { length }]) => `${kind} ${length}`);
   return `completed operations: ${counts.toSorted().join(', ')}`;
@@ -209,7 +209,7 @@ function isRead({ f }: HistoryOp): boolean {
 }
 
 /** Formats an operation as one indented line of a violation report. */
-export function entryText({ client, op, result, invokeAt, returnAt }: FileEntry): string {
+export function formatHistoryEntry({ client, op, result, invokeAt, returnAt }: FileEntry): string {
   const argument = 'value' in op ? ` ${op.value}` : 'versionId' in op ? ` ${op.versionId}` : '';
   const condition =
     !('condition' in op) || op.condition.kind === 'none'

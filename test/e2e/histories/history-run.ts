@@ -3,7 +3,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LocalNemesis } from '../chaos/local-nemesis.ts';
 import { LocalRing } from '../chaos/local-ring.ts';
-import { runScenario, type Verdict } from '../chaos/oracle.ts';
+import { runScenario, type OracleResult } from '../chaos/oracle.ts';
 import type { Scenario } from '../chaos/scenario.ts';
 import type { Api } from './target.ts';
 
@@ -21,7 +21,7 @@ export interface HistoryRunOptions {
   readonly print: (line: string) => void;
 }
 
-export interface HistoryRunResult extends Verdict {
+export interface HistoryRunResult extends OracleResult {
   readonly faultCount: number;
 }
 
@@ -35,7 +35,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
   const scenario: Scenario = {
     number: 0,
     name: 'histories',
-    about: 'overlapping process, network and membership faults',
+    description: 'overlapping process, network and membership faults',
     replicas: options.nodes,
     needs: [],
     steps: async (_, context) => {
@@ -50,21 +50,21 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
       }
       await faults;
       faultCount = [...nemesis.counts.values()].reduce((sum, count) => sum + count, 0);
-      context.say(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ') || 'none'}`);
+      context.report(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ') || 'none'}`);
     },
   };
   let keepsData = options.keepsDataOnFailure;
   try {
-    await ring.untilWhole(HEALTHY_TIMEOUT_MS);
+    await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     const verdict = await runScenario(ring, scenario, {
       ...options,
       directory: path.dirname(options.file),
       historyFile: options.file,
-      wholeMsMax: HEALTHY_TIMEOUT_MS,
+      healthyTimeoutMs: HEALTHY_TIMEOUT_MS,
       isUnthrottled: true,
       ...(options.api === 's3' && { idleTimeoutMs: S3_IDLE_TIMEOUT_MS }),
     });
-    keepsData &&= verdict.wrong.length > 0;
+    keepsData &&= verdict.violations.length > 0;
     return { ...verdict, faultCount };
   } finally {
     const directory = await ring.stop(keepsData);

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { checkHistory } from './history-check.ts';
 import { parseHistory, type HistoryLine } from './history-file.ts';
 import { runHistory } from './history-run.ts';
@@ -22,7 +22,7 @@ Exits with 1 on a violation, and with 2 on invalid arguments or an unreadable hi
   --entry-point SCRIPT   alternative entry point for the nodes
   --check FILE           check an existing history instead of recording one`;
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: {
     api: { type: 'string', default: 's3' },
     seconds: { type: 'string', default: '60' },
@@ -43,7 +43,7 @@ function checkFile(file: string): readonly string[] {
     console.error(`${file}: ${error instanceof Error ? error.message : String(error)}`);
     process.exit(2);
   }
-  const { keys, operations, wrong: violations } = checkHistory(lines);
+  const { keys, operations, violations } = checkHistory(lines);
   console.log(`Checked ${operations} operations on ${keys} keys.`);
   return violations;
 }
@@ -51,13 +51,9 @@ function checkFile(file: string): readonly string[] {
 async function recordAndCheck(): Promise<readonly string[]> {
   const entryPoint = values['entry-point'];
   const nodes = Number(values.nodes);
-  if (!(nodes >= 3)) endWithUsage(USAGE, '--nodes must be at least 3');
-  const {
-    wrong: violations,
-    summary,
-    historyFile,
-  } = await runHistory({
-    api: APIS.find((api) => api === values.api) ?? endWithUsage(USAGE, '--api must be s3 or v1'),
+  if (!(nodes >= 3)) exitWithUsage(USAGE, '--nodes must be at least 3');
+  const { violations, summary, historyFile } = await runHistory({
+    api: APIS.find((api) => api === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1'),
     seed: Number(values.seed),
     seconds: Number(values.seconds),
     nodes,

@@ -38,7 +38,7 @@ async function run(seconds: number, injectedBug: string): Promise<HistoryRunResu
 test(
   'histories stay linearizable under crashes, pauses, partitions, disk wipes and membership changes',
   async () => {
-    const { wrong: violations, operationCount, faultCount } = await run(20, '');
+    const { violations, operationCount, faultCount } = await run(20, '');
     if (violations.length > 0) throw new Error(`${violations.join('\n')}\n${output.join('\n')}`);
     expect(operationCount).toBeGreaterThan(100);
     expect(faultCount).toBeGreaterThan(4);
@@ -49,7 +49,7 @@ test(
 test(
   'detects nodes that lose acknowledged deletes',
   async () => {
-    const { wrong: violations } = await run(8, 'lostDeletes');
+    const { violations } = await run(8, 'lostDeletes');
     expect(violations.filter((text) => /is not linearizable|includes deleted version/.test(text))).not.toEqual([]);
   },
   TEST_TIMEOUT_MS,

@@ -9,14 +9,14 @@
  * A body is its unique value repeated, so a reader can identify the write and detect mixed content.
  */
 import type { WallMs } from '../../../src/common/domain/instant.ts';
-import { operationKey } from '../../../src/common/domain/operation-key.ts';
-import { NoAnswer } from '../../../src/common/ports/http-client.ts';
+import { createIdempotencyKey } from '../../../src/common/domain/operation-key.ts';
+import { NoResponseError } from '../../../src/common/ports/http-client.ts';
 import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
 import { between, chance, pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import type { HistoryRecorder } from './history-file.ts';
 import { sendRequest, type Target, type V1Target } from './target.ts';
 
-export interface Entry {
+export interface GatewayEndpoint {
   readonly name: string;
   /** The gateway, as `http://host:port`. */
   readonly url: string;
@@ -27,7 +27,7 @@ export interface WorkloadClient {
   /** Runs one random operation on the key. */
   operate(key: string): Promise<void>;
   /** Returns whether the read succeeded. */
-  get(key: string, endpoint: Entry): Promise<boolean>;
+  get(key: string, endpoint: GatewayEndpoint): Promise<boolean>;
   /** Writes a new unique value. */
   put(key: string, condition: ModelCondition): Promise<void>;
 }
@@ -36,12 +36,12 @@ export interface ClientDeps {
   readonly target: Target;
   readonly history: HistoryRecorder;
   /** The nodes that a client may use, including those that are down. */
-  readonly entries: () => readonly Entry[];
+  readonly endpoints: () => readonly GatewayEndpoint[];
   /** Reports a response that is invalid in any history, such as a body that no put wrote. */
-  readonly corrupt: (description: string) => void;
-  readonly answered: (outcome: 'ok' | 'fail' | 'unknown', key: string) => void;
+  readonly onViolation: (description: string) => void;
+  readonly onOutcome: (outcome: 'ok' | 'fail' | 'unknown', key: string) => void;
   /** Idle timeout. Defaults to 32 seconds. */
-  readonly silenceMs?: number;
+  readonly idleTimeoutMs?: number;
 }
 
 interface ObservedObject {
@@ -68,16 +68,16 @@ const MAX_INLINE_BYTES = 131_072;
 const LARGE_SHARE = 0.06;
 const MAX_ATTEMPTS = 4;
 
-export function bodyOf(value: string, bytes: number): Buffer {
+export function encodeWorkloadBody(value: string, bytes: number): Buffer {
   const text = `${value}\n`;
   return Buffer.alloc(Math.max(text.length, bytes), text);
 }
 
 /** Returns the value that a body encodes, or null if the body is corrupt. */
-export function valueOf(body: Buffer): string | null {
+export function decodeWorkloadBody(body: Buffer): string | null {
   const end = body.indexOf(0x0a);
   const value = end < 0 ? null : body.toString('utf8', 0, end);
-  return value !== null && body.equals(bodyOf(value, body.length)) ? value : null;
+  return value !== null && body.equals(encodeWorkloadBody(value, body.length)) ? value : null;
 }
 
 /** Returns a body length in bytes: mostly tiny, sometimes around or above the inline limit. */
@@ -88,11 +88,14 @@ export function drawBodySize(random: SimRandom): number {
 }
 
 /** Returns an idle timeout. One request in ten times out before the server does. */
-export function drawTimeoutMs(random: SimRandom, { silenceMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
-  return chance(random, 0.1) ? SHORT_TIMEOUT_MS : silenceMs;
+export function drawTimeoutMs(random: SimRandom, { idleTimeoutMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
+  return chance(random, 0.1) ? SHORT_TIMEOUT_MS : idleTimeoutMs;
 }
 
-export function conditionHeaders(condition: ModelCondition, known: ObservedObject | undefined): Record<string, string> {
+export function buildConditionHeaders(
+  condition: ModelCondition,
+  known: ObservedObject | undefined,
+): Record<string, string> {
   switch (condition.kind) {
     case 'none':
       return {};
@@ -123,7 +126,7 @@ export class KnownVersions {
     return this.#known.get(key);
   }
 
-  saw(key: string, known: ObservedObject | null): void {
+  observe(key: string, known: ObservedObject | null): void {
     if (known === null) this.#known.delete(key);
     else this.#known.set(key, known);
   }
@@ -147,49 +150,49 @@ export class RegisterClient implements WorkloadClient {
 
   async operate(key: string): Promise<void> {
     const draw = this.#random.float();
-    if (draw < 0.45) await this.get(key, pick(this.#random, this.#deps.entries()));
+    if (draw < 0.45) await this.get(key, pick(this.#random, this.#deps.endpoints()));
     else if (draw < 0.88) await this.put(key, this.#drawCondition(key, true));
     else await this.remove(key, this.#drawCondition(key, false));
   }
 
-  async get(key: string, endpoint: Entry): Promise<boolean> {
+  async get(key: string, endpoint: GatewayEndpoint): Promise<boolean> {
     const { history } = this.#deps;
     const op = history.invoke(this.#name, key, { f: 'get' });
     const attempt = await this.#send(endpoint, key, 'GET', {}, null);
     if (attempt.kind === 'response' && (attempt.response.status === 200 || attempt.response.status === 404)) {
       const { status, body, etag } = attempt.response;
-      const value = status === 404 ? null : valueOf(body);
+      const value = status === 404 ? null : decodeWorkloadBody(body);
       if (status === 200 && value === null)
-        this.#deps.corrupt(
+        this.#deps.onViolation(
           `${this.#name} read content that was never written from "${key}" through ${endpoint.name} ` +
             `(${body.length} bytes): ${body.toString('latin1', 0, 60)}...`,
         );
       history.ok(op, { kind: 'value', value, ...(value !== null && { bytes: body.length }) });
-      this.#deps.answered('ok', key);
-      this.#known.saw(key, value === null || etag === null ? null : { value, etag });
+      this.#deps.onOutcome('ok', key);
+      this.#known.observe(key, value === null || etag === null ? null : { value, etag });
       return true;
     }
     history.fail(op, describeAttempt(attempt));
-    this.#deps.answered('fail', key);
+    this.#deps.onOutcome('fail', key);
     return false;
   }
 
   async put(key: string, condition: ModelCondition): Promise<void> {
     const value = `${this.#name}.${this.#puts++}`;
-    const body = bodyOf(value, drawBodySize(this.#random));
+    const body = encodeWorkloadBody(value, drawBodySize(this.#random));
     const op = this.#deps.history.invoke(this.#name, key, { f: 'put', value, condition }, body.length);
     const response = await this.#write(op, key, 'PUT', condition, body);
     if (response === null) return;
     this.#deps.history.ok(op, { kind: 'stored', isCreated: response.status === 201 });
-    this.#deps.answered('ok', key);
-    if (response.etag !== null) this.#known.saw(key, { value, etag: response.etag });
+    this.#deps.onOutcome('ok', key);
+    if (response.etag !== null) this.#known.observe(key, { value, etag: response.etag });
   }
 
   async remove(key: string, condition: ModelCondition): Promise<void> {
     const op = this.#deps.history.invoke(this.#name, key, { f: 'delete', condition });
     if ((await this.#write(op, key, 'DELETE', condition, null)) === null) return;
     this.#deps.history.ok(op, { kind: 'deleted' });
-    this.#deps.answered('ok', key);
+    this.#deps.onOutcome('ok', key);
   }
 
   /**
@@ -202,11 +205,11 @@ export class RegisterClient implements WorkloadClient {
     condition: ModelCondition,
     body: Buffer | null,
   ): Promise<GatewayResponse | null> {
-    const { history, entries: endpoints, answered: onOutcome } = this.#deps;
+    const { history, endpoints, onOutcome } = this.#deps;
     const isRetried = chance(this.#random, 0.5);
     const headers = {
-      ...conditionHeaders(condition, this.#known.get(key)),
-      ...(isRetried && { 'idempotency-key': operationKey(Date.now() as WallMs, this.#random) }),
+      ...buildConditionHeaders(condition, this.#known.get(key)),
+      ...(isRetried && { 'idempotency-key': createIdempotencyKey(Date.now() as WallMs, this.#random) }),
     };
     let isUnknown = false;
     let reason = '';
@@ -249,7 +252,7 @@ export class RegisterClient implements WorkloadClient {
   }
 
   async #send(
-    endpoint: Entry,
+    endpoint: GatewayEndpoint,
     key: string,
     method: 'GET' | 'PUT' | 'DELETE',
     headers: Readonly<Record<string, string>>,
@@ -265,7 +268,7 @@ export class RegisterClient implements WorkloadClient {
       const response = await sendRequest(request, drawTimeoutMs(this.#random, this.#deps));
       return { kind: 'response', response: { ...response, etag: response.headers.get('etag') ?? null } };
     } catch (error) {
-      if (!(error instanceof NoAnswer)) throw error;
+      if (!(error instanceof NoResponseError)) throw error;
       return { kind: error.mayHaveArrived ? 'broken' : 'not-sent', reason: error.message };
     }
   }

@@ -54,7 +54,7 @@ function check(...groups: readonly (readonly Step[])[]): string {
         ...(result === null ? { type: 'unknown', why: '' } : { type: 'ok', result }),
       });
   }
-  return checkHistory(lines).wrong.join('\n');
+  return checkHistory(lines).violations.join('\n');
 }
 
 const checkSequence = (steps: readonly Step[]): string => check(...steps.map((step) => [step]));

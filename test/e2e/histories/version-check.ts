@@ -11,7 +11,7 @@
  */
 import type { HistoryEntry, SequentialModel } from '../../simulation/harness/checkers/linearizability.ts';
 import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
-import { AUDITOR, entryText, type FileEntry, type HistoryOp, type HistoryResult } from './history-file.ts';
+import { AUDITOR, formatHistoryEntry, type FileEntry, type HistoryOp, type HistoryResult } from './history-file.ts';
 
 /** Version IDs, oldest first. */
 type Stack = readonly string[];
@@ -22,7 +22,7 @@ export type ResolvedOp = HistoryOp & { readonly creates?: string };
 
 export interface VersionAnalysis {
   /** Violations found without a search. */
-  readonly wrong: readonly string[];
+  readonly violations: readonly string[];
   /** Input for the linearizability search. */
   readonly entries: readonly HistoryEntry<ResolvedOp, HistoryResult>[];
   readonly model: SequentialModel<Stack, ResolvedOp, HistoryResult>;
@@ -31,12 +31,12 @@ export interface VersionAnalysis {
 export function analyzeVersions(key: string, entries: readonly FileEntry[]): VersionAnalysis {
   const violations: string[] = [];
   const report = (text: string, entry: FileEntry): void => {
-    violations.push(`"${key}": ${text}\n${entryText(entry)}`);
+    violations.push(`"${key}": ${text}\n${formatHistoryEntry(entry)}`);
   };
   const contents = collectContents(entries, report);
   checkListings(entries, report);
   return {
-    wrong: violations,
+    violations,
     entries: resolveUnknowns(entries, contents, report),
     model: createStackModel(contents, entries),
   };
@@ -45,7 +45,7 @@ export function analyzeVersions(key: string, entries: readonly FileEntry[]): Ver
 type Report = (text: string, entry: FileEntry) => void;
 
 /** Returns the version IDs that the operation created, read or listed. */
-export function versionIdsIn({ result }: FileEntry): readonly string[] {
+export function extractVersionIds({ result }: FileEntry): readonly string[] {
   if (result === null || result.kind === 'precondition-failed') return [];
   if (result.kind === 'versions') return result.versions.map(({ versionId }) => versionId);
   return result.versionId === undefined ? [] : [result.versionId];
@@ -84,14 +84,14 @@ function checkListings(entries: readonly FileEntry[], report: Report): void {
   const firstSeenAt = new Map<string, number>();
   const writeInvokedAt = new Map<string, number>();
   for (const entry of entries)
-    for (const id of versionIdsIn(entry)) {
+    for (const id of extractVersionIds(entry)) {
       firstSeenAt.set(id, Math.min(firstSeenAt.get(id) ?? Infinity, entry.returnAt ?? Infinity));
       if (entry.op.f === 'put' || entry.op.f === 'delete') writeInvokedAt.set(id, entry.invokeAt);
     }
   const deletes = Map.groupBy(entries, ({ op }) => (op.f === 'delete-version' ? op.versionId : null));
   for (const listing of entries) {
     if (listing.result?.kind !== 'versions') continue;
-    const ids = versionIdsIn(listing);
+    const ids = extractVersionIds(listing);
     for (const [id, seenAt] of firstSeenAt) {
       const versionDeletes = deletes.get(id) ?? [];
       const mayBeDeleted = versionDeletes.some(({ invokeAt }) => invokeAt < (listing.returnAt ?? Infinity));
@@ -126,12 +126,12 @@ function resolveUnknowns(
     ),
   );
   // A delete that outlived its client can apply during the audit, so the reads after the listing count too.
-  const survivors = new Set(finalListing && versionIdsIn(finalListing)).difference(foundAbsent);
+  const survivors = new Set(finalListing && extractVersionIds(finalListing)).difference(foundAbsent);
   const pendingDeletes = new Set<string>();
   const resolved = entries.flatMap((entry): VersionAnalysis['entries'] => {
     const { op, result } = entry;
     if (op.f === 'list-versions') return [];
-    if (result !== null) return [{ ...entry, op: { ...op, creates: versionIdsIn(entry)[0] ?? '' } }];
+    if (result !== null) return [{ ...entry, op: { ...op, creates: extractVersionIds(entry)[0] ?? '' } }];
     if (op.f === 'put') {
       const id = idOfValue.get(op.value);
       return id === undefined && finalListing !== undefined
@@ -157,10 +157,10 @@ function attributeMarkers(
   report: Report,
 ): VersionAnalysis['entries'] {
   const deletes = entries.filter(({ op }) => op.f === 'delete');
-  const announced = new Set(deletes.flatMap(versionIdsIn));
+  const announced = new Set(deletes.flatMap(extractVersionIds));
   const markers = [...contents].flatMap(([id, value]) => (value === null && !announced.has(id) ? [id] : []));
   const unknown = deletes.filter(({ result }) => result === null);
-  const excessEntry = entries.find((entry) => versionIdsIn(entry).some((id) => id === markers[unknown.length]));
+  const excessEntry = entries.find((entry) => extractVersionIds(entry).some((id) => id === markers[unknown.length]));
   if (excessEntry !== undefined) report('there are more delete markers than deletes', excessEntry);
   const [earliest] = unknown;
   if (earliest === undefined) return [];
@@ -171,8 +171,8 @@ function createStackModel(contents: Contents, entries: readonly FileEntry[]): Ve
   // The linearization must agree with the order in every listing. This also prunes the search.
   const newerThan = new Map<string, Set<string>>();
   for (const entry of entries)
-    for (const [i, id] of versionIdsIn(entry).entries())
-      newerThan.set(id, new Set([...(newerThan.get(id) ?? []), ...versionIdsIn(entry).slice(0, i)]));
+    for (const [i, id] of extractVersionIds(entry).entries())
+      newerThan.set(id, new Set([...(newerThan.get(id) ?? []), ...extractVersionIds(entry).slice(0, i)]));
   const getValue = (id: string | undefined): string | null => {
     if (id === undefined || id === '?') return null;
     // A version that was never seen is named after its value.

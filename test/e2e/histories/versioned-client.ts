@@ -15,13 +15,13 @@ import type { ModelCondition } from '../../simulation/harness/checkers/object-mo
 import { between, chance, pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import type { HistoryResult } from './history-file.ts';
 import {
-  bodyOf,
-  conditionHeaders,
+  encodeWorkloadBody,
+  buildConditionHeaders,
   drawBodySize,
   drawTimeoutMs,
-  valueOf,
+  decodeWorkloadBody,
   type ClientDeps,
-  type Entry,
+  type GatewayEndpoint,
   type KnownVersions,
   type WorkloadClient,
 } from './register-client.ts';
@@ -59,7 +59,7 @@ export class VersionedClient implements WorkloadClient {
     else await this.get(key);
   }
 
-  async get(key: string, endpoint?: Entry, versionId: string | null = null): Promise<boolean> {
+  async get(key: string, endpoint?: GatewayEndpoint, versionId: string | null = null): Promise<boolean> {
     const op = this.#deps.history.invoke(
       this.#name,
       key,
@@ -67,15 +67,15 @@ export class VersionedClient implements WorkloadClient {
     );
     const result = await this.#createClient(endpoint).getObject(key, versionId);
     if (result.kind !== 'ok' && result.kind !== 'absent') return this.#recordReadFailure(op, key, result);
-    const value = result.kind === 'ok' ? valueOf(result.body) : null;
+    const value = result.kind === 'ok' ? decodeWorkloadBody(result.body) : null;
     if (result.kind === 'ok' && value === null)
-      this.#deps.corrupt(
+      this.#deps.onViolation(
         `${this.#name} read content that was never written from "${key}" (${result.body.length} bytes)`,
       );
     const bytes = result.kind === 'ok' ? { bytes: result.body.length } : {};
     this.#recordOk(op, key, { kind: 'value', value, ...bytes, ...versionField(result.versionId) });
     if (versionId !== null) return true;
-    this.#known.saw(key, result.kind === 'ok' && value !== null ? { value, etag: result.etag } : null);
+    this.#known.observe(key, result.kind === 'ok' && value !== null ? { value, etag: result.etag } : null);
     this.#known.addVersionId(key, result.versionId);
     return true;
   }
@@ -95,8 +95,8 @@ export class VersionedClient implements WorkloadClient {
     const value = `${this.#name}.${this.#puts++}`;
     const isMultipart = chance(this.#random, MULTIPART_SHARE);
     const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_SHARE) ? PART_BYTES_MIN + 1 : 0;
-    const body = bodyOf(value, firstPartBytes + drawBodySize(this.#random));
-    const headers = conditionHeaders(condition, this.#known.get(key));
+    const body = encodeWorkloadBody(value, firstPartBytes + drawBodySize(this.#random));
+    const headers = buildConditionHeaders(condition, this.#known.get(key));
     const call = { f: 'put', value, condition, ...(isMultipart && { isMultipart }) } as const;
     const op = this.#deps.history.invoke(this.#name, key, call, body.length);
     const result = isMultipart
@@ -104,7 +104,7 @@ export class VersionedClient implements WorkloadClient {
       : await this.#createClient().putObject(key, body, headers);
     if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
     this.#recordOk(op, key, { kind: 'stored', ...versionField(result.versionId) });
-    if (result.etag !== null) this.#known.saw(key, { value, etag: result.etag });
+    if (result.etag !== null) this.#known.observe(key, { value, etag: result.etag });
     this.#known.addVersionId(key, result.versionId);
   }
 
@@ -125,7 +125,7 @@ export class VersionedClient implements WorkloadClient {
 
   async #delete(key: string, condition: ModelCondition): Promise<void> {
     const op = this.#deps.history.invoke(this.#name, key, { f: 'delete', condition });
-    const result = await this.#createClient().deleteObject(key, conditionHeaders(condition, this.#known.get(key)));
+    const result = await this.#createClient().deleteObject(key, buildConditionHeaders(condition, this.#known.get(key)));
     if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
     // A conditional delete of a key without versions succeeds and creates no delete marker.
     if (result.versionId === null && condition.kind !== 'none')
@@ -143,7 +143,7 @@ export class VersionedClient implements WorkloadClient {
 
   #recordOk(op: number, key: string, result: HistoryResult): void {
     this.#deps.history.ok(op, result);
-    this.#deps.answered('ok', key);
+    this.#deps.onOutcome('ok', key);
   }
 
   #recordReadFailure(op: number, key: string, failure: S3Failure): false {
@@ -156,10 +156,10 @@ export class VersionedClient implements WorkloadClient {
     // No fault justifies a 4xx such as NoSuchBucket, InvalidAccessKeyId or InvalidPart: it contradicts acknowledged
     // state.
     if (failure.kind === 'rejected' && failure.code !== 'RequestTimeout')
-      this.#deps.corrupt(`operation ${op} of ${this.#name} on "${key}" was rejected: ${failure.reason}`);
+      this.#deps.onViolation(`operation ${op} of ${this.#name} on "${key}" was rejected: ${failure.reason}`);
     const outcome = failure.kind === 'unknown' ? 'unknown' : 'fail';
     this.#deps.history[outcome](op, failure.reason);
-    this.#deps.answered(outcome, key);
+    this.#deps.onOutcome(outcome, key);
   }
 
   /** Prefers the newest versions: deleting the current version promotes another, which is the hard case. */
@@ -176,10 +176,10 @@ export class VersionedClient implements WorkloadClient {
   }
 
   /** Without `endpoint`, each request goes to a random node. */
-  #createClient(endpoint?: Entry): S3Client {
+  #createClient(endpoint?: GatewayEndpoint): S3Client {
     return createS3Client(
       this.#target,
-      () => (endpoint ?? pick(this.#random, this.#deps.entries())).url,
+      () => (endpoint ?? pick(this.#random, this.#deps.endpoints())).url,
       (request) => sendRequest(request, drawTimeoutMs(this.#random, this.#deps)),
     );
   }

@@ -30,7 +30,7 @@ export class Availability {
     while (this.counts.ok < count && performance.now() < deadline) await sleep(20);
   }
 
-  answered(outcome: 'ok' | 'fail' | 'unknown', key: string): void {
+  record(outcome: 'ok' | 'fail' | 'unknown', key: string): void {
     this.counts[outcome] += 1;
     if (outcome !== 'ok') {
       if (!this.#failingSince.has(key)) this.#failingSince.set(key, performance.now());
@@ -51,7 +51,7 @@ export function createClient(name: string, deps: ClientDeps, random: SimRandom, 
 }
 
 /** Runs clients until `isStopped` returns true. Every key starts with `prefix` and is added to `keys`. */
-export async function workload(
+export async function runWorkload(
   clients: number,
   deps: ClientDeps,
   random: SimRandom,

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { localTarget } from '../../../loadtest/runner/local-target.ts';
+import { startLocalTarget } from '../../../loadtest/runner/local-target.ts';
 import type { Target } from '../../../loadtest/runner/target.ts';
 import { FaultyStore, type Fault } from './faulty-store.ts';
 
@@ -30,7 +30,7 @@ async function runLoadTest(args: readonly string[], token = ''): Promise<Run> {
 describe('on a real cluster', () => {
   let target: Target;
   beforeAll(async () => {
-    target = await localTarget(3);
+    target = await startLocalTarget(3);
   });
   afterAll(() => target.stop());
 

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealRing } from '../../support/real-ring.ts';
-import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { EXPECTED_FAILURES } from './expected-failures.ts';
 
 const USAGE = `Usage: npm run test:release -- minio-go -- --suite DIR [OPTION...]
@@ -28,10 +28,10 @@ interface Result {
   readonly error?: unknown;
 }
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: { suite: { type: 'string' }, tls: { type: 'boolean', default: false }, log: { type: 'string' } },
 });
-if (values.suite === undefined) endWithUsage(USAGE, '--suite is missing');
+if (values.suite === undefined) exitWithUsage(USAGE, '--suite is missing');
 
 /** Starts one node and returns its S3 endpoint as host:port. */
 async function startNode(cluster: RealRing): Promise<string> {
@@ -46,8 +46,8 @@ async function startNode(cluster: RealRing): Promise<string> {
     flags.push('--tls-cert-file', certificate, '--tls-key-file', key);
   }
   cluster.start(node, flags, null, { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret });
-  await cluster.untilReady(node);
-  await cluster.untilStable();
+  await cluster.waitUntilReady(node);
+  await cluster.waitUntilStable();
   return `127.0.0.1:${node.httpPort}`;
 }
 

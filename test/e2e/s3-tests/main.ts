@@ -9,7 +9,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealRing } from '../../support/real-ring.ts';
-import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { summarizeByGroup, getLogPath, runSuite, type SuiteUser } from './suite.ts';
 
 const USAGE = `Usage: npm run test:release -- s3 -- --suite DIR [OPTION...]
@@ -29,7 +29,7 @@ const AUTHORIZATION = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 /** Length of a lifecycle day. Must match `lc_debug_interval` in the suite's configuration. */
 const DAY_SECONDS = 10;
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: {
     suite: { type: 'string' },
     nodes: { type: 'string', default: '1' },
@@ -39,7 +39,7 @@ const { values } = toolArguments(USAGE, {
     save: { type: 'boolean', default: false },
   },
 });
-if (values.suite === undefined) endWithUsage(USAGE, '--suite is missing');
+if (values.suite === undefined) exitWithUsage(USAGE, '--suite is missing');
 
 async function createUser(url: string, name: string): Promise<SuiteUser> {
   const request = async (method: string, route: string, body: object): Promise<unknown> => {
@@ -80,9 +80,9 @@ try {
       DHT_ROOT_ACCESS_KEY: ROOT_KEY.id,
       DHT_ROOT_SECRET_KEY: ROOT_KEY.secret,
     });
-    await cluster.untilReady(node);
+    await cluster.waitUntilReady(node);
   }
-  await cluster.untilStable();
+  await cluster.waitUntilStable();
   const url = cluster.nodes[0]?.url ?? '';
   const users = {
     main: await createUser(url, 'main'),

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import type { ByteNetwork, ByteStream } from '../../../src/common/ports/byte-network.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
 import { NodeNetwork } from '../../../src/platform/runtime/node-network.ts';
-import { CALM_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
 import { Simulation } from '../../simulation/harness/simulation.ts';
 
 const HOST = '127.0.0.1';
@@ -27,7 +27,7 @@ const onSimNetwork: Run = async (main) => {
   const sim = new Simulation({ seed: 5, durationMsMax: 600_000, eventsMax: 1_000_000, linesMax: 0 });
   const network = new SimNetwork(
     { clock: sim.clock, random: sim.random.fork('network') },
-    { ...CALM_NETWORK, splitProbability: 0.3 },
+    { ...HEALTHY_NETWORK, splitProbability: 0.3 },
   );
   const result = await sim.run(() =>
     main({ network: network.endpoint(`${HOST}:1`), sleep: (ms) => sim.clock.sleep(ms) }),

@@ -5,16 +5,16 @@
 import { createHash } from 'node:crypto';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { DhtError } from '../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position } from '../../../src/common/domain/ring-position.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk, SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import {
-  arc,
+  tokenRange,
   ballot,
   bodyId,
   keyAt,
@@ -28,12 +28,12 @@ import { testClock, testRandom, testSimDisk } from '../../unit/storage/test-disk
 const KEYS = 8;
 const CHUNK = 300;
 const TICK_MS = 20;
-const OPTIONS: Partial<ObjectStoreOptions> = {
+const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 2048,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
   bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK, lagBytesMax: 1200 },
-  upkeep: { checkpointBytes: 3000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 3000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
 export interface CrashRunOptions {
@@ -88,9 +88,9 @@ type Change =
 const makeKey = (k: number): ObjectKey => keyAt(k * 2 ** 45 + 1000, k);
 const isLarge = (n: number): boolean => n % 4 === 3;
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
-const FULL_RING = arc(0, 0);
+const FULL_RING = tokenRange(0, 0);
 /** The token range that a new layout discards. It covers the last two keys. */
-const DISCARDED = arc(6 * 2 ** 45, 2 ** 48 - 1);
+const DISCARDED = tokenRange(6 * 2 ** 45, 2 ** 48 - 1);
 const isDiscarded = (k: number): boolean => k >= 6;
 
 function makeBody(n: number): Buffer {
@@ -121,7 +121,7 @@ function makeLayout(epoch: number): Layout {
     voters: [node(1)],
     recoveries: [],
     phase: 'stable',
-    arcs: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map() }],
+    ranges: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map() }],
   };
 }
 
@@ -189,7 +189,7 @@ function applyToModel(model: Model, change: Change): Model {
   }
 }
 
-async function applyToStore(store: ObjectStore, change: Change): Promise<void> {
+async function applyToStore(store: LocalStore, change: Change): Promise<void> {
   switch (change.kind) {
     case 'promise':
       return store.promise(makeKey(change.k), `key ${change.k}`, ballot(change.n), null);
@@ -231,7 +231,7 @@ async function applyToStore(store: ObjectStore, change: Change): Promise<void> {
 }
 
 /** Describes the first difference between the store and the model, or returns null if they match. */
-async function findDifference(store: ObjectStore, model: Model): Promise<string | null> {
+async function findDifference(store: LocalStore, model: Model): Promise<string | null> {
   if ((store.layout()?.epoch ?? 0) !== model.epoch)
     return `epoch ${store.layout()?.epoch ?? 0}, expected ${model.epoch}`;
   // This bucket is outside the discarded range, so layout changes do not clear its watermark.
@@ -258,7 +258,7 @@ async function findDifference(store: ObjectStore, model: Model): Promise<string 
   return names === acceptedCount ? null : `${names} names, expected ${acceptedCount}`;
 }
 
-async function hasBody(store: ObjectStore, k: number, n: number): Promise<boolean> {
+async function hasBody(store: LocalStore, k: number, n: number): Promise<boolean> {
   const expected = makeBody(n);
   return (await store.readBody(makeKey(k), bodyId(n), 0, 1e6))?.bytes.equals(expected) === true;
 }
@@ -311,7 +311,7 @@ export class CrashRun {
     let failure = await this.#runLifetime((store, lifetime) => this.#runWorkload(store, lifetime));
     const operations = this.#operations;
     const counts = new Map(this.#counts);
-    this.#disk.forgiveFaults();
+    this.#disk.clearFaults();
     this.#isFirst = false;
     const isFromOlder = await this.#corruptCheckpoint();
     if (failure === null && (this.#crashAt !== Infinity || this.#options.fault !== null)) {
@@ -344,7 +344,7 @@ export class CrashRun {
     return true;
   }
 
-  async #runLifetime(work: (store: ObjectStore, lifetime: Lifetime) => Promise<string | null>): Promise<string | null> {
+  async #runLifetime(work: (store: LocalStore, lifetime: Lifetime) => Promise<string | null>): Promise<string | null> {
     const lifetime: Lifetime = { hasEnded: false };
     this.#current = lifetime;
     let outcome: string | null = null;
@@ -357,7 +357,7 @@ export class CrashRun {
         onFailure: () => {
           if (!lifetime.hasEnded) this.#crash();
         },
-        onDamage: (detail) => {
+        onCorruption: (detail) => {
           outcome ??= detail;
         },
       });
@@ -381,7 +381,7 @@ export class CrashRun {
     return outcome;
   }
 
-  async #runWorkload(store: ObjectStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
+  async #runWorkload(store: LocalStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
     const random = testRandom(`${this.#seed} workload ${this.#operations}`);
     const first = this.#model === EMPTY ? 1 : 500;
     for (let n = first; n < first + steps; n++) {
@@ -405,15 +405,15 @@ export class CrashRun {
     }
     await tick();
     if (lifetime.hasEnded) return null;
-    this.#disk.forgiveFaults();
-    this.#maintenance = store.upkeep();
+    this.#disk.clearFaults();
+    this.#maintenance = store.maintenanceStats();
     return findDifference(store, this.#model);
   }
 
   /**
    * Checks that the recovered state matches the model with or without the interrupted change, and adopts that model.
    */
-  async #check(store: ObjectStore, lifetime: Lifetime): Promise<string | null> {
+  async #check(store: LocalStore, lifetime: Lifetime): Promise<string | null> {
     const currentDifference = await findDifference(store, this.#model);
     if (currentDifference === null) return this.#adoptModel(this.#model, lifetime);
     if (this.#isDone) return currentDifference;

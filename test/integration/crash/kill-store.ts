@@ -2,22 +2,22 @@
 import { performance } from 'node:perf_hooks';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
-import { opened } from '../../unit/storage/store-fixture.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { mustOpenStore } from '../../unit/storage/store-fixture.ts';
 
 export const KILL_KEYS = 300;
 
-export function killBody(n: number): Buffer {
+export function makeKillBody(n: number): Buffer {
   return Buffer.alloc(100 + (n % 900), n & 255);
 }
 
-export function openKillStore(directory: string): Promise<ObjectStore> {
-  return opened(
+export function openKillStore(directory: string): Promise<LocalStore> {
+  return mustOpenStore(
     new NodeDisk(),
     {
       directory,
       segmentBytes: 64 * 1024,
-      upkeep: { checkpointBytes: 100_000, liveShareMin: 0.5, bytesPerSecond: 2 ** 30 },
+      maintenance: { checkpointBytes: 100_000, liveShareMin: 0.5, bytesPerSecond: 2 ** 30 },
       recordCacheBytes: 0,
       bodyCacheBytes: 0,
     },
@@ -25,7 +25,7 @@ export function openKillStore(directory: string): Promise<ObjectStore> {
       onFailure: (error) => {
         throw error as Error;
       },
-      onDamage: (detail) => {
+      onCorruption: (detail) => {
         throw new Error(detail);
       },
       clock: {

@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { keyAt } from '../../unit/storage/store-fixture.ts';
-import { killBody, openKillStore } from './kill-store.ts';
+import { makeKillBody, openKillStore } from './kill-store.ts';
 
 const ROUNDS = Number(process.env['KILL_ROUNDS'] ?? 8);
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-kill-'));
@@ -44,13 +44,13 @@ test(
         next = Math.max(next, n + 100);
       }
       const store = await openKillStore(directory);
-      if (store.upkeep().checkpointBytes > 0) checkpoints++;
+      if (store.maintenanceStats().checkpointBytes > 0) checkpoints++;
       for (const [k, n] of acknowledged) {
         const head = store.head(keyAt(k));
         expect(head?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(n);
         if (head?.bodyId === undefined || head.bodyId === null) throw new Error('no body');
         const body = await store.readBody(keyAt(k), head.bodyId, 0, 1e6);
-        expect(body?.bytes.equals(killBody(head.accepted.hlc))).toBe(true);
+        expect(body?.bytes.equals(makeKillBody(head.accepted.hlc))).toBe(true);
       }
       await store.close();
     }

@@ -191,7 +191,7 @@ describe('peer port', () => {
     node.kill('SIGKILL');
     await node.exited;
     cluster.start(node, []);
-    await cluster.untilReady(node);
+    await cluster.waitUntilReady(node);
     await expectAlive();
   }, 120_000);
 });

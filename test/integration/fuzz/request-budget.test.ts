@@ -8,7 +8,7 @@
 import { createHmac } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import { peakResidentMiB, resetPeakResident, residentMiB } from '../../support/process-memory.ts';
-import { processorSeconds } from '../../support/process-time.ts';
+import { readCpuSeconds } from '../../support/process-time.ts';
 import { fc } from '../../support/property-testing.ts';
 import {
   encodeChunks,
@@ -274,11 +274,11 @@ let probeCount = 0;
 async function measure({ program, ports }: SecuredNode, probe: Probe): Promise<string | null> {
   const pid = program.process.pid ?? 0;
   await resetPeakResident(pid);
-  const [cpuBefore, memoryBefore] = await Promise.all([processorSeconds(pid), residentMiB(pid)]);
+  const [cpuBefore, memoryBefore] = await Promise.all([readCpuSeconds(pid), residentMiB(pid)]);
   // Use a new source address for each probe so that sign-in throttling does not mask the code under test.
   const localAddress = `127.1.${(++probeCount >> 7) & 255}.${1 + (probeCount & 127)}`;
   const { status, text } = await sendRaw(ports[probe.port ?? 'gateway'], { ...probe, localAddress });
-  const cpuMs = 1000 * ((await processorSeconds(pid)) - cpuBefore);
+  const cpuMs = 1000 * ((await readCpuSeconds(pid)) - cpuBefore);
   const memoryMiB = (await peakResidentMiB(pid)) - memoryBefore;
   if (program.hasExited) throw new Error(`The node crashed: ${program.errors.slice(-2000)}`);
   if (status === 500) return `status 500: ${text} ${program.errors.slice(-1000)}`;

@@ -195,12 +195,12 @@ const SCENARIOS: Readonly<Record<string, readonly Prepare[]>> = {
   ),
 };
 
-export function scenariosOf(operation: string): readonly Prepare[] {
+export function getScenarios(operation: string): readonly Prepare[] {
   return SCENARIOS[operation] ?? [request(OBJECT)];
 }
 
 /** Completes an upload that the operation started, so that its effect can be read back. */
-export async function followUp(s3: Invoke, operation: string, input: Shape, output: Shape): Promise<void> {
+export async function completeStartedUpload(s3: Invoke, operation: string, input: Shape, output: Shape): Promise<void> {
   if (operation !== 'CreateMultipartUpload') return;
   const { SSECustomerAlgorithm, SSECustomerKey } = input;
   const upload = {
@@ -269,7 +269,7 @@ const SAMPLES: readonly (readonly [path: RegExp, values: readonly unknown[]])[] 
   [/^RequestPayer$/, ['requester']],
 ];
 
-export function samplesOf(path: string, VersionId: unknown): readonly unknown[] {
+export function getSampleValues(path: string, VersionId: unknown): readonly unknown[] {
   if (/(?:^|\.)VersionId$/.test(path)) return [VersionId, 'null'];
   const digestBytes = DIGEST_BYTES[/Checksum(\w+)$/.exec(path)?.[1] ?? ''];
   if (digestBytes !== undefined) return [Buffer.alloc(digestBytes, 1).toString('base64')];

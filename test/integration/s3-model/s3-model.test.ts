@@ -9,7 +9,7 @@ import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
 import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './api-model.ts';
 import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';
-import { createFixture, followUp, samplesOf, scenariosOf, type Invoke } from './requests.ts';
+import { createFixture, completeStartedUpload, getSampleValues, getScenarios, type Invoke } from './requests.ts';
 
 const IMPLEMENTED = MODEL_OPERATIONS.filter(({ name }) => OPERATIONS.some((operation) => operation.name === name));
 
@@ -51,7 +51,7 @@ beforeAll(async () => {
   restoreFixture = async () => {
     registers.clear();
     for (const [name, value] of stored) registers.set(name, value);
-    for (const name of ['bucket', 'empty', 'new']) await gateway.store.buckets.findNow(name);
+    for (const name of ['bucket', 'empty', 'new']) await gateway.store.buckets.findUncached(name);
   };
 });
 afterAll(() => gateway.stop());
@@ -68,7 +68,7 @@ async function attempt(operation: string, input: Shape): Promise<Shape> {
   }
 }
 
-type Prepare = ReturnType<typeof scenariosOf>[number];
+type Prepare = ReturnType<typeof getScenarios>[number];
 
 /** Runs a scenario on the fixture. Returns everything observable, without IDs and times that differ between runs. */
 async function observe(operation: string, prepare: Prepare, change = (input: Shape): Shape => input): Promise<string> {
@@ -77,7 +77,7 @@ async function observe(operation: string, prepare: Prepare, change = (input: Sha
   const input = change(original);
   const output = await attempt(operation, input);
   if ('error' in output) return JSON.stringify(output);
-  await followUp(attempt, operation, input, output);
+  await completeStartedUpload(attempt, operation, input, output);
   const observed = [output];
   for (const [read, readInput] of readBack) observed.push(await attempt(read, readInput));
   const isVolatile = /VersionId$|UploadId|^LastModified$|^Initiated$|^CreationDate$|^AbortDate$/;
@@ -95,7 +95,7 @@ test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
   '%s honors or rejects every input member',
   async (operation, { inputs }) => {
     const baselines: { prepare: Prepare; paths: readonly string[]; observed: string }[] = [];
-    for (const prepare of scenariosOf(operation)) {
+    for (const prepare of getScenarios(operation)) {
       const observed = await observe(operation, prepare);
       // A failing or nondeterministic baseline would make every member appear to be honored.
       expect(observed).not.toMatch(/^\{"error"/);
@@ -106,7 +106,7 @@ test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
       // Without its required siblings, a nested member would be rejected for the wrong reason.
       const withParent = baselines.filter(({ paths }) => paths.includes(path.replace(/\.?\w+$/, '')));
       for (const { prepare, observed } of withParent.length > 0 ? withParent : baselines)
-        for (const value of samplesOf(path, versionId))
+        for (const value of getSampleValues(path, versionId))
           if ((await observe(operation, prepare, (input) => withMember(input, path, value))) !== observed) return true;
       return false;
     };

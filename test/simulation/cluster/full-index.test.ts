@@ -13,16 +13,23 @@ const store = {
   indexBytesMax: 100_000,
   space: { ...NODE_TUNING.store.space, ballastBytes: 0 },
 };
-const tombstoneGc = { ...NODE_TUNING.erasure, ageMs: 5_000, settledMs: 500, turnMs: 1_000, passMs: 1_000, stepMs: 5 };
+const tombstoneGc = {
+  ...NODE_TUNING.tombstoneGc,
+  ageMs: 5_000,
+  settledMs: 500,
+  staggerMs: 1_000,
+  passMs: 1_000,
+  stepMs: 5,
+};
 const makeLongKey = (n: number): string => `${n}`.padEnd(1000, 'x');
 
 async function runScenario(
   steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
 ): Promise<void> {
-  const scenario = new Scenario(ALL_RULES, { store, erasure: tombstoneGc });
+  const scenario = new Scenario(ALL_RULES, { store, tombstoneGc });
   expect(
     await scenario.run(async () => {
-      const [a, b, c] = await scenario.found(NODE_NAMES);
+      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
       await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     }),
   ).toEqual([]);
@@ -59,13 +66,13 @@ describe('a cluster near its index memory limit', () => {
 
   test('repairs a previously partitioned node even though client writes to new keys are rejected', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      for (const other of [a, b]) scenario.separate(other, c);
+      for (const other of [a, b]) scenario.partition(other, c);
       await fill(scenario, a);
-      for (const other of [a, b]) scenario.unite(other, c);
+      for (const other of [a, b]) scenario.heal(other, c);
       await scenario.sleep(60_000);
       expect(scenario.program(c).service.ring().repair.underReplicatedObjects).toBe(0);
       expect(scenario.program(c).store.totals().objects).toBe(scenario.program(a).store.totals().objects);
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
     });
   });
 });

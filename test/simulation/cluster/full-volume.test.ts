@@ -14,7 +14,7 @@ async function runScenario(steps: (scenario: Scenario, nodes: readonly SimNode[]
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      await steps(scenario, await scenario.found(NODE_NAMES));
+      await steps(scenario, await scenario.bootstrap(NODE_NAMES));
     }),
   ).toEqual([]);
 }
@@ -62,14 +62,14 @@ describe('a cluster with nearly full volumes', () => {
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(usage);
       await scenario.sleep(PROPAGATION_MS);
-      for (const other of [a, b]) scenario.separate(other, c);
+      for (const other of [a, b]) scenario.partition(other, c);
       for (let i = 0; i < 5; i++) expect(await scenario.put(a, `missed ${i}`, 'content')).toBe('stored');
       await scenario.sleep(20_000);
-      for (const other of [a, b]) scenario.unite(other, c);
+      for (const other of [a, b]) scenario.heal(other, c);
       await scenario.sleep(60_000);
       expect(scenario.program(c).service.view().storage.level).not.toBe('ample');
       expect(scenario.program(c).service.ring().repair.underReplicatedObjects).toBe(0);
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
     });
   });
 
@@ -115,7 +115,7 @@ describe('a cluster with nearly full volumes', () => {
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(35_000);
       for (const node of [b, c]) node.fillVolume(null);
       await scenario.sleep(PROPAGATION_MS + 10_000);
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       expect(await scenario.put(a, 'file 2', 'content')).toBe('stored');
       for (const node of nodes) expect(await scenario.get(node, 'file 2')).toBe('content');
       for (const node of nodes) await scenario.checkBodies(node);

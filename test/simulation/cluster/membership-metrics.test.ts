@@ -55,7 +55,7 @@ describe('a healthy cluster', () => {
       await cluster.scenario.sleep(5_000);
       expect(cluster.value(nodes[0], 'dht_ring_last_change_timestamp_seconds')).toBe(changedAt);
       cluster.scenario.add('d:1', METERED_NAMES, 1);
-      await cluster.scenario.rest();
+      await cluster.scenario.waitUntilQuiescent();
       const [second, ...rest] = checksums();
       expect(second).not.toBe(first);
       expect(rest).toEqual([second, second]);
@@ -74,7 +74,7 @@ describe('a healthy cluster', () => {
       expect(attempts(a)[1]).toBeGreaterThan(0);
       expect(cluster.value(a, 'dht_ring_join_duration_seconds')).toBe(1);
       const d = cluster.scenario.add('d:1', ['nobody:1', 'a:1'], 1);
-      await cluster.scenario.rest();
+      await cluster.scenario.waitUntilQuiescent();
       expect(attempts(d).slice(0, 3)).toEqual([1, 0, 0]);
       expect(attempts(d)[3]).toBeGreaterThan(0);
       expect(cluster.value(d, 'dht_ring_join_duration_seconds')).toBe(1);
@@ -108,7 +108,7 @@ describe('a crashed member', () => {
       await cluster.scenario.sleep(DOWN_MS);
       for (const node of [a, b]) expect(cluster.value(node, `${DETECTOR}_down_total`)).toBe(1);
       c.start();
-      await cluster.scenario.rest();
+      await cluster.scenario.waitUntilQuiescent();
       await cluster.scenario.sleep(1_000);
       for (const node of [a, b]) {
         expect(cluster.value(node, `${DETECTOR}_refutations_total`)).toBe(0);
@@ -159,10 +159,10 @@ test.each([
     const cluster = new MeteredRing();
     await cluster.run(async ([a, b, c]) => {
       await cluster.scenario.sleep(1_000);
-      cluster.scenario.separate(a, c);
-      cluster.scenario.separate(b, c);
+      cluster.scenario.partition(a, c);
+      cluster.scenario.partition(b, c);
       await cluster.scenario.sleep(partitionMs);
-      cluster.scenario.unite(b, c);
+      cluster.scenario.heal(b, c);
       await cluster.scenario.sleep(SUSPECT_MS);
       // Node a cannot reach c but b can, so c stays at the suspect level on a.
       expect(cluster.value(a, 'dht_peer_suspicion_level', { peer: cluster.nodeId(c) })).toBe(1);

@@ -17,7 +17,7 @@ async function runScenario(
   for (const name of oldNodes) scenario.protocolMax.set(name, OLD);
   expect(
     await scenario.run(async () => {
-      const [a, b, c] = await scenario.found(NODE_NAMES);
+      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
       await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     }),
   ).toEqual([]);
@@ -28,7 +28,7 @@ async function restartAs(scenario: Scenario, node: SimNode, version: number): Pr
   scenario.protocolMax.set(node.name, version);
   await node.stop();
   node.start();
-  await scenario.rest();
+  await scenario.waitUntilQuiescent();
 }
 
 describe.each([
@@ -53,13 +53,13 @@ describe.each([
     await runScenario(oldNodes, async (scenario, [a, b]) => {
       for (let i = 0; i < 10; i++) await scenario.put(a, `file ${i}`, `body ${i}`);
       const joiningNode = scenario.add('node:4', NODE_NAMES, 1);
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       await scenario.program(b).service.leave();
       await scenario.until(
         () => b.isGone(),
         () => 'the node has left',
       );
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       for (let i = 0; i < 10; i++) expect(await scenario.get(joiningNode, `file ${i}`)).toBe(`body ${i}`);
     });
   });

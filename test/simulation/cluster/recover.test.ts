@@ -18,7 +18,7 @@ async function runScenario(
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      await steps(scenario, await scenario.found(Array.from({ length: count }, (_, i) => `node:${i + 1}`)));
+      await steps(scenario, await scenario.bootstrap(Array.from({ length: count }, (_, i) => `node:${i + 1}`)));
     }),
   ).toEqual([]);
 }
@@ -49,16 +49,16 @@ describe('recovery after permanent quorum loss', () => {
       expect(rejection).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
       expect(rejection.kind === 'failed' ? rejection.detail : '').toContain('Members to remove permanently: node:2.');
       expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       const ring = scenario.program(a).service.ring();
       expect(ring.warnings.join()).toContain('recovered with possible data loss');
       expect(ring.recoveries).toMatchObject([{ by: 'node:1', lost: ['node:2'] }]);
       for (const name of OBJECT_KEYS) expect(await scenario.get(a, name)).toBe(`body of ${name}`);
       const c = scenario.add('node:3', ['node:1'], 1);
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       a.crash();
       a.start();
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       for (const name of OBJECT_KEYS) expect(await scenario.get(c, name)).toBe(`body of ${name}`);
       expect(await scenario.put(c, 'new', 'content')).toBe('stored');
     });
@@ -78,7 +78,7 @@ describe('recovery after permanent quorum loss', () => {
       expect(await recover(scenario, a)).toMatchObject({ kind: 'failed' });
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       for (const name of OBJECT_KEYS) expect(await scenario.get(a, name)).toBe(`body of ${name}`);
     });
   });
@@ -88,13 +88,13 @@ describe('recovery after permanent quorum loss', () => {
       const [a, b, c] = [must(nodes[0], 'a node'), must(nodes[1], 'a node'), must(nodes[2], 'a node')];
       // The survivor holds every object. The second half is replicated to only one other node.
       for (const name of OBJECT_KEYS.slice(0, 12)) await scenario.put(a, name, `body of ${name}`);
-      scenario.separate(a, b);
+      scenario.partition(a, b);
       for (const name of OBJECT_KEYS.slice(12)) await scenario.put(a, name, `body of ${name}`);
       a.lose();
       b.lose();
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, c)).toMatchObject({ kind: 'recovered' });
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       for (const name of OBJECT_KEYS) expect(await scenario.get(c, name)).toBe(`body of ${name}`);
     });
   });
@@ -107,7 +107,7 @@ describe('recovery after permanent quorum loss', () => {
       for (const name of OBJECT_KEYS) await scenario.put(coordinator, name, `old body of ${name}`);
       await scenario.sleep(2_000);
       // Partition the coordinator from the other survivors so that at most one survivor gets the overwrites.
-      for (const node of survivors.slice(1)) scenario.separate(coordinator, node);
+      for (const node of survivors.slice(1)) scenario.partition(coordinator, node);
       await scenario.sleep(1_000);
       const writtenKeys: string[] = [];
       for (const name of OBJECT_KEYS) {
@@ -119,7 +119,7 @@ describe('recovery after permanent quorum loss', () => {
       }
       for (const node of [first, second]) node.crash();
       const survivingWrites = writtenKeys.filter((name) => survivors.some((node) => hasObject(scenario, node, name)));
-      for (const node of survivors.slice(1)) scenario.unite(coordinator, node);
+      for (const node of survivors.slice(1)) scenario.heal(coordinator, node);
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, coordinator)).toMatchObject({ kind: 'recovered' });
       await scenario.until(
@@ -137,7 +137,7 @@ describe('recovery after permanent quorum loss', () => {
         () => 'the first lost node rejoins',
       );
       second.start();
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       for (const name of survivingWrites) expect(await scenario.get(second, name)).toBe(`new body of ${name}`);
     });
   });

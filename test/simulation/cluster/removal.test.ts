@@ -9,7 +9,7 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      const nodes = await scenario.found(NODE_NAMES);
+      const nodes = await scenario.bootstrap(NODE_NAMES);
       const [adminNode, removedNode] = [nodes[4], nodes[1]];
       if (adminNode === undefined || removedNode === undefined) throw new Error('no nodes');
       for (let i = 0; i < 10; i++) await scenario.put(adminNode, `file ${i}`, `${i}`);
@@ -43,7 +43,7 @@ test('a joined node reports its streaming throughput, including large objects', 
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      const [first] = await scenario.found(['node:1', 'node:2']);
+      const [first] = await scenario.bootstrap(['node:1', 'node:2']);
       if (first === undefined) throw new Error('no node');
       const { service } = scenario.program(first);
       let remaining = 96;
@@ -66,7 +66,7 @@ test('a joined node reports its streaming throughput, including large objects', 
         () => service.ring().members.length === 3 && service.ring().phase === 'stable',
         () => 'the node has joined',
       );
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       expect(await hasMeasuredThroughput()).toContain(true);
       expect(await service.preview({ kind: 'add', name: 'node:4' })).toMatchObject({ isPaceMeasured: true });
     }),
@@ -77,7 +77,7 @@ test('rejects the second of two concurrent removals that are each safe only on t
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      const [adminNode] = await scenario.found(NODE_NAMES.slice(0, 4));
+      const [adminNode] = await scenario.bootstrap(NODE_NAMES.slice(0, 4));
       if (adminNode === undefined) throw new Error('no node');
       const { service } = scenario.program(adminNode);
       const outcomes = await Promise.all(NODE_NAMES.slice(2, 4).map((name) => service.remove(name)));

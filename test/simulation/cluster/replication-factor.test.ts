@@ -16,8 +16,8 @@ test('the replica count tracks the member count (1, 2, 3, 2, 1) and every object
     const ring = new SimulatedRing(sim);
     const [a, b, c] = ring.names as [string, string, string];
     const expectReplicas = async (members: readonly string[], replicaCount: number): Promise<void> => {
-      await ring.within(10_000, async () => {
-        const views = await Promise.all(members.map((name) => ring.show(name)));
+      await ring.waitFor(10_000, async () => {
+        const views = await Promise.all(members.map((name) => ring.getState(name)));
         for (const file of OBJECT_KEYS) {
           const owners = views.filter((node) => node.files.includes(file)).length;
           const holders = views.filter((node) => node.files.includes(file) || node.backUpFiles.includes(file)).length;
@@ -32,8 +32,8 @@ test('the replica count tracks the member count (1, 2, 3, 2, 1) and every object
       stages.push(`${members.length} members, ${replicaCount} replicas`);
     };
     await ring.start(a, null);
-    await ring.within(2000, async () =>
-      (await ring.show(a)).successors.length === 1 ? null : 'the single-node ring has not formed',
+    await ring.waitFor(2000, async () =>
+      (await ring.getState(a)).successors.length === 1 ? null : 'the single-node ring has not formed',
     );
     for (const file of OBJECT_KEYS) await ring.put(a, file, makeBody(file));
     await expectReplicas([a], 1);
@@ -42,10 +42,10 @@ test('the replica count tracks the member count (1, 2, 3, 2, 1) and every object
     await ring.start(c, b);
     await expectReplicas([a, b, c], 3);
     await ring.leave(a);
-    await ring.within(10_000, () => Promise.resolve(ring.hasEnded(a) ? null : 'a has not left'));
+    await ring.waitFor(10_000, () => Promise.resolve(ring.hasExited(a) ? null : 'a has not left'));
     await expectReplicas([b, c], 2);
     await ring.leave(b);
-    await ring.within(10_000, () => Promise.resolve(ring.hasEnded(b) ? null : 'b has not left'));
+    await ring.waitFor(10_000, () => Promise.resolve(ring.hasExited(b) ? null : 'b has not left'));
     await expectReplicas([c], 1);
   });
   expect(outcome.violations).toEqual([]);

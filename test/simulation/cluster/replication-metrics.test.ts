@@ -31,7 +31,7 @@ test('counts writes by acknowledgment level, and under-replicated time until rep
     }
 
     c.start();
-    await scenario.rest();
+    await scenario.waitUntilQuiescent();
     await scenario.until(
       () => [a, b, c].every((node) => scenario.program(node).service.ring().isSafe),
       () => 'repair completes',
@@ -59,7 +59,7 @@ test('counts range transfers, and bytes on both sender and receiver, during a re
     const { scenario } = cluster;
     for (let i = 0; i < 20; i++) expect(await scenario.put(nodes[0], `object ${i}`, 'x'.repeat(100))).toBe('stored');
     const d = scenario.add('d:1', METERED_NAMES, 1);
-    await scenario.rest();
+    await scenario.waitUntilQuiescent();
     const receivedBytes = cluster.value(d, 'dht_rebalance_transferred_bytes_total', { direction: 'in' });
     const sentBytes = nodes.reduce(
       (sum, node) => sum + cluster.value(node, 'dht_rebalance_transferred_bytes_total', { direction: 'out' }),

@@ -10,7 +10,7 @@ import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
 import { SimLog } from '../harness/sim-log.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
-import { CALM_NETWORK, SimNetwork } from '../harness/sim-network.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
 
 const NODE_NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402'] as const;
@@ -19,7 +19,7 @@ const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
 test('a node restored from an old snapshot is detected and rejoins as a new member', async () => {
   const sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 600_000, eventsMax: 3_000_000 });
   const result = await sim.run(async () => {
-    const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, CALM_NETWORK);
+    const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
     const disks = new Map(
       NODE_NAMES.map((name) => [
         name,
@@ -42,7 +42,7 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
           }, {}),
           meter: SIM_METER,
           loopDelayMs: () => 0,
-          mayFound: null,
+          authorizeBootstrap: null,
           rules: ALL_RULES,
         },
         {
@@ -52,7 +52,7 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
           dataDirectory: '/data',
           join,
           bootstrapExpect: 1,
-          isJoinOff: false,
+          isAutoJoinDisabled: false,
           ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
           zone: '',
           weight: 1,

@@ -12,7 +12,7 @@ async function runScenario(
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {
-      await steps(scenario, (await scenario.found(NODE_NAMES)) as unknown as readonly [SimNode, SimNode, SimNode]);
+      await steps(scenario, (await scenario.bootstrap(NODE_NAMES)) as unknown as readonly [SimNode, SimNode, SimNode]);
     }),
   ).toEqual([]);
 }
@@ -47,12 +47,12 @@ describe('a disk', () => {
       c.slowDisk(null);
       c.crash();
       c.start();
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
       c.expectExits(false);
       b.crash();
       expect(await scenario.get(c, 'file')).toBe('content');
       b.start();
-      await scenario.rest();
+      await scenario.waitUntilQuiescent();
     });
   });
 });

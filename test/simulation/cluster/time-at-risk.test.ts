@@ -8,10 +8,10 @@ import { RecordingMeter } from '../../support/recording-meter.ts';
 test('under-replicated time grows while a replica is down and stops once it has caught up', async () => {
   const scenario = new Scenario(ALL_RULES);
   const meter = new RecordingMeter();
-  scenario.meterOf = (name) => (name === 'a:1' ? meter : new RecordingMeter());
+  scenario.createMeter = (name) => (name === 'a:1' ? meter : new RecordingMeter());
   const underReplicatedSeconds = (): number => meter.value('dht_time_below_replication_factor_seconds_total', {});
   const violations = await scenario.run(async () => {
-    const [a, , c] = await scenario.found(['a:1', 'b:1', 'c:1']);
+    const [a, , c] = await scenario.bootstrap(['a:1', 'b:1', 'c:1']);
     await scenario.sleep(5_000);
     const before = underReplicatedSeconds();
     await scenario.sleep(10_000);

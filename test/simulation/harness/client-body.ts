@@ -10,7 +10,7 @@ import { chance } from './sim-random.ts';
 /** Interval at which a body embeds its own offset. */
 const OFFSET_MARKER_INTERVAL = 64;
 
-export function bodyOf(tag: string, size: number): Buffer {
+export function generateBody(tag: string, size: number): Buffer {
   const body = Buffer.alloc(size, tag);
   for (let at = 0; at + 4 <= size; at += OFFSET_MARKER_INTERVAL) body.writeUInt32LE(at, at);
   return body;

@@ -18,11 +18,11 @@ export interface DhtProgramOptions {
   readonly rules: Rules;
 }
 
-export function dhtProgram(options: DhtProgramOptions): StartProgram {
+export function createDhtProgram(options: DhtProgramOptions): StartProgram {
   return async (adapters, nodeConfig) => {
     const { exit, ...ports } = adapters;
     const node = await DhtNode.start(
-      { ...ports, loopDelayMs: () => 0, mayFound: null, rules: options.rules },
+      { ...ports, loopDelayMs: () => 0, authorizeBootstrap: null, rules: options.rules },
       {
         address: { host: nodeConfig.host, port: nodeConfig.port },
         advertise: null,
@@ -30,7 +30,7 @@ export function dhtProgram(options: DhtProgramOptions): StartProgram {
         dataDirectory: '/data',
         join: nodeConfig.seeds,
         bootstrapExpect: nodeConfig.bootstrapExpect,
-        isJoinOff: false,
+        isAutoJoinDisabled: false,
         ring: options.ring,
         zone: '',
         weight: 1,
@@ -51,11 +51,11 @@ export function dhtProgram(options: DhtProgramOptions): StartProgram {
     return {
       service: node,
       store: node.store,
-      standing: () => node.standing(),
+      status: () => node.summary(),
       // The store exposes a newer layout before it is durable and active.
       layout: () => {
         const layout = node.store.layout();
-        return layout?.epoch === node.standing().epoch ? layout : null;
+        return layout?.epoch === node.summary().epoch ? layout : null;
       },
       logPosition: () => node.store.durablePosition(),
       changes: () => node.store.appendedPosition(),

@@ -11,14 +11,14 @@
  */
 import { hash } from 'node:crypto';
 import { compareBallots } from '../../../src/common/domain/ballot.ts';
-import { operationOf, type NodeId, type OpId } from '../../../src/common/domain/ids.ts';
+import { getOperationPrefix, type NodeId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { hasher, objectKey } from '../../../src/common/domain/hasher.ts';
-import { allReplicaSets, replicaSets } from '../../../src/cluster/ring/placement.ts';
+import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { checkDurability } from './checkers/durability.ts';
-import { bodyOf } from './client-body.ts';
+import { generateBody } from './client-body.ts';
 import type { Disaster } from './fault-plan.ts';
 import type { History } from './history.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -26,7 +26,7 @@ import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import type { SimNode } from './sim-node.ts';
 import { pick } from './sim-random.ts';
 import type { Simulation } from './simulation.ts';
-import { tagOf, type Workload } from './workload.ts';
+import { getWriteTag, type Workload } from './workload.ts';
 
 export interface DisasterDeps {
   readonly sim: Simulation;
@@ -68,7 +68,7 @@ export class DisasterRun {
     const lost = before === null ? [] : selectNodesToLose(before, cluster.nodes(), disaster.first);
     if (before === null || lost.length === 0) return false;
     const survivors = cluster.nodes().filter((node) => !lost.includes(node));
-    const survivorIds = new Set(survivors.flatMap((node) => node.knownId() ?? []));
+    const survivorIds = new Set(survivors.flatMap((node) => node.currentId() ?? []));
     for (const name of names) void this.#write(name, pick(this.#deps.random, survivors));
     await sim.clock.sleep(disaster.writesMs);
     for (const [i, node] of lost.entries()) {
@@ -77,7 +77,7 @@ export class DisasterRun {
     }
     const recoveryNode = survivors[disaster.asked % survivors.length] as SimNode;
     // A node with a corrupt log correctly refuses to start here, because the cluster may need its data.
-    if (disaster.isSurvivorRestarted && !recoveryNode.disk.holdsCorruption(SEGMENT_SUFFIX))
+    if (disaster.isSurvivorRestarted && !recoveryNode.disk.hasCorruptFile(SEGMENT_SUFFIX))
       await this.#restart(recoveryNode);
     await sim.clock.sleep(FAILURE_WAIT_MS);
     const epoch = recoveryNode.program()?.layout()?.epoch;
@@ -112,7 +112,7 @@ export class DisasterRun {
     if (sim.hasFailed()) return true;
     await this.#verifyReads('in steady state', survivingValues, before, survivorIds);
     for (const name of names) {
-      if (!(await this.#deps.workload.putSome('checker', name, this.#deps.random)))
+      if (!(await this.#deps.workload.putSmall('checker', name, this.#deps.random)))
         sim.fail(`"${name}" can't be written after a recovery`);
     }
     return true;
@@ -124,9 +124,9 @@ export class DisasterRun {
     const gateway = node.gateway();
     if (gateway === null) return;
     const opId = random.hex(16) as OpId;
-    const tag = operationOf(opId);
-    const body = bodyOf(tag, 100);
-    history.rememberDigest(tag, hash('sha256', body));
+    const tag = getOperationPrefix(opId);
+    const body = generateBody(tag, 100);
+    history.recordDigest(tag, hash('sha256', body));
     this.#lastTag.set(name, tag);
     const condition = { kind: 'none' } as const;
     const entryId = history.invoke('last client', name, { kind: 'put', tag, condition });
@@ -138,7 +138,7 @@ export class DisasterRun {
       opId,
       body: Buffer.from(body),
     });
-    if (outcome.kind === 'stored') history.returned(entryId, { kind: 'stored', isCreated: outcome.isCreated });
+    if (outcome.kind === 'stored') history.recordResult(entryId, { kind: 'stored', isCreated: outcome.isCreated });
   }
 
   async #restart(node: SimNode): Promise<void> {
@@ -171,8 +171,8 @@ export class DisasterRun {
   /** Returns the newest record on the key's surviving replicas, or on any survivor if no replica survived. */
   async #findSurvivingValue(name: string, layout: Layout, survivors: readonly SimNode[]): Promise<SurvivingValue> {
     const key = objectKey(name, layout.keyBits);
-    const replicas = replicaSets(layout, hasher(name, layout.keyBits)).all;
-    const isReplica = (node: SimNode): boolean => replicas.some((nodeId) => nodeId === node.knownId());
+    const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).all;
+    const isReplica = (node: SimNode): boolean => replicas.some((nodeId) => nodeId === node.currentId());
     const holders = survivors.some(isReplica) ? survivors.filter(isReplica) : survivors;
     const candidates = holders.flatMap((node) => {
       const store = node.program()?.store;
@@ -187,7 +187,7 @@ export class DisasterRun {
     const { node, store, head } = newest;
     const record = (await store.load(key, head))?.record;
     return {
-      tag: record?.kind === 'object' ? tagOf(record) : null,
+      tag: record?.kind === 'object' ? getWriteTag(record) : null,
       isCertain: head.bodyId === null || !node.mayHaveLost(head.bodyId),
     };
   }
@@ -208,7 +208,7 @@ export class DisasterRun {
         sim.fail(
           `"${name}" holds ${formatted(tag)} ${phase} after a recovery, a survivor held ${formatted(survivingTag)}`,
         );
-      const { old } = replicaSets(before, hasher(name, before.keyBits));
+      const { old } = findReplicaSets(before, hasher(name, before.keyBits));
       if (tag === undefined || !isMajority(old, survivorIds)) continue;
       const violation = checkDurability(name, history.entries(), tag);
       if (violation !== null) sim.fail(`${violation}, though a majority of its replicas survived`);
@@ -229,8 +229,8 @@ export class DisasterRun {
 
   async #waitForQuiescence(phase: string): Promise<void> {
     const { sim, cluster } = this.#deps;
-    if (await sim.waitUntil(() => sim.hasFailed() || cluster.isQuiet(), QUIESCE_TIMEOUT_MS, 50)) return;
-    sim.fail(`not quiescent ${phase} within ${QUIESCE_TIMEOUT_MS} ms: ${cluster.unrest() ?? ''}`);
+    if (await sim.waitUntil(() => sim.hasFailed() || cluster.isQuiescent(), QUIESCE_TIMEOUT_MS, 50)) return;
+    sim.fail(`not quiescent ${phase} within ${QUIESCE_TIMEOUT_MS} ms: ${cluster.describeInstability() ?? ''}`);
   }
 }
 
@@ -242,8 +242,11 @@ function selectNodesToLose(layout: Layout, nodes: readonly SimNode[], first: num
   const lost: SimNode[] = [];
   while (lost.length < nodes.length - 1) {
     lost.push(nodes[(first + lost.length) % nodes.length] as SimNode);
-    const remaining = new Set(nodes.flatMap((node) => (lost.includes(node) ? [] : (node.knownId() ?? []))));
-    if (!isMajority(layout.voters, remaining) || allReplicaSets(layout).some(({ old }) => !isMajority(old, remaining)))
+    const remaining = new Set(nodes.flatMap((node) => (lost.includes(node) ? [] : (node.currentId() ?? []))));
+    if (
+      !isMajority(layout.voters, remaining) ||
+      getAllReplicaSets(layout).some(({ old }) => !isMajority(old, remaining))
+    )
       return lost;
   }
   return [];

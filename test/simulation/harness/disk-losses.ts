@@ -52,7 +52,7 @@ export class DiskLosses {
   }
 
   /** Injects the fault. Returns false if its precondition was not met in time. */
-  async cause(fault: Loss, note: (node: SimNode) => void): Promise<boolean> {
+  async inject(fault: Loss, note: (node: SimNode) => void): Promise<boolean> {
     switch (fault.kind) {
       case 'wipe':
         return await this.#injectLoss(
@@ -104,7 +104,7 @@ export class DiskLosses {
     note(node);
     this.#isMissing = true;
     const wasInjected = await lose(node);
-    const isRepaired = (): boolean => cluster.isQuiet() && this.#isFileRepaired();
+    const isRepaired = (): boolean => cluster.isQuiescent() && this.#isFileRepaired();
     await sim.waitUntil(() => isFinished() || isRepaired(), REPAIR_TIMEOUT_MS, POLL_MS);
     this.#isMissing = !isRepaired();
     return wasInjected;
@@ -131,7 +131,7 @@ export class DiskLosses {
     const before = node?.program() ?? null;
     if (node === null || before === null) return false;
     const snapshot: DiskSnapshot = node.disk.takeSnapshot();
-    const { nodeId } = before.standing();
+    const { nodeId } = before.status();
     const snapshotAt = before.logPosition();
     await sleep(ageMs);
     const laterPosition = node.program()?.logPosition() ?? 0;
@@ -157,7 +157,7 @@ export class DiskLosses {
   async #waitForPositionGossip(node: SimNode, nodeId: string): Promise<boolean> {
     for (let waitedMs = 0; waitedMs < POSITION_GOSSIP_MS; waitedMs += POLL_MS) {
       await this.#deps.sleep(POLL_MS);
-      if (!this.#isIntact() || node.program()?.standing().nodeId !== nodeId) return false;
+      if (!this.#isIntact() || node.program()?.status().nodeId !== nodeId) return false;
     }
     return true;
   }
@@ -171,7 +171,7 @@ export class DiskLosses {
     )
       return false;
     const node = upNode(victim);
-    const nodeId = node?.knownId() ?? null;
+    const nodeId = node?.currentId() ?? null;
     if (node === null || nodeId === null) return false;
     const segments = node.disk.files().filter(([path, bytes]) => path.endsWith(SEGMENT_SUFFIX) && bytes > 0);
     const file = segments[place % Math.max(1, segments.length)];
@@ -202,7 +202,7 @@ export class DiskLosses {
   #flip(node: SimNode, path: string, position: number, bit: number): void {
     this.#deps.sim.note(node.name, `bit flip in ${path}`);
     node.disk.flipBit(path, position, bit);
-    this.#isFileRepaired = () => node.disk.isMended(path);
+    this.#isFileRepaired = () => node.disk.isIntact(path);
   }
 
   #peerNames(node: SimNode): readonly string[] {
@@ -214,7 +214,7 @@ export class DiskLosses {
 
   #isIntact(): boolean {
     const { cluster } = this.#deps;
-    return !this.#isMissing && cluster.nodes().length >= MIN_MEMBERS_FOR_DISK_LOSS && cluster.isQuiet();
+    return !this.#isMissing && cluster.nodes().length >= MIN_MEMBERS_FOR_DISK_LOSS && cluster.isQuiescent();
   }
 
   /**
@@ -232,7 +232,7 @@ export class DiskLosses {
       layouts.every(({ epoch }) => epoch === first.epoch) && cluster.views().every(({ state }) => state === 'serving');
     return (
       areAllServing &&
-      first.arcs.every((range) => Math.min(range.old.length, range.new.length) >= MIN_MEMBERS_FOR_DISK_LOSS)
+      first.ranges.every((range) => Math.min(range.old.length, range.new.length) >= MIN_MEMBERS_FOR_DISK_LOSS)
     );
   }
 }

@@ -3,7 +3,7 @@
  * counts, throughput and the trace of any violation.
  */
 import { search } from './explorer/search.ts';
-import { toolArguments } from '../../support/tool-arguments.ts';
+import { parseToolArguments } from '../../support/tool-arguments.ts';
 import { LARGE_TARGETS, SMALL_TARGETS, type SearchTarget } from './explorer/targets.ts';
 
 /** Close to the practical size limit of a JavaScript Set. */
@@ -23,7 +23,7 @@ function explore(
   );
   if (violation !== null)
     console.log(
-      [`  VIOLATION: ${violation.what}`, ...violation.trace.map((action, i) => `  ${i + 1}. ${action}`)].join('\n'),
+      [`  VIOLATION: ${violation.message}`, ...violation.trace.map((action, i) => `  ${i + 1}. ${action}`)].join('\n'),
     );
   return { states, seconds, isRight: violation === null };
 }
@@ -35,7 +35,7 @@ Exhaustively searches small register and layout chain scopes. Exits with code 1 
   --only TEXT        search only scopes whose name contains TEXT
   --states ${MAX_STATES}  maximum states per scope`;
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: {
     large: { type: 'boolean', default: false },
     only: { type: 'string', default: '' },

@@ -10,7 +10,7 @@ import type { Random } from '../../../src/common/ports/random.ts';
 import type { Fault, FaultKind, FileArea, FileOperation } from './fault.ts';
 import { FAULT_KINDS } from './fault.ts';
 import type { NetworkFaults } from './sim-network.ts';
-import { CALM_NETWORK } from './sim-network.ts';
+import { HEALTHY_NETWORK } from './sim-network.ts';
 import { between, chance, pick, shuffled } from './sim-random.ts';
 
 export interface PlannedFault {
@@ -23,8 +23,8 @@ export interface PlannedFault {
  * Permanent fault of a node outside the core: crashed, partitioned (both ways, inbound, outbound), paused, or disk
  * full. These values are stored in case files.
  */
-export type Brokenness = 'down' | 'cut off' | 'deaf' | 'mute' | 'standing still' | 'without space';
-export const BROKENNESSES: readonly Brokenness[] = [
+export type PermanentFault = 'down' | 'cut off' | 'deaf' | 'mute' | 'standing still' | 'without space';
+export const PERMANENT_FAULTS: readonly PermanentFault[] = [
   'down',
   'cut off',
   'deaf',
@@ -34,9 +34,9 @@ export const BROKENNESSES: readonly Brokenness[] = [
 ];
 
 /** Liveness mode: the faults of consecutive nodes, starting at index `first` modulo the node count. */
-export interface CoreEnd {
+export interface LivenessPlan {
   readonly first: number;
-  readonly states: readonly Brokenness[];
+  readonly states: readonly PermanentFault[];
 }
 
 /** Permanent loss of quorum at the end of a run, which requires operator recovery (disaster.ts). */
@@ -62,7 +62,7 @@ export interface FaultPlan {
   readonly network: NetworkFaults;
   readonly faults: readonly PlannedFault[];
   /** Null if all nodes are healed at the end. */
-  readonly coreEnd: CoreEnd | null;
+  readonly coreEnd: LivenessPlan | null;
   /** Null if a majority always survives. */
   readonly disaster: Disaster | null;
   /** Add a crash and a join if the planned ones were skipped. */
@@ -71,14 +71,14 @@ export interface FaultPlan {
 
 export interface FaultPlanOptions {
   /** Whether automatic removal happens within a run. Permanent node loss is injected only if it does. */
-  readonly takesLostOut: boolean;
+  readonly removesLostNodes: boolean;
   readonly initialNodesMin: number;
   readonly initialNodesMax: number;
   readonly durationMs: number;
   /** Maximum faults in addition to the mandatory crash and layout change. */
   readonly extraFaultsMax: number;
   /** Fraction of runs that end in liveness mode. */
-  readonly coreEndShare: number;
+  readonly livenessModeShare: number;
   /** Fraction of runs that end with a disaster. */
   readonly disasterShare: number;
 }
@@ -100,11 +100,11 @@ const BURST_PROBABILITY = 1 / 6;
 const BURST_MS = 1500;
 const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-moving', 'crash'];
 
-export function faultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
+export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
   const initialNodes = options.initialNodesMin + random.below(options.initialNodesMax - options.initialNodesMin + 1);
   const membersMin = Math.min(initialNodes, pick(random, [1, 2, 3, 3, 3]));
-  const possible = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.takesLostOut);
+  const possible = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
   const enabled = shuffled(random, possible).slice(0, 1 + random.below(possible.length));
   const extraCount = random.below(options.extraFaultsMax + 1);
   const kinds: FaultKind[] = ['crash', pick(random, ['join', 'leave'] as const)];
@@ -120,15 +120,15 @@ export function faultPlan(random: Random, options: FaultPlanOptions): Omit<Fault
     durationMs,
     network: drawNetworkFaults(random),
     faults: faults.sort((a, b) => a.atMs - b.atMs),
-    coreEnd: chance(random, options.coreEndShare)
-      ? { first: random.below(1000), states: [0, 1, 2].map(() => pick(random, BROKENNESSES)) }
+    coreEnd: chance(random, options.livenessModeShare)
+      ? { first: random.below(1000), states: [0, 1, 2].map(() => pick(random, PERMANENT_FAULTS)) }
       : null,
     mayAdd: true,
   };
 }
 
 /** Uses a separate random stream, so it does not affect the seed's other faults. */
-export function disasterOf(random: Random, share: number): Disaster | null {
+export function drawDisaster(random: Random, share: number): Disaster | null {
   if (!chance(random, share)) return null;
   return {
     first: random.below(1000),
@@ -152,10 +152,10 @@ function drawBurst(random: Random, durationMs: number): PlannedFault[] {
  * operation takes about half a second, so faults often hit operations in flight.
  */
 function drawNetworkFaults(random: Random): NetworkFaults {
-  if (chance(random, 0.33)) return CALM_NETWORK;
+  if (chance(random, 0.33)) return HEALTHY_NETWORK;
   const rate = (high: number): number => (chance(random, 0.5) ? random.float() ** 2 * high : 0);
   return {
-    ...CALM_NETWORK,
+    ...HEALTHY_NETWORK,
     latencyMaxMs: between(random, 0.5, pick(random, [30, 200])),
     lossProbability: rate(0.05),
     resetProbability: rate(0.005),

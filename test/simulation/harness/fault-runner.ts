@@ -7,12 +7,12 @@
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import { DiskLosses } from './disk-losses.ts';
 import type { Fault, FaultKind, FaultOf } from './fault.ts';
-import { faultText } from './fault.ts';
+import { formatFault } from './fault.ts';
 import type { FaultPlan } from './fault-plan.ts';
-import { disturbNetwork } from './network-faults.ts';
+import { injectNetworkFault } from './network-faults.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { SimNetwork } from './sim-network.ts';
-import { CALM_NETWORK } from './sim-network.ts';
+import { HEALTHY_NETWORK } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 
@@ -70,9 +70,9 @@ export class FaultRunner {
     this.#isFinished = true;
     const { cluster, network } = this.#deps;
     network.healAll();
-    network.setFaults(CALM_NETWORK);
+    network.setFaults(HEALTHY_NETWORK);
     for (const node of cluster.nodes()) {
-      node.disk.forgiveFaults();
+      node.disk.clearFaults();
       node.resume();
       node.start();
     }
@@ -85,7 +85,7 @@ export class FaultRunner {
   async #injectAndCount(fault: Fault): Promise<void> {
     const wasInjected = await this.#inject(fault);
     if (wasInjected) this.counts.set(fault.kind, (this.counts.get(fault.kind) ?? 0) + 1);
-    else this.#deps.sim.note('fault', `skipped: ${faultText(fault)}`);
+    else this.#deps.sim.note('fault', `skipped: ${formatFault(fault)}`);
   }
 
   /** Returns false if the fault had no eligible target. */
@@ -108,7 +108,7 @@ export class FaultRunner {
       case 'body-rot':
       case 'log-rot':
       case 'loss':
-        return await this.#losses.cause(fault, (node) => {
+        return await this.#losses.inject(fault, (node) => {
           this.#logFault(fault, node);
         });
       case 'join':
@@ -124,7 +124,7 @@ export class FaultRunner {
       case 'reset':
       case 'repeat':
         this.#logFault(fault);
-        return await disturbNetwork({ ...this.#deps, sleep: (delayMs) => this.#sleep(delayMs) }, fault);
+        return await injectNetworkFault({ ...this.#deps, sleep: (delayMs) => this.#sleep(delayMs) }, fault);
       case 'clock-skew': {
         const node = this.#pickNode(fault.victim);
         if (node === null) return false;
@@ -187,7 +187,7 @@ export class FaultRunner {
     this.#logFault(fault, node);
     const { operation } = fault;
     const bodyArea = operation === 'remove' || operation === 'sync-directory' ? 'bodies' : 'staging';
-    node.endAfter(
+    node.crashAfter(
       operation,
       fault.kind === 'body-crash' ? bodyArea : 'log',
       fault.kind === 'log-kill' ? 'kill' : 'crash',
@@ -263,7 +263,7 @@ export class FaultRunner {
     this.#logFault(fault, node);
     node.disk.setCapacity(node.disk.usedBytes() + fault.freeBytes);
     await this.#sleep(fault.durationMs);
-    node.disk.forgiveFaults();
+    node.disk.clearFaults();
     return true;
   }
 
@@ -290,6 +290,6 @@ export class FaultRunner {
   }
 
   #logFault(fault: Fault, node: SimNode | null = null): void {
-    this.#deps.sim.note('fault', node === null ? faultText(fault) : `${faultText(fault)}: ${node.name}`);
+    this.#deps.sim.note('fault', node === null ? formatFault(fault) : `${formatFault(fault)}: ${node.name}`);
   }
 }

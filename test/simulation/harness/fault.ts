@@ -124,7 +124,7 @@ export const FAULT_KINDS: readonly FaultKind[] = [
 
 export type FaultOf<K extends FaultKind> = Extract<Fault, { readonly kind: K }>;
 
-export function faultText(fault: Fault): string {
+export function formatFault(fault: Fault): string {
   const { kind, ...fields } = fault;
   return [kind, ...Object.entries(fields).map(([name, value]) => `${name}=${String(value)}`)].join(' ');
 }

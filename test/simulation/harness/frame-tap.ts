@@ -11,7 +11,7 @@ const MAX_RECORDED_FRAMES = 32;
 const MAX_RECORDED_BYTES = 64 * 1024;
 
 /** Splits one direction of a connection into frames. */
-export class FrameCutter {
+export class FrameSplitter {
   #buffer: Buffer = Buffer.alloc(0);
 
   /** Returns copies of the frames completed by these bytes. */

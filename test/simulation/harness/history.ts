@@ -22,7 +22,7 @@ export class History {
   }
 
   /** Returns a unique logical timestamp. */
-  moment(): number {
+  nextTimestamp(): number {
     return this.#logicalTime++;
   }
 
@@ -33,7 +33,7 @@ export class History {
     );
   }
 
-  returned(entryId: number, result: ModelResult): void {
+  recordResult(entryId: number, result: ModelResult): void {
     const entry = this.#entries[entryId];
     if (entry) this.#entries[entryId] = { ...entry, returnAt: this.#logicalTime++, result };
   }
@@ -44,12 +44,12 @@ export class History {
   }
 
   /** Records the body digest of the put with this tag. */
-  rememberDigest(tag: string, sha256: string): void {
+  recordDigest(tag: string, sha256: string): void {
     this.#digestByTag.set(tag, sha256);
   }
 
   /** Returns the SHA-256 of the put's body, or undefined if no put has this tag. */
-  digestOf(tag: string): string | undefined {
+  getDigest(tag: string): string | undefined {
     return this.#digestByTag.get(tag);
   }
 }

@@ -4,14 +4,14 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import { toolArguments } from '../../support/tool-arguments.ts';
-import { faultText } from './fault.ts';
+import { parseToolArguments } from '../../support/tool-arguments.ts';
+import { formatFault } from './fault.ts';
 import { MessageChart } from './message-chart.ts';
-import { caseText, parseCase, rulesOf, type RunCase } from './run-case.ts';
+import { serializeCase, parseCase, getCaseRules, type RunCase } from './run-case.ts';
 import { shrinkRun } from './shrink-run.ts';
-import { describe } from './simulation.ts';
-import { caseOf, caseRun, swarmRun } from './swarm-run.ts';
-import { addRun, NO_TOTALS, totalsText } from './swarm-summary.ts';
+import { formatErrorStack } from './simulation.ts';
+import { seedToCase, createCaseRun, createSwarmRun } from './swarm-run.ts';
+import { addRun, NO_TOTALS, formatTotals } from './swarm-summary.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
 const SHRINK_OPTIONS = { runsMax: 600, salts: 2 };
@@ -28,7 +28,7 @@ Deterministically replays one whole-node run. Exits with code 1 on a violation.
   --shrink          minimize a failing run and save it as a case file
   --out FILE        output path for --shrink`;
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: {
     seed: { type: 'string', default: '1' },
     case: { type: 'string' },
@@ -41,7 +41,7 @@ const { values } = toolArguments(USAGE, {
 });
 
 let current: WholeNodeRun | null = null;
-process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${describe(error)}`));
+process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
 
 const dropped = values.drop.split(',').filter((rule): rule is keyof Rules & string => rule !== '' && rule in ALL_RULES);
 const linesMax = Number(values.lines);
@@ -51,7 +51,7 @@ function loadCase(): RunCase | null {
   if (values.case !== undefined) return parseCase(readFileSync(values.case, 'utf8'));
   const seed = Number(values.seed);
   if (!values.shrink) return null;
-  return caseOf(seed, dropped);
+  return seedToCase(seed, dropped);
 }
 
 /** Executes and prints the run. Returns whether it passed. */
@@ -61,7 +61,7 @@ async function runAndPrint(run: WholeNodeRun, chart: MessageChart | null): Promi
   const result = await run.run();
   if (chart === null) for (const line of result.lines) console.log(line);
   else console.log(chart.toText());
-  console.log(totalsText(addRun(NO_TOTALS, result)));
+  console.log(formatTotals(addRun(NO_TOTALS, result)));
   for (const violation of result.violations) console.log(`VIOLATION ${violation}`);
   console.log(`digest ${result.digest}`);
   return result.violations.length === 0;
@@ -85,11 +85,11 @@ if (values.shrink && initialCase !== null) {
     passed = true;
   } else {
     const file = values.out ?? `sim-case-${minimized.seed}.json`;
-    writeFileSync(file, caseText(minimized));
-    passed = await runAndPrint(caseRun(minimized, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
+    writeFileSync(file, serializeCase(minimized));
+    passed = await runAndPrint(createCaseRun(minimized, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
     console.log(
       `${minimized.plan.faults.length} faults: ` +
-        `${minimized.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${faultText(fault)}`).join('; ')}`,
+        `${minimized.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${formatFault(fault)}`).join('; ')}`,
     );
     console.log(`operations: ${minimized.operations?.join(' ') ?? 'all'}`);
     console.log(`replay: npm run sim -- --case ${file}`);
@@ -98,8 +98,8 @@ if (values.shrink && initialCase !== null) {
   const chart = values.chart === undefined ? null : new MessageChart(Number(values.chart));
   passed = await runAndPrint(
     initialCase === null
-      ? swarmRun({ seed: Number(values.seed), linesMax, rules: rulesOf({ dropped }) })
-      : caseRun(initialCase, linesMax),
+      ? createSwarmRun({ seed: Number(values.seed), linesMax, rules: getCaseRules({ dropped }) })
+      : createCaseRun(initialCase, linesMax),
     chart,
   );
 }

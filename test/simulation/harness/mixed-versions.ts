@@ -21,7 +21,7 @@ export class MixedVersions {
   }
 
   /** Returns the protocol versions for a starting process, using that process's `random`. */
-  versionsOf(random: Random): VersionSpan {
+  drawVersions(random: Random): VersionSpan {
     const versionRandom = random.fork('versions');
     return this.isMixed && !this.#isOver && chance(versionRandom, OLD_VERSION_SHARE)
       ? { min, max: min + versionRandom.below(max - min) }

@@ -17,7 +17,7 @@ export interface NetworkFaultsDeps {
 }
 
 /** Returns false if the fault had no eligible target. */
-export async function disturbNetwork(
+export async function injectNetworkFault(
   { sim, cluster, network, sleep }: NetworkFaultsDeps,
   fault: NetworkFault,
 ): Promise<boolean> {
@@ -43,7 +43,7 @@ export async function disturbNetwork(
     case 'partial-partition':
     case 'one-way-cut': {
       const links = selectBlockedLinks(fault, names);
-      for (const [from, to] of links) network.cut(from, to);
+      for (const [from, to] of links) network.block(from, to);
       sim.note('fault', `blocked links: ${links.map(([from, to]) => `${from}>${to}`).join(' ') || 'none'}`);
       await sleep(fault.durationMs);
       for (const [from, to] of links) network.heal(from, to);

@@ -4,7 +4,7 @@
  */
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
-import type { Lifeline } from './lifeline.ts';
+import type { ProcessGate } from './process-gate.ts';
 import type { SimClock } from './sim-clock.ts';
 
 /** A machine's wall clock error. Persists across restarts and may be changed by the fault plan at any time. */
@@ -14,11 +14,11 @@ export interface WallSkew {
 
 export class ProcessClock implements Clock {
   readonly #simClock: SimClock;
-  readonly #gate: Lifeline;
+  readonly #gate: ProcessGate;
   readonly #skew: WallSkew;
   readonly #bootMs: number;
 
-  constructor(simClock: SimClock, gate: Lifeline, skew: WallSkew) {
+  constructor(simClock: SimClock, gate: ProcessGate, skew: WallSkew) {
     this.#simClock = simClock;
     this.#gate = gate;
     this.#skew = skew;

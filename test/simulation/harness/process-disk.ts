@@ -1,12 +1,12 @@
 /** Routes disk operations through a process's gate. */
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../../src/common/ports/disk.ts';
-import type { Lifeline } from './lifeline.ts';
+import type { ProcessGate } from './process-gate.ts';
 
 export class ProcessDisk implements Disk {
   readonly #disk: Disk;
-  readonly #gate: Lifeline;
+  readonly #gate: ProcessGate;
 
-  constructor(disk: Disk, gate: Lifeline) {
+  constructor(disk: Disk, gate: ProcessGate) {
     this.#disk = disk;
     this.#gate = gate;
   }
@@ -58,9 +58,9 @@ export class ProcessDisk implements Disk {
 
 class ProcessFile implements DiskFile {
   readonly #file: DiskFile;
-  readonly #gate: Lifeline;
+  readonly #gate: ProcessGate;
 
-  constructor(file: DiskFile, gate: Lifeline) {
+  constructor(file: DiskFile, gate: ProcessGate) {
     this.#file = file;
     this.#gate = gate;
     gate.count('open file', 1);

@@ -1,13 +1,13 @@
 /** Routes a node's network endpoint through a process's gate. */
 import type { NodeAddress } from '../../../src/common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
-import type { Lifeline } from './lifeline.ts';
+import type { ProcessGate } from './process-gate.ts';
 
 export class ProcessNetwork implements ByteNetwork {
   readonly #endpoint: ByteNetwork;
-  readonly #gate: Lifeline;
+  readonly #gate: ProcessGate;
 
-  constructor(endpoint: ByteNetwork, gate: Lifeline) {
+  constructor(endpoint: ByteNetwork, gate: ProcessGate) {
     this.#endpoint = endpoint;
     this.#gate = gate;
   }
@@ -39,9 +39,9 @@ export class ProcessNetwork implements ByteNetwork {
 class ProcessStream implements ByteStream {
   readonly remote: string;
   readonly #stream: ByteStream;
-  readonly #gate: Lifeline;
+  readonly #gate: ProcessGate;
 
-  constructor(stream: ByteStream, gate: Lifeline) {
+  constructor(stream: ByteStream, gate: ProcessGate) {
     this.#stream = stream;
     this.#gate = gate;
     this.remote = stream.remote;

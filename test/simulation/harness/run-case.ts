@@ -22,13 +22,13 @@ export interface RunCase {
   readonly dropped: readonly (keyof Rules)[];
 }
 
-export function rulesOf({ dropped }: Pick<RunCase, 'dropped'>): Rules {
+export function getCaseRules({ dropped }: Pick<RunCase, 'dropped'>): Rules {
   return Object.fromEntries(
     Object.entries(ALL_RULES).map(([rule, isOn]) => [rule, isOn && !dropped.includes(rule as keyof Rules)]),
   ) as unknown as Rules;
 }
 
-export function caseText(runCase: RunCase): string {
+export function serializeCase(runCase: RunCase): string {
   const { plan, ...rest } = runCase;
   const faults = plan.faults.map((planned) => `      ${JSON.stringify(planned)}`).join(',\n');
   const planText = JSON.stringify({ ...plan, faults: [] }, null, 2).replace(

@@ -1,7 +1,7 @@
 /** Shrinks a whole-node case, executing one run per attempt. */
 import type { OperationId, RunCase } from './run-case.ts';
 import { Shrinker, type ShrinkOptions } from './shrink.ts';
-import { caseRun } from './swarm-run.ts';
+import { createCaseRun } from './swarm-run.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
 /**
@@ -18,14 +18,14 @@ export async function shrinkRun(
   let operations: readonly OperationId[] = [];
   const shrinker = new Shrinker(
     {
-      violationOf: async (runCase) => {
-        const run = caseRun(runCase, 0);
+      findViolation: async (runCase) => {
+        const run = createCaseRun(runCase, 0);
         onRun(run);
         const { violations } = await run.run();
         if (violations.length > 0) operations = run.operations();
         return violations[0] ?? null;
       },
-      operationsOf: () => operations,
+      listOperations: () => operations,
       onProgress,
     },
     options,

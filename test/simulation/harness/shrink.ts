@@ -7,13 +7,13 @@
  * wall time, to stay deterministic. Source: [DeltaDebugging] "Simplifying and isolating failure-inducing input".
  */
 import type { OperationId, RunCase } from './run-case.ts';
-import { CALM_NETWORK } from './sim-network.ts';
+import { HEALTHY_NETWORK } from './sim-network.ts';
 
 export interface ShrinkDeps {
   /** Runs the case and returns its first violation, or null. */
-  readonly violationOf: (runCase: RunCase) => Promise<string | null>;
+  readonly findViolation: (runCase: RunCase) => Promise<string | null>;
   /** Returns all operations that the case executed. */
-  readonly operationsOf: (runCase: RunCase) => readonly OperationId[];
+  readonly listOperations: (runCase: RunCase) => readonly OperationId[];
   readonly onProgress: (text: string) => void;
 }
 
@@ -24,7 +24,7 @@ export interface ShrinkOptions {
 }
 
 /** Normalizes a violation by removing names, numbers and IDs. */
-export function violationKind(violation: string): string {
+export function normalizeViolation(violation: string): string {
   const first = violation.split('\n', 1)[0] ?? '';
   return first
     .replace(/"[^"]*"/g, '"?"')
@@ -52,11 +52,11 @@ export class Shrinker {
 
   /** Returns the smallest case found with the same failure, or null if `start` does not fail. */
   async shrink(start: RunCase): Promise<RunCase | null> {
-    const violation = await this.#deps.violationOf(start);
+    const violation = await this.#deps.findViolation(start);
     if (violation === null) return null;
-    this.#kind = violationKind(violation);
+    this.#kind = normalizeViolation(violation);
     let smallest = await this.#shrinkFaults(start);
-    for (const change of [{ network: CALM_NETWORK }, { coreEnd: null }, { disaster: null }])
+    for (const change of [{ network: HEALTHY_NETWORK }, { coreEnd: null }, { disaster: null }])
       smallest = (await this.#reproduce({ ...smallest, plan: { ...smallest.plan, ...change } })) ?? smallest;
     smallest = await this.#shrinkOperations(smallest);
     return await this.#shrinkFaults(smallest);
@@ -74,7 +74,7 @@ export class Shrinker {
   }
 
   async #shrinkOperations(start: RunCase): Promise<RunCase> {
-    const operations = start.operations ?? this.#deps.operationsOf(start);
+    const operations = start.operations ?? this.#deps.listOperations(start);
     return await this.#reduce(start, operations, (runCase, kept) => ({ ...runCase, operations: kept }), 'operations');
   }
 
@@ -113,8 +113,8 @@ export class Shrinker {
     for (let i = 0; i < this.#options.salts && this.#runs < this.#options.runsMax; i++) {
       const attempt = { ...runCase, salt: runCase.salt + i };
       this.#runs++;
-      const violation = await this.#deps.violationOf(attempt);
-      if (violation !== null && violationKind(violation) === this.#kind) return attempt;
+      const violation = await this.#deps.findViolation(attempt);
+      if (violation !== null && normalizeViolation(violation) === this.#kind) return attempt;
     }
     return null;
   }

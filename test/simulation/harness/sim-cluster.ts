@@ -15,7 +15,7 @@ import { checkReplicaSets } from './checkers/replica-sets.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
-import type { NodePlace, NodeProgram, StartProgram } from './sim-node.ts';
+import type { SimNodeConfig, NodeProgram, StartProgram } from './sim-node.ts';
 import { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 import type { Gateway } from './workload.ts';
@@ -56,7 +56,7 @@ export class SimCluster {
   }
 
   /** Adds a machine and starts its node. */
-  add(nodeConfig: NodePlace): SimNode {
+  add(nodeConfig: SimNodeConfig): SimNode {
     const { sim, network, startProgram } = this.#deps;
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
     const latencies = {
@@ -67,9 +67,16 @@ export class SimCluster {
       { clock: sim.clock, random: sim.random.fork(`disk of ${name}`) },
       { ...this.#options.disk, ...latencies },
     );
-    const plug = { endpoint: network.endpoint(name), unplug: () => network.crash(name) };
+    const attachment = { endpoint: network.endpoint(name), disconnect: () => network.crash(name) };
     const node = new SimNode(
-      { sim, disk, latencies, plug, startProgram, names: () => this.nodes().map((other) => other.name) },
+      {
+        sim,
+        disk,
+        latencies,
+        attachment: attachment,
+        startProgram,
+        names: () => this.nodes().map((other) => other.name),
+      },
       nodeConfig,
     );
     this.#nodes.push(node);
@@ -95,12 +102,12 @@ export class SimCluster {
   }
 
   /** Whether every node is serving as a member of the same stable layout. */
-  isQuiet(): boolean {
-    return this.unrest() === null;
+  isQuiescent(): boolean {
+    return this.describeInstability() === null;
   }
 
   /** Returns why the cluster is not quiescent, or null if it is. */
-  unrest(): string | null {
+  describeInstability(): string | null {
     const nodes = this.nodes();
     const down = nodes.find((node) => node.program() === null || node.isPaused());
     if (down !== undefined) return `${down.name} is not up`;
@@ -108,7 +115,7 @@ export class SimCluster {
     const first = programs[0]?.layout() ?? null;
     if (first === null) return 'no layout';
     for (const program of programs) {
-      const { nodeId, state } = program.standing();
+      const { nodeId, state } = program.status();
       const layout = program.layout();
       if (state !== 'serving') return `${formatAddress(program)} is ${state}: ${program.service.view().stateDetail}`;
       if (layout?.epoch !== first.epoch)
@@ -145,13 +152,13 @@ export class SimCluster {
     const program = node.program();
     if (program === null) return;
     const layout = program.layout();
-    const { nodeId, state } = program.standing();
+    const { nodeId, state } = program.status();
     const changes = program.changes();
     const before = this.#lastSamples.get(node);
     const isChanged =
       before === undefined || before.program !== program || before.layout !== layout || before.changes !== changes;
     // A restored snapshot has regressed epochs and registers until the node detects the rollback.
-    if (isChanged && layout !== null && !node.isSetBack()) {
+    if (isChanged && layout !== null && !node.isRolledBack()) {
       this.#lastSamples.set(node, { program, layout, changes });
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => fingerprint(layout));
       if (isNew) for (const violation of checkReplicaSets(layout)) this.#deps.sim.fail(violation);
@@ -162,7 +169,7 @@ export class SimCluster {
     if (connections > maxConnections)
       this.#deps.sim.fail(`${node.name} has ${connections} connections, more than ${maxConnections}`);
     // The node may have left while a newer layout was still being persisted.
-    if (state === 'left') void node.endIfLeft();
+    if (state === 'left') void node.stopIfLeft();
   }
 }
 

@@ -7,7 +7,7 @@
  * Each operation takes effect atomically after its configured latency. With zero latency no timer is used. Source:
  * [ALICE] "Persistence properties"; protocol#tests.
  */
-import { DhtError } from '../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../../src/common/ports/disk.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
@@ -133,12 +133,12 @@ export class SimDisk {
   }
 
   /** Returns the number of injected and out-of-space errors so far. */
-  faultsMet(): number {
+  faultCount(): number {
     return this.#faultCount;
   }
 
   /** Cancels pending faults and restores the original capacity. */
-  forgiveFaults(): void {
+  clearFaults(): void {
     this.#faults = [];
     this.#watched = null;
     this.#capacityBytes = this.#options.capacityBytes;
@@ -182,7 +182,7 @@ export class SimDisk {
   }
 
   /** Resizes the volume so that this fraction is used (1 is full). Null restores the original capacity. */
-  setUsedPart(fraction: number | null): void {
+  setUsedFraction(fraction: number | null): void {
     this.#capacityBytes = fraction === null ? this.#options.capacityBytes : Math.ceil(this.usedBytes() / fraction);
   }
 
@@ -196,13 +196,13 @@ export class SimDisk {
   }
 
   /** Whether an uncorrupted file exists at this path. */
-  isMended(path: string): boolean {
+  isIntact(path: string): boolean {
     const file = this.#entries.get(path);
     return file !== undefined && !this.#corruptFiles.has(file);
   }
 
   /** Whether a corrupt file with this suffix still exists. */
-  holdsCorruption(suffix: string): boolean {
+  hasCorruptFile(suffix: string): boolean {
     return [...this.#entries].some(([path, file]) => path.endsWith(suffix) && this.#corruptFiles.has(file));
   }
 
@@ -482,7 +482,7 @@ class FileHandle implements DiskFile {
         this.#file.markSynced(changeCount);
       },
       () => {
-        this.#file.markForgotten(changeCount);
+        this.#file.markSyncFailed(changeCount);
       },
     );
   }

@@ -95,7 +95,7 @@ export class SimFile {
   }
 
   /** Records a failed sync of the first `changeCount` changes, which later syncs will skip. */
-  markForgotten(changeCount: number): void {
+  markSyncFailed(changeCount: number): void {
     for (const change of this.#unsynced) if (change.order < changeCount) change.isSyncFailed = true;
   }
 

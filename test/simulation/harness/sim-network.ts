@@ -7,11 +7,11 @@
  * retransmission delay. TCP never duplicates data, so `repeat` models duplication by replaying earlier requests on new
  * connections. Source: protocol#tests; [VOPR] "network simulation".
  */
-import { addressText, type NodeAddress } from '../../../src/common/domain/node-address.ts';
+import { formatAddress, type NodeAddress } from '../../../src/common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, Listener } from '../../../src/common/ports/byte-network.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import { FrameCutter, Recording } from './frame-tap.ts';
+import { FrameSplitter, Recording } from './frame-tap.ts';
 import { systemError } from './sim-error.ts';
 import { SimStream, type Link } from './sim-stream.ts';
 
@@ -29,7 +29,7 @@ export interface NetworkFaults {
   readonly splitProbability: number;
 }
 
-export const CALM_NETWORK: NetworkFaults = {
+export const HEALTHY_NETWORK: NetworkFaults = {
   latencyMinMs: 0.1,
   latencyMaxMs: 0.5,
   extraDelayMs: 0,
@@ -76,7 +76,7 @@ export class SimNetwork {
   #watcher: FrameWatcher | null = null;
   #isRecording = false;
   /** Frame reassembly and recording state per sender, while frames are watched or recorded. */
-  readonly #taps = new Map<SimStream, { readonly cutter: FrameCutter; readonly recording: Recording | null }>();
+  readonly #taps = new Map<SimStream, { readonly cutter: FrameSplitter; readonly recording: Recording | null }>();
   readonly #outboundStreams = new WeakSet<SimStream>();
 
   constructor(deps: SimNetworkDeps, faults: NetworkFaults) {
@@ -85,7 +85,7 @@ export class SimNetwork {
     this.#link = {
       clock: deps.clock,
       transitMs: () => this.#transitMs(),
-      isCut: (from, to) => this.#blockedLinks.size > 0 && this.#blockedLinks.has(`${from}>${to}`),
+      isBlocked: (from, to) => this.#blockedLinks.size > 0 && this.#blockedLinks.has(`${from}>${to}`),
       delivery: (bytes) => this.#drawDelivery(bytes),
       onDelivered: (sender, bytes) => {
         this.#tap(sender, bytes);
@@ -134,7 +134,7 @@ export class SimNetwork {
   }
 
   /** Blocks all traffic from `from` to `to`. */
-  cut(from: string, to: string): void {
+  block(from: string, to: string): void {
     this.#blockedLinks.add(`${from}>${to}`);
   }
 
@@ -146,8 +146,8 @@ export class SimNetwork {
   partition(sideA: readonly string[], sideB: readonly string[]): void {
     for (const a of sideA) {
       for (const b of sideB) {
-        this.cut(a, b);
-        this.cut(b, a);
+        this.block(a, b);
+        this.block(b, a);
       }
     }
   }
@@ -166,7 +166,7 @@ export class SimNetwork {
   crash(node: string): void {
     this.#generations.set(node, this.#getGeneration(node) + 1);
     for (const [port, { node: owner }] of [...this.#ports]) if (owner === node) this.#ports.delete(port);
-    for (const stream of [...(this.#streams.get(node) ?? [])]) stream.vanish();
+    for (const stream of [...(this.#streams.get(node) ?? [])]) stream.crash();
   }
 
   /** Returns the number of open connections at this node. */
@@ -191,7 +191,7 @@ export class SimNetwork {
     let tap = this.#taps.get(sender);
     if (tap === undefined) {
       const isRequesting = this.#isRecording && this.#outboundStreams.has(sender);
-      tap = { cutter: new FrameCutter(), recording: isRequesting ? new Recording(sender.node, sender.remote) : null };
+      tap = { cutter: new FrameSplitter(), recording: isRequesting ? new Recording(sender.node, sender.remote) : null };
       this.#taps.set(sender, tap);
     }
     for (const frame of tap.cutter.push(bytes)) {
@@ -206,14 +206,14 @@ export class SimNetwork {
 
   #dial(node: string, address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const { clock } = this.#deps;
-    const target = addressText(address);
+    const target = formatAddress(address);
     const generation = this.#getGeneration(node);
     const startedAt = clock.monotonicNow();
     return new Promise((resolve, reject) => {
       const attempt = (): void => {
         const port = this.#ports.get(target);
         const owner = port?.node ?? target;
-        if (this.#link.isCut(node, owner) || this.#link.isCut(owner, node)) {
+        if (this.#link.isBlocked(node, owner) || this.#link.isBlocked(owner, node)) {
           const leftMs = timeoutMs - (clock.monotonicNow() - startedAt);
           if (leftMs <= 0) reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
           else clock.after(Math.min(RETRANSMIT_MS, leftMs), attempt);
@@ -252,7 +252,7 @@ export class SimNetwork {
 
   #listen(node: string, host: string, port: number, onStream: (stream: ByteStream) => void): Promise<Listener> {
     const bound = port === 0 ? this.#nextFreePort++ : port;
-    const key = addressText({ host, port: bound });
+    const key = formatAddress({ host, port: bound });
     if (this.#ports.has(key)) return Promise.reject(systemError('EADDRINUSE', `${key} is in use`));
     const open: OpenPort = { node, onStream };
     this.#ports.set(key, open);

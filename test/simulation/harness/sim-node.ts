@@ -22,7 +22,7 @@ import type { Meter } from '../../../src/common/ports/meter.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
 import { checkBodies } from './checkers/bodies.ts';
-import { Lifeline } from './lifeline.ts';
+import { ProcessGate } from './process-gate.ts';
 import type { WallSkew } from './process-clock.ts';
 import { ProcessClock } from './process-clock.ts';
 import { ProcessDisk } from './process-disk.ts';
@@ -33,7 +33,7 @@ import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import { SimLog } from './sim-log.ts';
 import { SIM_METER } from './sim-meter.ts';
 import type { Simulation } from './simulation.ts';
-import { describe } from './simulation.ts';
+import { formatErrorStack } from './simulation.ts';
 import type { Gateway } from './workload.ts';
 
 /** The platform adapters of one process. */
@@ -48,7 +48,7 @@ export interface NodeAdapters {
   readonly exit: (reason: string) => void;
 }
 
-export interface NodePlace {
+export interface SimNodeConfig {
   readonly host: string;
   readonly port: number;
   /** Addresses to join. The first `bootstrapExpect` of them bootstrap the cluster together. */
@@ -61,7 +61,7 @@ export interface NodeProgram {
   readonly service: NodeService;
   readonly store: RegisterStore;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
-  standing(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
+  status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
   /** The active layout, or null if there is none or it is changing. */
   layout(): Layout | null;
   /** Durable log position in bytes (R16). */
@@ -71,13 +71,13 @@ export interface NodeProgram {
   stop(): Promise<void>;
 }
 
-export type StartProgram = (adapters: NodeAdapters, nodeConfig: NodePlace) => Promise<NodeProgram>;
+export type StartProgram = (adapters: NodeAdapters, nodeConfig: SimNodeConfig) => Promise<NodeProgram>;
 
 /** The machine's network attachment. */
-export interface NetworkPlug {
+export interface NetworkAttachment {
   readonly endpoint: ByteNetwork;
   /** Closes all of the machine's connections and listeners. */
-  unplug(): void;
+  disconnect(): void;
 }
 
 export interface DiskLatencies {
@@ -90,7 +90,7 @@ export interface SimNodeDeps {
   readonly disk: SimDisk;
   /** Mutable; the disk reads these on every operation. */
   readonly latencies: DiskLatencies;
-  readonly plug: NetworkPlug;
+  readonly attachment: NetworkAttachment;
   readonly startProgram: StartProgram;
   /** Returns the names of all current nodes, as DNS would. */
   readonly names: () => readonly string[];
@@ -113,7 +113,7 @@ const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
 interface NodeProcess {
   /** Disk fault count at process start. Any later fault makes an exit expected. */
   readonly faultsBefore: number;
-  readonly lifeline: Lifeline;
+  readonly gate: ProcessGate;
   readonly died: Promise<void>;
   readonly onDeath: () => void;
   program: NodeProgram | null;
@@ -126,7 +126,7 @@ export class SimNode {
   readonly disk: SimDisk;
   readonly skew: WallSkew = { skewMs: 0 };
   readonly #deps: SimNodeDeps;
-  #config: NodePlace;
+  #config: SimNodeConfig;
   readonly #healthy: { readonly syncLatency: LatencyRange; readonly otherLatency: LatencyRange };
   #process: NodeProcess | null = null;
   #startCount = 0;
@@ -142,7 +142,7 @@ export class SimNode {
   #durableBefore = 0;
   #mayExit = false;
 
-  constructor(deps: SimNodeDeps, nodeConfig: NodePlace) {
+  constructor(deps: SimNodeDeps, nodeConfig: SimNodeConfig) {
     this.#deps = deps;
     this.#config = nodeConfig;
     this.disk = deps.disk;
@@ -168,15 +168,15 @@ export class SimNode {
   }
 
   /** Returns the node's current ID, or null if it is not running or its disk was rolled back. */
-  knownId(): NodeId | null {
-    const status = this.program()?.standing();
-    return status === undefined || this.isSetBack() ? null : (status.nodeId as NodeId);
+  currentId(): NodeId | null {
+    const status = this.program()?.status();
+    return status === undefined || this.isRolledBack() ? null : (status.nodeId as NodeId);
   }
 
   /** Whether the disk was rolled back and the node has not detected it yet. */
-  isSetBack(): boolean {
+  isRolledBack(): boolean {
     return (
-      this.#rolledBackId !== null && (this.program()?.standing().nodeId ?? this.#rolledBackId) === this.#rolledBackId
+      this.#rolledBackId !== null && (this.program()?.status().nodeId ?? this.#rolledBackId) === this.#rolledBackId
     );
   }
 
@@ -199,7 +199,7 @@ export class SimNode {
       died: process.died,
       date: () => (this.#deps.sim.clock.wallNow() + this.skew.skewMs) as WallMs,
       deliver: (run) => {
-        process.lifeline.deliver(run);
+        process.gate.deliver(run);
       },
     };
   }
@@ -207,12 +207,12 @@ export class SimNode {
   /** Starts a process in the background. Does nothing if one is running or the node has left. */
   start(): void {
     if (this.#process !== null || this.#isGone) return;
-    const { sim, plug: attachment } = this.#deps;
-    const gate = new Lifeline(sim.clock);
+    const { sim, attachment } = this.#deps;
+    const gate = new ProcessGate(sim.clock);
     const { promise: died, resolve: onDeath } = Promise.withResolvers<void>();
     const process: NodeProcess = {
-      faultsBefore: this.disk.faultsMet(),
-      lifeline: gate,
+      faultsBefore: this.disk.faultCount(),
+      gate,
       died,
       onDeath,
       program: null,
@@ -236,22 +236,22 @@ export class SimNode {
         if (this.#process !== process) return;
         process.program = program;
         // A corrupt final batch is truncated like a torn write, so only peers can detect the rollback.
-        const { nodeId } = program.standing();
+        const { nodeId } = program.status();
         const isShorter = nodeId === this.#lastNodeId && program.logPosition() < this.#durableBefore;
-        if (isShorter && this.disk.holdsCorruption(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
+        if (isShorter && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
         this.#lastNodeId = nodeId;
         void this.#checkBodies(process, program);
       },
       (error: unknown) => {
         if (this.#process !== process) return;
         if (this.#isExitExpected(process)) this.#handleExit(process, String(error));
-        else sim.abort(`${this.name} can't start: ${describe(error)}`);
+        else sim.abort(`${this.name} can't start: ${formatErrorStack(error)}`);
       },
     );
   }
 
   /** Adds newer nodes to the seed list, unless the node bootstraps alone. */
-  #resolveConfig(): NodePlace {
+  #resolveConfig(): SimNodeConfig {
     const { seeds } = this.#config;
     if (seeds.length === 0) return this.#config;
     const others = this.#deps.names().filter((name) => name !== this.name && !seeds.includes(name));
@@ -275,7 +275,7 @@ export class SimNode {
   }
 
   /** Crashes or kills the process right after the next matching disk operation. */
-  endAfter(operation: FileOperation, area: FileArea, end: 'crash' | 'kill'): void {
+  crashAfter(operation: FileOperation, area: FileArea, end: 'crash' | 'kill'): void {
     const { sim } = this.#deps;
     const run = (): void => {
       sim.clock.after(0, () => {
@@ -307,7 +307,7 @@ export class SimNode {
 
   /** Crashes the node and restores its disk from the snapshot. */
   restore(snapshot: DiskSnapshot, seeds: readonly string[]): void {
-    this.#rolledBackId = this.program()?.standing().nodeId ?? null;
+    this.#rolledBackId = this.program()?.status().nodeId ?? null;
     this.crash();
     this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
     this.#deps.sim.note(this.name, 'disk is restored from an old snapshot');
@@ -318,14 +318,14 @@ export class SimNode {
     if (this.#process === null) return;
     this.#deps.sim.note(this.name, 'process is paused');
     this.#isPaused = true;
-    this.#process.lifeline.pause();
+    this.#process.gate.pause();
   }
 
   resume(): void {
     if (!this.#isPaused) return;
     this.#deps.sim.note(this.name, 'process resumes');
     this.#isPaused = false;
-    this.#process?.lifeline.resume();
+    this.#process?.gate.resume();
   }
 
   /** Fails one matching operation in the file area, after `skip` successful ones. */
@@ -334,7 +334,7 @@ export class SimNode {
   }
 
   /** Flips a bit in the first log record of a stopped node. Returns false if there is no log. */
-  rotLog(): boolean {
+  corruptLog(): boolean {
     const segment = [...this.disk.snapshot().keys()].filter((path) => path.endsWith(SEGMENT_SUFFIX)).sort()[0];
     if (segment === undefined) return false;
     this.#deps.sim.note(this.name, 'log is corrupted');
@@ -355,7 +355,7 @@ export class SimNode {
         ? 'the volume has free space again'
         : `the volume is ${Math.round(usedFraction * 100)} % full`,
     );
-    this.disk.setUsedPart(usedFraction);
+    this.disk.setUsedFraction(usedFraction);
   }
 
   /** Sets the sync latency, and a quarter of it for other operations. Null restores the defaults. */
@@ -378,15 +378,15 @@ export class SimNode {
     // Let events due at this instant run.
     await this.#deps.sim.clock.sleep(1);
     if (this.#process !== process) return;
-    const leaks = process.lifeline.leftovers();
+    const leaks = process.gate.openResources();
     if (leaks.length > 0) this.#deps.sim.fail(`${this.name} leaked resources on shutdown: ${leaks.join(', ')}`);
     this.#deps.sim.note(this.name, 'process exits');
     this.#terminate();
   }
 
   /** Stops the process once it has left the cluster, as `main` does. */
-  async endIfLeft(): Promise<void> {
-    if (this.#isGone || this.#isPaused || this.program()?.standing().state !== 'left') return;
+  async stopIfLeft(): Promise<void> {
+    if (this.#isGone || this.#isPaused || this.program()?.status().state !== 'left') return;
     this.#isGone = true;
     this.#deps.sim.note(this.name, 'has left');
     await this.stop();
@@ -394,7 +394,7 @@ export class SimNode {
 
   /** Whether injected corruption may have destroyed this body, in its own file or inline in the log. */
   mayHaveLost(bodyId: BodyId): boolean {
-    return this.disk.isCorrupt(bodyId) || this.disk.holdsCorruption(SEGMENT_SUFFIX);
+    return this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
   }
 
   async #checkBodies(process: NodeProcess, { store }: NodeProgram): Promise<void> {
@@ -404,7 +404,7 @@ export class SimNode {
 
   /** Whether an exit is expected: it was explicitly allowed, or the disk failed or was rolled back. */
   #isExitExpected(process: NodeProcess): boolean {
-    return this.#mayExit || this.isSetBack() || this.disk.faultsMet() > process.faultsBefore;
+    return this.#mayExit || this.isRolledBack() || this.disk.faultCount() > process.faultsBefore;
   }
 
   /** Handles a process exit. Unsynced writes stay in the page cache. */
@@ -422,8 +422,8 @@ export class SimNode {
     this.#durableBefore = process.program?.logPosition() ?? this.#durableBefore;
     this.#process = null;
     this.#isPaused = false;
-    process.lifeline.cut();
-    this.#deps.plug.unplug();
+    process.gate.kill();
+    this.#deps.attachment.disconnect();
     process.onDeath();
   }
 }

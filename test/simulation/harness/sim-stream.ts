@@ -21,7 +21,7 @@ export interface Link {
   /** Draws the one-way latency in milliseconds, including retransmissions. */
   transitMs(): number;
   /** Whether the link currently drops all traffic. */
-  isCut(from: string, to: string): boolean;
+  isBlocked(from: string, to: string): boolean;
   /** Draws how many bytes of a batch arrive now, and whether a reset follows. Otherwise the rest arrives later. */
   delivery(bytes: number): { readonly bytes: number; readonly isReset: boolean };
   /** Called on delivery. The receiver owns the buffer. */
@@ -133,7 +133,7 @@ export class SimStream implements ByteStream {
   }
 
   /** Resets the connection after a crash, without invoking local handlers. */
-  vanish(): void {
+  crash(): void {
     this.#handlers = null;
     this.reset(null, systemError('ECONNRESET', `${this.node} crashed`));
   }
@@ -143,7 +143,7 @@ export class SimStream implements ByteStream {
     if (peer === null || peer.#isClosed) return;
     this.#link.clock.after(this.#link.transitMs(), () => {
       // If the reset is dropped, the peer gets another on its next send.
-      if (!this.#link.isCut(this.node, peer.node)) peer.#close(error);
+      if (!this.#link.isBlocked(this.node, peer.node)) peer.#close(error);
     });
   }
 
@@ -225,13 +225,13 @@ export class SimStream implements ByteStream {
     for (;;) {
       const batch = this.#batches[0];
       if (batch === undefined || batch.arriveAtMs > now) break;
-      if (this.#link.isCut(this.node, peer.node)) {
+      if (this.#link.isBlocked(this.node, peer.node)) {
         if (!this.#retransmit(batch, now)) return;
         break;
       }
       if (peer.#isClosed) {
         // The remote host replies with a reset, unless the link is blocked.
-        if (this.#link.isCut(peer.node, this.node)) {
+        if (this.#link.isBlocked(peer.node, this.node)) {
           if (this.#retransmit(batch, now)) break;
         } else {
           this.#close(systemError('ECONNRESET', `${peer.node} has no such connection`));

@@ -88,7 +88,7 @@ export class Simulation {
     this.clock.after(0, () => {
       main().then(
         () => this.#finish(),
-        (error: unknown) => this.#abort(`the run's main routine threw ${describe(error)}`),
+        (error: unknown) => this.#abort(`the run's main routine threw ${formatErrorStack(error)}`),
       );
     });
     this.#startBatch();
@@ -135,7 +135,7 @@ export class Simulation {
     try {
       run();
     } catch (error) {
-      this.#abort(`an event threw ${describe(error)}`);
+      this.#abort(`an event threw ${formatErrorStack(error)}`);
     }
   };
 
@@ -151,6 +151,6 @@ export class Simulation {
   }
 }
 
-export function describe(error: unknown): string {
+export function formatErrorStack(error: unknown): string {
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }

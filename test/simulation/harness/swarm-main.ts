@@ -5,12 +5,12 @@
  */
 import { spawn } from 'node:child_process';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { endWithUsage, toolArguments } from '../../support/tool-arguments.ts';
-import { addPartTotals, PARTS, NO_PART_TOTALS, runPartSeeds, type Part, type PartTotals } from './part-swarm.ts';
-import { describe } from './simulation.ts';
-import { swarmRun } from './swarm-run.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
+import { addPartTotals, PARTS, NO_PART_TOTALS, runPartSeeds, type Part, type PartTotals } from './component-swarm.ts';
+import { formatErrorStack } from './simulation.ts';
+import { createSwarmRun } from './swarm-run.ts';
 import type { SwarmTotals } from './swarm-summary.ts';
-import { addRun, addTotals, NO_TOTALS, totalsText } from './swarm-summary.ts';
+import { addRun, addTotals, NO_TOTALS, formatTotals } from './swarm-summary.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
 const PROGRESS_SEEDS = 25;
@@ -33,13 +33,13 @@ async function runSeeds(from: number, seeds: number, twice: number): Promise<Bat
   let totals = NO_TOTALS;
   let failed = 0;
   let current: WholeNodeRun | null = null;
-  process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${describe(error)}`));
+  process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
   for (let seed = from; seed < from + seeds && failed < MAX_FAILED_SEEDS; seed++) {
-    current = swarmRun({ seed, linesMax: 0, rules: ALL_RULES });
+    current = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
     const result = await current.run();
     const violations = [...result.violations];
     if (twice > 0 && seed % twice === 0) {
-      current = swarmRun({ seed, linesMax: 0, rules: ALL_RULES });
+      current = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
       const rerun = await current.run();
       if (rerun.digest !== result.digest)
         violations.push(`nondeterministic run: digests ${result.digest} and ${rerun.digest} differ`);
@@ -139,7 +139,7 @@ Runs many seeds, each with its own fault mix, and prints the failures. Exits wit
   --twice 0         rerun every Nth seed and compare digests (0 disables)
   --json            print the totals as JSON on the last line`;
 
-const { values } = toolArguments(USAGE, {
+const { values } = parseToolArguments(USAGE, {
   options: {
     seeds: { type: 'string', default: '100' },
     from: { type: 'string', default: '1' },
@@ -151,7 +151,7 @@ const { values } = toolArguments(USAGE, {
 });
 const part = values.part === undefined ? null : PARTS.find((name) => name === values.part);
 if (part === undefined)
-  endWithUsage(USAGE, `unknown part "${String(values.part)}"; expected one of: ${PARTS.join(', ')}`);
+  exitWithUsage(USAGE, `unknown part "${String(values.part)}"; expected one of: ${PARTS.join(', ')}`);
 const [from, seeds, jobs, twice] = [
   Number(values.from),
   Number(values.seeds),
@@ -178,7 +178,7 @@ if (values.json) {
   const seedCount = part === null ? totals.seeds : result.part.seeds;
   console.log(
     part === null
-      ? totalsText(totals)
+      ? formatTotals(totals)
       : `${seedCount} seeds of ${part}: ${Object.entries(result.part.counts)
           .map(([name, count]) => `${count} ${name}`)
           .join(', ')}`,

@@ -7,10 +7,10 @@ import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import type { RunCase } from './run-case.ts';
-import { rulesOf } from './run-case.ts';
+import { getCaseRules } from './run-case.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
-import { dhtProgram } from './dht-program.ts';
+import { createDhtProgram } from './dht-program.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
 import { WholeNodeRun } from './whole-node-run.ts';
@@ -31,14 +31,14 @@ const SHORT_STAGING_TTL_MS = 400;
 const OUT_AFTER_SHORT_MS = 5_000;
 const OUT_AFTER_MS: readonly number[] = [500, OUT_AFTER_SHORT_MS, 600_000, 600_000];
 /** Tombstone retention: minimal, moderate, or longer than the run. */
-const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.erasure.ageMs];
-const FAST_TOMBSTONE_GC = { settledMs: 100, turnMs: 500, passMs: 250, stepMs: 5, looksPerStep: 3 };
+const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.tombstoneGc.ageMs];
+const FAST_TOMBSTONE_GC = { settledMs: 100, staggerMs: 500, passMs: 250, stepMs: 5, scanBatchSize: 3 };
 
 /** A ballast of a few blocks. */
 const SIM_SPACE: SpaceTuning = {
   sampleMs: 500,
   ballastBytes: 4096,
-  ballastPieceBytes: 1024,
+  ballastChunkBytes: 1024,
   ballastPauseMs: 20,
   ballastDelayMs: 1_000,
   retryMs: 200,
@@ -52,16 +52,22 @@ export interface SwarmRunOptions {
 }
 
 /** Expands a seed into an explicit case. */
-export function caseOf(seed: number, dropped: RunCase['dropped']): RunCase {
-  return { seed, salt: 0, operations: null, dropped, plan: swarmRun({ seed, linesMax: 0, rules: ALL_RULES }).plan };
+export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
+  return {
+    seed,
+    salt: 0,
+    operations: null,
+    dropped,
+    plan: createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES }).plan,
+  };
 }
 
 /** Creates the run for an explicit case. */
-export function caseRun(runCase: RunCase, linesMax: number): WholeNodeRun {
-  return buildRun({ seed: runCase.seed, linesMax, rules: rulesOf(runCase) }, runCase);
+export function createCaseRun(runCase: RunCase, linesMax: number): WholeNodeRun {
+  return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase) }, runCase);
 }
 
-export function swarmRun(options: SwarmRunOptions): WholeNodeRun {
+export function createSwarmRun(options: SwarmRunOptions): WholeNodeRun {
   return buildRun(options, null);
 }
 
@@ -76,7 +82,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
   const keyBits = pick(random, [16, 48]);
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
   const versions = new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions'));
-  const program = dhtProgram({
+  const program = createDhtProgram({
     ring: { keyBits, replicas: 3, tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
     tuning: {
       ...NODE_TUNING,
@@ -87,38 +93,38 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
         bodyCacheBytes: 2 ** 18,
         stagedBodiesMax: 1000,
         indexBytesMax: 2 ** 20,
-        upkeep: { checkpointBytes: 2 ** 14, liveShareMin: 0.5, bytesPerSecond: 2 ** 24 },
+        maintenance: { checkpointBytes: 2 ** 14, liveShareMin: 0.5, bytesPerSecond: 2 ** 24 },
         space: SIM_SPACE,
       },
       pageEntriesMax: 3,
       recordKeysMax: 2,
-      listing: { entriesMax: 3, looksMax: 5 },
+      listing: { entriesMax: 3, scanLimit: 5 },
       antiEntropy: { intervalMs: 5_000, retryMs: 500, retryMaxMs: 5_000 },
       keyRepair: { ...NODE_TUNING.keyRepair, delayMaxMs: 5_000, scanEntries: 3 },
-      hints: { entriesMax: 8, ageMaxMs: 20_000, lookMs: 500 },
-      erasure: { ...NODE_TUNING.erasure, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
+      hints: { entriesMax: 8, ageMaxMs: 20_000, intervalMs: 500 },
+      tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
     },
     outAfterMs,
-    versionsOf: (_name, processRandom) => versions.versionsOf(processRandom),
+    versionsOf: (_name, processRandom) => versions.drawVersions(processRandom),
     rules,
   });
   return new WholeNodeRun(program, {
     simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
-      takesLostOut: outAfterMs <= OUT_AFTER_SHORT_MS,
+      removesLostNodes: outAfterMs <= OUT_AFTER_SHORT_MS,
       initialNodesMin: 1,
       initialNodesMax: 5,
       durationMs: 20_000,
       extraFaultsMax: 14,
-      coreEndShare: 0.3,
+      livenessModeShare: 0.3,
       disasterShare: 0.15,
     },
-    workload: { clients: 5, operationsPerClient: 40, durationMsMax: 60_000, thinkMsMax: 1000, triesMax: 6, bodies },
+    workload: { clients: 5, operationsPerClient: 40, durationMsMax: 60_000, thinkMsMax: 1000, attemptsMax: 6, bodies },
     namesMin: 4,
     namesMax: 8,
     bootMsMax: 30_000,
-    restMsMax: 90_000,
+    quiesceMsMax: 90_000,
     convergeMsMax: 90_000,
     runCase,
     versions,

@@ -46,11 +46,11 @@ export function addTotals(a: SwarmTotals, b: SwarmTotals): SwarmTotals {
 }
 
 /** Returns the faults and expected outcomes that never occurred. */
-export function missing(totals: SwarmTotals): readonly string[] {
+export function findCoverageGaps(totals: SwarmTotals): readonly string[] {
   return [...FAULT_KINDS, ...EXPECTED_OUTCOMES].filter((name) => (totals.counts[name] ?? 0) === 0);
 }
 
-export function totalsText(totals: SwarmTotals): string {
+export function formatTotals(totals: SwarmTotals): string {
   const lines = Object.entries(totals.counts)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, count]) => `  ${name.padEnd(28)} ${String(count).padStart(8)}`);

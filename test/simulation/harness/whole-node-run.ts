@@ -3,7 +3,7 @@
  *
  * 1. Boot: all initial nodes start serving.
  *
- * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode (core-end.ts).
+ * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode (liveness-core.ts).
  *
  * 3. Quiescence: within a time limit, every node must serve in one stable layout.
  *
@@ -11,24 +11,24 @@
  *
  * 5. Shutdown: every node stops gracefully without leaking resources.
  */
-import { DhtError } from '../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import { checkAcknowledged, type HoldingNode } from './checkers/acknowledged.ts';
+import { checkAcknowledged, type CheckedNode } from './checkers/acknowledged.ts';
 import { checkBodies } from './checkers/bodies.ts';
 import { checkConvergence } from './checkers/convergence.ts';
-import { checkCopies } from './checkers/copies.ts';
+import { checkMajorityVersion } from './checkers/majority-version.ts';
 import { checkDurability } from './checkers/durability.ts';
-import { checkLeftovers } from './checkers/leftovers.ts';
+import { checkOrphanedFiles } from './checkers/orphaned-files.ts';
 import { checkLinearizability } from './checkers/linearizability.ts';
 import { checkListing } from './checkers/listings.ts';
 import { OBJECT_MODEL } from './checkers/object-model.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { checkPointers } from './checkers/pointers.ts';
-import { Core } from './core-end.ts';
+import { LivenessCore } from './liveness-core.ts';
 import { DisasterRun } from './disaster.ts';
-import type { CoreEnd, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
-import { disasterOf, faultPlan } from './fault-plan.ts';
+import type { LivenessPlan, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
+import { drawDisaster, createFaultPlan } from './fault-plan.ts';
 import type { MixedVersions } from './mixed-versions.ts';
 import { FaultRunner } from './fault-runner.ts';
 import { History } from './history.ts';
@@ -36,7 +36,7 @@ import type { MessageChart } from './message-chart.ts';
 import type { OperationId, RunCase } from './run-case.ts';
 import { SimCluster } from './sim-cluster.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
-import { CALM_NETWORK, SimNetwork } from './sim-network.ts';
+import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { NodeProgram, SimNode, StartProgram } from './sim-node.ts';
 import { chance, pick } from './sim-random.ts';
 import type { SimulationOptions, SimulationResult } from './simulation.ts';
@@ -53,7 +53,7 @@ export interface WholeNodeRunOptions {
   readonly namesMax: number;
   /** Virtual milliseconds allowed for startup. */
   readonly bootMsMax: number;
-  readonly restMsMax: number;
+  readonly quiesceMsMax: number;
   /** Virtual milliseconds allowed for replicas to converge, enough for several anti-entropy rounds. */
   readonly convergeMsMax: number;
   /** An explicit case, or null to derive everything from the seed. */
@@ -94,7 +94,7 @@ export class WholeNodeRun {
   readonly #names: readonly string[];
   #nextPort = 1;
   /** The healed nodes during liveness mode. */
-  #core: Core | null = null;
+  #core: LivenessCore | null = null;
   #upgrades = 0;
   #livenessRuns = 0;
   #disasters = 0;
@@ -106,10 +106,10 @@ export class WholeNodeRun {
     this.#random = sim.random.fork('run');
     const { runCase } = options;
     const salt = runCase === null || runCase.salt === 0 ? '' : ` ${runCase.salt}`;
-    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork(`network${salt}`) }, CALM_NETWORK);
+    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork(`network${salt}`) }, HEALTHY_NETWORK);
     this.plan = runCase?.plan ?? {
-      ...faultPlan(sim.random.fork('faults'), options.faults),
-      disaster: disasterOf(sim.random.fork('disaster'), options.faults.disasterShare),
+      ...createFaultPlan(sim.random.fork('faults'), options.faults),
+      disaster: drawDisaster(sim.random.fork('disaster'), options.faults.disasterShare),
     };
     const kept = runCase?.operations ?? null;
     const operations = kept === null ? null : new Set(kept);
@@ -132,8 +132,8 @@ export class WholeNodeRun {
         clock: sim.clock,
         random: sim.random.fork('clients'),
         history: this.#history,
-        gateways: () => this.#cluster.gateways().filter(({ name }) => this.#core?.isEntry(name) ?? true),
-        keeps: (operation) => operations?.has(operation) ?? true,
+        gateways: () => this.#cluster.gateways().filter(({ name }) => this.#core?.acceptsClients(name) ?? true),
+        includes: (operation) => operations?.has(operation) ?? true,
         onStored: (name, version) => {
           this.#checkAcknowledged(name, version);
         },
@@ -190,7 +190,7 @@ export class WholeNodeRun {
     if (this.#sim.hasFailed()) return;
     await this.#upgrade();
     this.#sim.note('run', 'all faults have ended');
-    if (!(await this.#waitForQuiescence(this.#options.restMsMax, 'quiesced'))) return;
+    if (!(await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced'))) return;
     if (!(await this.#converge())) return;
     await this.#check();
     if (this.#sim.hasFailed()) return;
@@ -233,30 +233,32 @@ export class WholeNodeRun {
   }
 
   /** Runs liveness mode: the core must make progress while the other nodes stay faulty. */
-  async #runLivenessMode(end: CoreEnd): Promise<void> {
-    const { bootMsMax, restMsMax: quiesceMsMax } = this.#options;
+  async #runLivenessMode(end: LivenessPlan): Promise<void> {
+    const { bootMsMax, quiesceMsMax } = this.#options;
     const isUp = (): boolean => this.#cluster.nodes().every((node) => node.program() !== null);
     if (!(await this.#sim.waitUntil(isUp, bootMsMax, 50))) return;
-    const core = Core.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, end);
+    const core = LivenessCore.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, end);
     if (core === null) return;
-    core.breakOthers(null);
+    core.injectOutsideFaults(null);
     this.#core = core;
     this.#livenessRuns++;
     const mayGrow = core.canGrow();
     const joiningNode = this.#join();
     core.add(joiningNode);
     const hasGrown = await this.#sim.waitUntil(
-      () => this.#sim.hasFailed() || core.unrest(joiningNode) === null,
+      () => this.#sim.hasFailed() || core.describeInstability(joiningNode) === null,
       quiesceMsMax,
       50,
     );
     if (mayGrow && !hasGrown && core.canGrow())
-      this.#sim.fail(`the core made no progress within ${quiesceMsMax} ms: ${core.unrest(joiningNode) ?? ''}`);
+      this.#sim.fail(
+        `the core made no progress within ${quiesceMsMax} ms: ${core.describeInstability(joiningNode) ?? ''}`,
+      );
     for (const name of this.#names) {
-      if (!core.holds(name)) continue;
+      if (!core.hasQuorumFor(name)) continue;
       const isRead = (await this.#workload.get('core', name, this.#random, 'whole')) !== undefined;
-      const isWritten = await this.#workload.putSome('core', name, this.#random);
-      if (core.holds(name) && !(isRead && isWritten))
+      const isWritten = await this.#workload.putSmall('core', name, this.#random);
+      if (core.hasQuorumFor(name) && !(isRead && isWritten))
         this.#sim.fail(`"${name}" can't be ${isRead ? 'written' : 'read'} although the core has a quorum`);
     }
     this.#core = null;
@@ -281,14 +283,17 @@ export class WholeNodeRun {
   async #waitForQuiescence(timeoutMs: number, milestone: string): Promise<boolean> {
     const startMs = this.#sim.clock.nowMs();
     const isQuiescent = await this.#sim.waitUntil(
-      () => this.#sim.hasFailed() || this.#cluster.isQuiet(),
+      () => this.#sim.hasFailed() || this.#cluster.isQuiescent(),
       timeoutMs,
       50,
     );
     if (this.#sim.hasFailed()) return false;
     if (isQuiescent)
       this.#sim.note('run', `the cluster ${milestone} within ${Math.round(this.#sim.clock.nowMs() - startMs)} ms`);
-    else this.#sim.fail(`the cluster has not ${milestone} within ${timeoutMs} ms: ${this.#cluster.unrest() ?? ''}`);
+    else
+      this.#sim.fail(
+        `the cluster has not ${milestone} within ${timeoutMs} ms: ${this.#cluster.describeInstability() ?? ''}`,
+      );
     return isQuiescent;
   }
 
@@ -355,7 +360,7 @@ export class WholeNodeRun {
       if (tag === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
       else this.#expectDurable(name, tag);
       if (typeof tag === 'string') present.push(name);
-      const violation = await checkCopies(name, this.#cluster.programs());
+      const violation = await checkMajorityVersion(name, this.#cluster.programs());
       if (violation !== null) this.#sim.fail(violation);
     }
     await this.#checkListing(present);
@@ -365,7 +370,7 @@ export class WholeNodeRun {
   #checkAcknowledged(name: string, version: string): void {
     const layout = this.#cluster.newestLayout();
     const nodes = this.#cluster.nodes().flatMap((node) => {
-      const nodeId = node.knownId();
+      const nodeId = node.currentId();
       const program = node.program();
       if (nodeId === null || program === null) return [];
       const { store } = program;
@@ -375,9 +380,9 @@ export class WholeNodeRun {
           store: {
             head: (key) => store.head(key),
             watermark: (key) => store.watermark(key),
-            holdsBody: (key, bodyId) => store.holdsBody(key, bodyId) || node.mayHaveLost(bodyId),
+            hasBody: (key, bodyId) => store.hasBody(key, bodyId) || node.mayHaveLost(bodyId),
           },
-        } satisfies HoldingNode,
+        } satisfies CheckedNode,
       ];
     });
     const violation = layout === null ? null : checkAcknowledged(name, version, layout, nodes);
@@ -393,7 +398,7 @@ export class WholeNodeRun {
         const program = node.program();
         return program === null
           ? []
-          : checkLeftovers(
+          : checkOrphanedFiles(
               node.name,
               node.disk.files().map(([path]) => path),
               program.store,
@@ -424,7 +429,7 @@ export class WholeNodeRun {
       else this.#expectDurable(name, tag);
     }
     victim.start();
-    await this.#waitForQuiescence(this.#options.restMsMax, 'quiesced');
+    await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced');
   }
 
   #expectDurable(name: string, tag: string | null): void {

@@ -10,7 +10,7 @@ import { hash } from 'node:crypto';
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
-import { operationOf, type BodyId, type OpId } from '../../../src/common/domain/ids.ts';
+import { getOperationPrefix, type BodyId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import type {
   ByteRange,
@@ -25,7 +25,7 @@ import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { checkOrder, type Listing } from './checkers/listings.ts';
 import type { ModelCondition, ModelOp, ModelResult } from './checkers/object-model.ts';
-import { bodyOf, Upload, type UploadKind } from './client-body.ts';
+import { generateBody, Upload, type UploadKind } from './client-body.ts';
 import type { History } from './history.ts';
 import type { OperationId } from './run-case.ts';
 import type { SimClock } from './sim-clock.ts';
@@ -80,7 +80,7 @@ export interface WorkloadDeps {
   /** Returns the nodes currently accepting requests, possibly none. */
   readonly gateways: () => readonly Gateway[];
   /** Whether the case includes this operation. */
-  readonly keeps: (operation: OperationId) => boolean;
+  readonly includes: (operation: OperationId) => boolean;
   /** Called as soon as a put is acknowledged. */
   readonly onStored: (name: string, version: string) => void;
   readonly note: (clientName: string, text: string) => void;
@@ -96,7 +96,7 @@ export interface WorkloadOptions {
   /** Maximum virtual milliseconds between a client's operations. */
   readonly thinkMsMax: number;
   /** Maximum attempts per operation. Writes draw a random limit up to this. */
-  readonly triesMax: number;
+  readonly attemptsMax: number;
   readonly bodies: BodyLimits;
 }
 
@@ -121,12 +121,12 @@ const TAG = 'op';
 
 /** A write in progress. `entryId` is its history entry and `label` is its counter name. */
 interface Write {
-  readonly who: string;
-  readonly number: number;
+  readonly clientName: string;
+  readonly entryId: number;
   readonly name: string;
-  readonly what: string;
+  readonly label: string;
   readonly random: Random;
-  readonly tries: number;
+  readonly maxAttempts: number;
   readonly sent: WriteIdentity;
 }
 
@@ -161,7 +161,7 @@ export class Workload {
     for (let i = 0; i < this.#options.operationsPerClient && clock.nowMs() < endAt; i++) {
       const random = this.#deps.random.fork(`${clientName}, operation ${i}`);
       await clock.sleep(random.float() * this.#options.thinkMsMax);
-      if (!this.#deps.keeps(`${client}/${i}`)) continue;
+      if (!this.#deps.includes(`${client}/${i}`)) continue;
       this.operations.push(`${client}/${i}`);
       const name = chance(random, hotShare) ? (this.#options.names[0] as string) : pick(random, this.#options.names);
       const roll = random.float();
@@ -186,7 +186,7 @@ export class Workload {
   ): Promise<string | null | undefined> {
     const entryId = this.#invoke(clientName, name, { kind: 'get' });
     let hasReturned = false;
-    for (let attempt = 0; attempt < this.#options.triesMax; attempt++) {
+    for (let attempt = 0; attempt < this.#options.attemptsMax; attempt++) {
       const gateway = this.#pickGateway(random);
       const outcome =
         gateway === null
@@ -218,7 +218,7 @@ export class Workload {
   ): Promise<boolean> {
     const { record, open } = found;
     const { size } = record.body;
-    const tag = tagOf(record);
+    const tag = getWriteTag(record);
     const isRange = part === 'some' && chance(random, 0.5);
     const offset = isRange ? random.below(size) : 0;
     const range: ByteRange = { offset, length: isRange ? 1 + random.below(size - offset) : size };
@@ -251,7 +251,7 @@ export class Workload {
       }
       await this.#deps.clock.sleep(random.float() * maxDelayMs);
     }
-    const expected = bodyOf(tag, size).subarray(range.offset, range.offset + range.length);
+    const expected = generateBody(tag, size).subarray(range.offset, range.offset + range.length);
     if (!Buffer.concat(chunks).equals(expected)) {
       this.#deps.fail(
         `reading ${range.length} bytes at ${range.offset} of "${name}" returned different bytes than ` +
@@ -263,13 +263,13 @@ export class Workload {
   }
 
   /** Performs a small unconditional put. Returns false if there was no definite outcome. */
-  async putSome(clientName: string, name: string, random: Random): Promise<boolean> {
+  async putSmall(clientName: string, name: string, random: Random): Promise<boolean> {
     const { tag, sent } = this.#newOperation(random);
-    const body = bodyOf(tag, 100);
-    this.#deps.history.rememberDigest(tag, hash('sha256', body));
+    const body = generateBody(tag, 100);
+    this.#deps.history.recordDigest(tag, hash('sha256', body));
     const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: { kind: 'none' } });
     return await this.#write<PutOutcome>(
-      { who: clientName, number: entryId, name, what: 'put', random, tries: this.#options.triesMax, sent },
+      { clientName, entryId, name, label: 'put', random, maxAttempts: this.#options.attemptsMax, sent },
       (identity, objects) =>
         objects.put({
           name,
@@ -284,22 +284,22 @@ export class Workload {
 
   async put(clientName: string, name: string, random: Random): Promise<void> {
     const { tag, sent } = this.#newOperation(random);
-    const body = bodyOf(tag, drawSize(random, this.#options.bodies));
+    const body = generateBody(tag, drawSize(random, this.#options.bodies));
     const isLarge = body.length > this.#options.bodies.inlineBytesMax;
     if (body.length > 0 && chance(random, 0.1)) return await this.#failedUpload(clientName, name, random, tag, body);
-    this.#deps.history.rememberDigest(tag, hash('sha256', body));
+    this.#deps.history.recordDigest(tag, hash('sha256', body));
     const { condition, model } = this.#drawCondition(name, random);
     const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: model });
     const isStreamed = isLarge || chance(random, 0.3);
     const fields = { name, contentType: 'text/plain', meta: [[TAG, tag]] as const, condition };
     await this.#write<PutOutcome>(
       {
-        who: clientName,
-        number: entryId,
+        clientName,
+        entryId,
         name,
-        what: isLarge ? 'put large' : 'put',
+        label: isLarge ? 'put large' : 'put',
         random,
-        tries: this.#drawMaxAttempts(random),
+        maxAttempts: this.#drawMaxAttempts(random),
         sent,
       },
       (identity, objects, gateway) =>
@@ -362,14 +362,14 @@ export class Workload {
     limit: number,
   ): Promise<Listing | null> {
     const { clock, note, fail } = this.#deps;
-    const startAt = this.#deps.history.moment();
+    const startAt = this.#deps.history.nextTimestamp();
     const names: string[] = [];
     const commonPrefixes: string[] = [];
     let cursor: string | null = null;
     do {
       let page: Attempt<ListOutcome> = NO_GATEWAY;
       const from: string | null = cursor;
-      for (let attempt = 0; attempt < this.#options.triesMax && page.kind !== 'page'; attempt++) {
+      for (let attempt = 0; attempt < this.#options.attemptsMax && page.kind !== 'page'; attempt++) {
         if (attempt > 0) await this.#backOff(random);
         const gateway = this.#pickGateway(random);
         if (gateway !== null)
@@ -397,7 +397,7 @@ export class Workload {
       prefix,
       delimiter,
       startAt,
-      endAt: this.#deps.history.moment(),
+      endAt: this.#deps.history.nextTimestamp(),
       names,
       commonPrefixes,
     };
@@ -413,7 +413,7 @@ export class Workload {
     const { condition, model } = this.#drawCondition(name, random);
     const entryId = this.#invoke(clientName, name, { kind: 'delete', condition: model });
     await this.#write<DeleteOutcome>(
-      { who: clientName, number: entryId, name, what: 'delete', random, tries: this.#drawMaxAttempts(random), sent },
+      { clientName, entryId, name, label: 'delete', random, maxAttempts: this.#drawMaxAttempts(random), sent },
       (identity, objects) => objects.delete({ name, condition, ...identity }),
     );
   }
@@ -421,12 +421,12 @@ export class Workload {
   /** Creates the idempotency key for a write and the tag that identifies its value. */
   #newOperation(random: Random): { readonly tag: string; readonly sent: WriteIdentity } {
     const opId = random.hex(16) as OpId;
-    return { tag: operationOf(opId), sent: { opId, firstSentMs: this.#deps.clock.wallNow() } };
+    return { tag: getOperationPrefix(opId), sent: { opId, firstSentMs: this.#deps.clock.wallNow() } };
   }
 
   /** Draws the number of attempts for a write. */
   #drawMaxAttempts(random: Random): number {
-    return 1 + random.below(this.#options.triesMax);
+    return 1 + random.below(this.#options.attemptsMax);
   }
 
   /**
@@ -435,7 +435,7 @@ export class Workload {
    * retried after an unknown outcome. Returns false if there was no definite outcome.
    */
   async #write<T extends PutOutcome | DeleteOutcome>(
-    { who: clientName, number: entryId, name, what: label, random, tries: maxAttempts, sent }: Write,
+    { clientName, entryId, name, label, random, maxAttempts, sent }: Write,
     operation: (identity: WriteIdentity, objects: ObjectService, gateway: Gateway) => Promise<T>,
   ): Promise<boolean> {
     let isUncertain = false;
@@ -526,9 +526,9 @@ export class Workload {
 
   /** Verifies a read against what was written and returns the value's tag. */
   #checkFound(name: string, record: LiveRecord, body: Buffer | null): string {
-    const tag = tagOf(record);
+    const tag = getWriteTag(record);
     this.#lastRead.set(name, { version: record.version, tag });
-    const expected = this.#deps.history.digestOf(tag);
+    const expected = this.#deps.history.getDigest(tag);
     if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${tag}`);
     const isSame =
       body === null
@@ -550,7 +550,7 @@ export class Workload {
   }
 
   #recordResult(clientName: string, entryId: number, name: string, label: string, result: ModelResult): void {
-    this.#deps.history.returned(entryId, result);
+    this.#deps.history.recordResult(entryId, result);
     const detail = result.kind === 'value' ? ` ${result.tag === null ? 'nothing' : result.tag.slice(0, 8)}` : '';
     this.#recordOutcome(clientName, name, label, `${result.kind}${detail}`, result.kind);
   }
@@ -579,11 +579,11 @@ export class Workload {
 }
 
 /** Returns the tag of the write that created the record. */
-export function tagOf({ meta, ops }: LiveRecord): string {
+export function getWriteTag({ meta, ops }: LiveRecord): string {
   const latest = ops.at(-1);
   const tagField = meta.find(([field]) => field === TAG);
   if (tagField !== undefined) return tagField[1];
-  return latest === undefined ? 'no operation' : operationOf(latest.opId);
+  return latest === undefined ? 'no operation' : getOperationPrefix(latest.opId);
 }
 
 const formatBodyId = (bodyId: BodyId): string => bodyId.slice(0, 8);

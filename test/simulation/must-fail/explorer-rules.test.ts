@@ -5,16 +5,20 @@ import { ALL_CHAIN_RULES, type ChainRules } from '../harness/explorer/chain-rule
 import type { ChainScope } from '../harness/explorer/chain-scope.ts';
 import { SMALL_CHAIN_SCOPES } from '../harness/explorer/chain-scopes.ts';
 import { ChainSpace } from '../harness/explorer/chain-space.ts';
-import { nodeIdOf, type RegisterScope } from '../harness/explorer/register-scope.ts';
+import { toNodeId, type RegisterScope } from '../harness/explorer/register-scope.ts';
 import { get, MOVE_SCOPE, PLAIN_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
 import { RegisterSpace } from '../harness/explorer/register-space.ts';
-import { after, search } from '../harness/explorer/search.ts';
+import { startAfter, search } from '../harness/explorer/search.ts';
 import { SinceSpace } from '../harness/explorer/since-space.ts';
 import { SINCE_SCOPE } from '../harness/explorer/targets.ts';
 
 const MAX_STATES = 100_000;
 
-const PURGE_SCOPE: RegisterScope = { ...PLAIN_SCOPE, hasEraser: true, actors: [put('none', 10), remove('none', 11)] };
+const PURGE_SCOPE: RegisterScope = {
+  ...PLAIN_SCOPE,
+  hasTombstoneGc: true,
+  actors: [put('none', 10), remove('none', 11)],
+};
 
 const CRASH_SCOPE: RegisterScope = { ...PLAIN_SCOPE, hasCrashes: true };
 
@@ -44,25 +48,25 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: Regist
   [
     'R9, a retry after its history was purged',
     'retryAsksErased',
-    { ...PLAIN_SCOPE, initial: 'absent', hasEraser: true, actors: [put('none', 10, 12), remove('none', 11)] },
+    { ...PLAIN_SCOPE, initial: 'absent', hasTombstoneGc: true, actors: [put('none', 10, 12), remove('none', 11)] },
   ],
   [
     'R10, anti-entropy ignores a promise',
     'copyObeysPromise',
-    { ...PLAIN_SCOPE, copies: 1, actors: [put('none', 10), put('first', 11), get()] },
+    { ...PLAIN_SCOPE, maxRepairs: 1, actors: [put('none', 10), put('first', 11), get()] },
   ],
-  ['R12, anti-entropy below the watermark', 'watermarkStopsCopy', { ...PURGE_SCOPE, copies: 1 }],
+  ['R12, anti-entropy below the watermark', 'watermarkStopsCopy', { ...PURGE_SCOPE, maxRepairs: 1 }],
   ['R13, a tombstone is purged with only a majority', 'eraseNeedsAll', PURGE_SCOPE],
   [
     'R13, a purge without a recheck',
     'eraseChecksAgain',
-    { ...PLAIN_SCOPE, hasEraser: true, actors: [remove('none', 11), put('none', 12)] },
+    { ...PLAIN_SCOPE, hasTombstoneGc: true, actors: [remove('none', 11), put('none', 12)] },
   ],
   ['R13, a purge that does not raise the watermark', 'eraseRaisesWatermark', PURGE_SCOPE],
   ['L7, a quorum of the new replica set only', 'jointQuorum', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
   ['L7, no epoch fence', 'epochFence', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
   ["L8, retained replicas don't catch up", 'retainedCatchUp', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
-  ['L10, stale registers are kept', 'sinceDiscard', { ...MOVE_SCOPE, initial: 'erased', leftovers: [nodeIdOf('d')] }],
+  ['L10, stale registers are kept', 'sinceDiscard', { ...MOVE_SCOPE, initial: 'erased', staleNodes: [toNodeId('d')] }],
 ];
 
 describe('the register model checker finds a violation with a rule disabled:', () => {
@@ -75,7 +79,7 @@ describe('the register model checker finds a violation with a rule disabled:', (
       expect(faulty.violation).not.toBeNull();
       console.log(
         `${rule} disabled: caught after ${faulty.states} of ${baseline.states} states, in ` +
-          `${faulty.violation?.trace.length} steps: ${faulty.violation?.what}`,
+          `${faulty.violation?.trace.length} steps: ${faulty.violation?.message}`,
       );
     },
     60_000,
@@ -101,11 +105,11 @@ describe('the register model checker finds a violation in catch-up with R1 disab
       `^ACCEPT v1.* reaches ${other}`,
       '^layout 2 is decided',
     ].map((text) => new RegExp(text));
-    const baseline = search(after(new RegisterSpace(scope), tracePrefix), MAX_STATES);
+    const baseline = search(startAfter(new RegisterSpace(scope), tracePrefix), MAX_STATES);
     expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
     const rules = { ...ALL_RULES, refusesToCeiling: false };
-    const faulty = search(after(new RegisterSpace({ ...scope, rules }), tracePrefix), MAX_STATES);
-    expect(faulty.violation?.what).toMatch('would return v1');
+    const faulty = search(startAfter(new RegisterSpace({ ...scope, rules }), tracePrefix), MAX_STATES);
+    expect(faulty.violation?.message).toMatch('would return v1');
   });
 });
 
@@ -119,8 +123,8 @@ test('the register model checker finds a violation when ballots omit the epoch (
     isEpochInBallot: false,
   };
   const faulty = search(new RegisterSpace(scope), 1_000_000);
-  console.log(`R2 disabled: caught after ${faulty.states} states: ${faulty.violation?.what}`);
-  expect(faulty.violation?.what).toMatch('would return');
+  console.log(`R2 disabled: caught after ${faulty.states} states: ${faulty.violation?.message}`);
+  expect(faulty.violation?.message).toMatch('would return');
 }, 60_000);
 
 const [CHANGE_SCOPE, , MOVE_END_SCOPE, , LEAVE_SCOPE] = SMALL_CHAIN_SCOPES as readonly [
@@ -153,8 +157,8 @@ describe('the layout chain model checker finds a violation with a rule disabled:
     '%s',
     (_title, change, scope, violation) => {
       const faulty = search(new ChainSpace({ ...scope, rules: { ...ALL_CHAIN_RULES, ...change } }), MAX_STATES);
-      console.log(`${JSON.stringify(change)}: caught after ${faulty.states} states: ${faulty.violation?.what}`);
-      expect(faulty.violation?.what).toMatch(violation);
+      console.log(`${JSON.stringify(change)}: caught after ${faulty.states} states: ${faulty.violation?.message}`);
+      expect(faulty.violation?.message).toMatch(violation);
     },
     60_000,
   );
@@ -165,8 +169,8 @@ describe('the model checker for `since` finds a violation with L10 disabled:', (
     '%p',
     (change) => {
       const faulty = search(new SinceSpace({ ...SINCE_SCOPE, ...change }), MAX_STATES);
-      console.log(`since ${change.since}: caught after ${faulty.states} states: ${faulty.violation?.what}`);
-      expect(faulty.violation?.what).toMatch(/discards valid data|keeps stale data/);
+      console.log(`since ${change.since}: caught after ${faulty.states} states: ${faulty.violation?.message}`);
+      expect(faulty.violation?.message).toMatch(/discards valid data|keeps stale data/);
     },
     60_000,
   );

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
-import { firstViolation } from '../../support/seed-search.ts';
+import { findFirstViolation } from '../../support/seed-search.ts';
 
 const MAX_SEEDS = 1000;
 
@@ -17,7 +17,7 @@ describe('the layout simulation finds a violation with a rule disabled:', () => 
   test.each(cases)(
     '%s',
     async (_title, rule, kind) => {
-      const failure = await firstViolation(runLayouts, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
+      const failure = await findFirstViolation(runLayouts, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
       console.log(`${rule} disabled: caught by seed ${failure?.seed}: ${failure?.violation?.slice(0, 100)}`);
       expect(failure?.violation).toMatch(kind);
     },

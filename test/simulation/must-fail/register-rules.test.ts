@@ -8,10 +8,10 @@ import { decideCatchUp } from '../../../src/kv/register/copy-decision.ts';
 import { checkLinearizability, type HistoryEntry } from '../harness/checkers/linearizability.ts';
 import { OBJECT_MODEL, type ModelOp, type ModelResult } from '../harness/checkers/object-model.ts';
 import { runRegisters } from '../harness/memory/register-run.ts';
-import { firstViolation } from '../../support/seed-search.ts';
+import { findFirstViolation } from '../../support/seed-search.ts';
 import { DurableReplica } from '../../support/durable-replica.ts';
 import { ballot, live, nodeId, RegisterReplica } from '../../support/register-replica.ts';
-import { layoutOf, ReplicaRing } from '../../support/replica-ring.ts';
+import { createSingleRangeLayout, ReplicaRing } from '../../support/replica-ring.ts';
 
 const MAX_SEEDS = 1000;
 
@@ -36,7 +36,7 @@ describe('the register simulation finds a violation with a rule disabled:', () =
   test.each(cases)(
     '%s',
     async (_title, rule) => {
-      const failure = await firstViolation(runRegisters, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
+      const failure = await findFirstViolation(runRegisters, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
       expect(failure).not.toBeNull();
       console.log(`${rule} disabled: caught by seed ${must(failure, 'seed').seed}`);
     },
@@ -167,7 +167,7 @@ describe("a record accepted by one replica at a ballot below the other replicas'
  * durable. If b then accepts the first client's ACCEPT, both creates reach a quorum: {a, b} and {b, c}.
  */
 async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp, ModelResult>[]> {
-  const ring = new ReplicaRing(3, (ids) => layoutOf(1, ids, ids));
+  const ring = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
   const replicas = ring.nodes.map((node) => new DurableReplica(ring, node, { ...rules, acceptNeedsBody: false }));
   const [a, b, c] = [must(replicas[0], 'a'), must(replicas[1], 'b'), must(replicas[2], 'c')];
   for (const replica of replicas) await replica.write();

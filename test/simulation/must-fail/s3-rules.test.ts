@@ -4,8 +4,8 @@ import { must } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { runS3 } from '../harness/s3/s3-run.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
-import { memoryStore, ownersPermit } from '../../support/memory-store.ts';
-import { firstViolation } from '../../support/seed-search.ts';
+import { createTestObjectStore, authorizeOwner } from '../../support/object-model-factory.ts';
+import { findFirstViolation } from '../../support/seed-search.ts';
 
 const MAX_SEEDS = 200;
 
@@ -19,7 +19,7 @@ describe('the S3 simulation finds a violation with a rule disabled:', () => {
   test.each(cases)(
     '%s',
     async (_title, rule) => {
-      const failure = must(await firstViolation(runS3, { ...ALL_RULES, [rule]: false }, MAX_SEEDS), 'violation');
+      const failure = must(await findFirstViolation(runS3, { ...ALL_RULES, [rule]: false }, MAX_SEEDS), 'violation');
       console.log(`${rule} disabled: caught by seed ${failure.seed}: ${failure.violation?.slice(0, 100)}`);
     },
     120_000,
@@ -34,8 +34,11 @@ const WRITE = { contentType: '', meta: [], condition: { kind: 'none' }, opId: nu
  */
 async function overwriteDuringDelete(rules: Rules): Promise<readonly string[]> {
   const registers = new MemoryObjects();
-  const [store, otherStore] = [memoryStore(registers, rules), memoryStore(registers, rules, 'other')];
-  const authorization = ownersPermit('kept', 'a');
+  const [store, otherStore] = [
+    createTestObjectStore(registers, rules),
+    createTestObjectStore(registers, rules, 'other'),
+  ];
+  const authorization = authorizeOwner('kept', 'a');
   await store.buckets.create('kept', { owner: 'alice', versioning: 'enabled' }, false);
   const outcome = await store.objects.put(authorization, { ...WRITE, body: Buffer.from('deleted') });
   const version = outcome.kind === 'stored' ? (outcome.versionId ?? '') : '';
@@ -62,8 +65,11 @@ describe('a deleted version that a concurrent write saves as noncurrent', () => 
 /** Deletes the current version, then deletes the remaining version while it is being promoted to current. */
 async function deleteBoth(rules: Rules): Promise<readonly string[]> {
   const registers = new MemoryObjects();
-  const [store, otherStore] = [memoryStore(registers, rules), memoryStore(registers, rules, 'other')];
-  const authorization = ownersPermit('kept', 'a');
+  const [store, otherStore] = [
+    createTestObjectStore(registers, rules),
+    createTestObjectStore(registers, rules, 'other'),
+  ];
+  const authorization = authorizeOwner('kept', 'a');
   await store.buckets.create('kept', { owner: 'alice', versioning: 'enabled' }, false);
   const ids: string[] = [];
   for (const text of ['first', 'second']) {

@@ -1,9 +1,9 @@
 /** The shrinker reduces a failing full-node run with an injected bug to a few faults and operations. */
 import { expect, test } from '@jest/globals';
 import { MessageChart } from '../harness/message-chart.ts';
-import { caseText, parseCase } from '../harness/run-case.ts';
+import { serializeCase, parseCase } from '../harness/run-case.ts';
 import { shrinkRun } from '../harness/shrink-run.ts';
-import { caseOf, caseRun } from '../harness/swarm-run.ts';
+import { seedToCase, createCaseRun } from '../harness/swarm-run.ts';
 
 const SEEDS = 30;
 const MAX_RUNS = 150;
@@ -11,13 +11,13 @@ const MAX_RUNS = 150;
 test('a run that accepts a record without its body shrinks to a small case that still fails', async () => {
   const ignore = (): void => {};
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const initialCase = caseOf(seed, ['acceptNeedsBody']);
-    const { violations } = await caseRun(initialCase, 0).run();
+    const initialCase = seedToCase(seed, ['acceptNeedsBody']);
+    const { violations } = await createCaseRun(initialCase, 0).run();
     if (!/without holding its body/.test(violations[0] ?? '')) continue;
     const shrunkCase = await shrinkRun(initialCase, { runsMax: MAX_RUNS, salts: 2 }, ignore, ignore);
     expect(shrunkCase?.plan.faults.length).toBeLessThanOrEqual(4);
     expect(shrunkCase?.operations?.length).toBeLessThanOrEqual(40);
-    const replay = caseRun(parseCase(caseText(shrunkCase ?? initialCase)), 0);
+    const replay = createCaseRun(parseCase(serializeCase(shrunkCase ?? initialCase)), 0);
     const chart = new MessageChart(1000);
     replay.drawInto(chart);
     expect((await replay.run()).violations[0]).toMatch(/without holding its body/);

@@ -4,13 +4,13 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import { swarmRun } from '../harness/swarm-run.ts';
+import { createSwarmRun } from '../harness/swarm-run.ts';
 
 const MAX_SEEDS = 200;
 
 async function findFirstViolation(rules: Rules): Promise<{ readonly seed: number; readonly violation: string } | null> {
   for (let seed = 1; seed <= MAX_SEEDS; seed++) {
-    const { violations } = await swarmRun({ seed, linesMax: 0, rules }).run();
+    const { violations } = await createSwarmRun({ seed, linesMax: 0, rules }).run();
     if (violations[0] !== undefined) return { seed, violation: violations[0] };
   }
   return null;

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import { swarmRun } from '../harness/swarm-run.ts';
+import { createSwarmRun } from '../harness/swarm-run.ts';
 
 const MAX_SEEDS = 200;
 
@@ -23,7 +23,11 @@ describe('the full-node simulation finds a violation with a tombstone GC or iden
     '%s',
     async (_title, rule, message) => {
       for (let seed = 1; seed <= MAX_SEEDS; seed++) {
-        const { violations } = await swarmRun({ seed, linesMax: 0, rules: { ...ALL_RULES, [rule]: false } }).run();
+        const { violations } = await createSwarmRun({
+          seed,
+          linesMax: 0,
+          rules: { ...ALL_RULES, [rule]: false },
+        }).run();
         if (violations[0] === undefined) continue;
         expect(violations[0]).toMatch(message);
         console.log(`${rule} disabled: caught by seed ${seed}: ${violations[0].slice(0, 200)}`);

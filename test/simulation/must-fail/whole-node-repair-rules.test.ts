@@ -13,7 +13,7 @@ const AHEAD_MS = 3_600_000;
 async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
   const scenario = new Scenario(rules);
   return scenario.run(async () => {
-    const [a, , c] = await scenario.found(['node:1', 'node:2', 'node:3']);
+    const [a, , c] = await scenario.bootstrap(['node:1', 'node:2', 'node:3']);
     const [first, third] = [must(a, 'a'), must(c, 'c')];
     await scenario.put(first, 'file', 'before');
     await scenario.sleep(100);

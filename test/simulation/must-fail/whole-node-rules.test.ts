@@ -22,7 +22,7 @@ const FAILURE_DETECTION_MS = 12_000;
 type Script = (scenario: Scenario) => Promise<void>;
 
 async function startThreeNodes(scenario: Scenario): Promise<readonly [SimNode, SimNode, SimNode]> {
-  const nodes = await scenario.found(NODE_NAMES);
+  const nodes = await scenario.bootstrap(NODE_NAMES);
   // Open all peer connections up front so that connection setup does not affect timing.
   for (const node of nodes) await scenario.put(node, 'something else', 'to warm up');
   const [a, b, c] = nodes;
@@ -31,7 +31,7 @@ async function startThreeNodes(scenario: Scenario): Promise<readonly [SimNode, S
 
 /** Writes through `a` so that `c` misses the write, then crashes `a` to discard the hint for `c`. */
 async function putWithout(scenario: Scenario, name: string, body: string, a: SimNode, c: SimNode): Promise<void> {
-  scenario.network.cut(a.name, c.name);
+  scenario.network.block(a.name, c.name);
   await scenario.put(a, name, body);
   scenario.network.resetConnections(c.name);
   a.crash();
@@ -52,7 +52,7 @@ const powerFailureAfterAck: Script = async (scenario) => {
     await scenario.put(nodes[0], name, `value ${name}`);
     for (const node of nodes) node.crash();
     for (const node of nodes) node.start();
-    await scenario.rest();
+    await scenario.waitUntilQuiescent();
     await scenario.get(nodes[1], name);
   }
 };
@@ -63,20 +63,20 @@ const readThenReadElsewhere: Script = async (scenario) => {
   await scenario.put(a, 'file', 'first');
   void scenario.put(a, 'file', 'second');
   await scenario.sleep(ACCEPT_SENT_MS + TRANSIT_MS / 2);
-  scenario.separate(a, b);
-  scenario.separate(a, c);
+  scenario.partition(a, b);
+  scenario.partition(a, c);
   await scenario.sleep(50);
   a.crash();
   a.start();
-  scenario.unite(a, b);
+  scenario.heal(a, b);
   await scenario.until(
     () => a.program()?.service.view().state === 'serving',
     () => 'node a is serving',
   );
-  scenario.separate(b, c);
+  scenario.partition(b, c);
   expect(await scenario.get(b, 'file')).toBe('second');
-  scenario.separate(a, b);
-  scenario.unite(b, c);
+  scenario.partition(a, b);
+  scenario.heal(b, c);
   await scenario.get(c, 'file');
 };
 
@@ -85,8 +85,8 @@ const retryAfterLostReplies: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const put = scenario.put(a, 'file', 'early');
   await scenario.sleep(ACCEPT_SENT_MS + TRANSIT_MS + SYNC_MS + TRANSIT_MS / 2);
-  scenario.network.cut(b.name, a.name);
-  scenario.network.cut(c.name, a.name);
+  scenario.network.block(b.name, a.name);
+  scenario.network.block(c.name, a.name);
   expect(await scenario.get(b, 'file')).toBe('early');
   await scenario.put(b, 'file', 'late');
   await scenario.sleep(3000);
@@ -114,7 +114,7 @@ const lateRetry: Script = async (scenario) => {
   for (let i = 0; i < 10; i++) await scenario.put(b, 'file', `late ${i}`);
   for (const node of nodes) node.crash();
   for (const node of nodes) node.start();
-  await scenario.rest();
+  await scenario.waitUntilQuiescent();
   await send(b);
   await scenario.get(c, 'file');
 };
@@ -125,7 +125,7 @@ const joiningNodeCrashes: Script = async (scenario) => {
   const joiningNode = 'node:4';
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
   // In preference order. The joining node will come first, displacing the last replica.
-  const [first, second] = scenario.replicasOf(name, a).map((replica) =>
+  const [first, second] = scenario.findReplicas(name, a).map((replica) =>
     must(
       [a, b, c].find((node) => node.name === replica),
       'a replica',
@@ -140,7 +140,7 @@ const joiningNodeCrashes: Script = async (scenario) => {
     () => 'the rebalance starts',
   );
   // The joining node can still acknowledge the layout, but receives no data.
-  for (const node of [a, b, c]) scenario.network.cut(node.name, d.name);
+  for (const node of [a, b, c]) scenario.network.block(node.name, d.name);
   await scenario.sleep(10 * TRANSIT_MS);
   d.crash();
   scenario.network.healAll();
@@ -148,14 +148,14 @@ const joiningNodeCrashes: Script = async (scenario) => {
     () => scenario.program(holder).layout()?.phase === 'stable',
     () => 'the rebalance completes',
   );
-  scenario.separate(d, holder);
+  scenario.partition(d, holder);
   d.start();
   await scenario.until(
     () => d.program()?.service.view().state === 'serving',
     () => 'the joining node is serving',
   );
-  expect(scenario.replicasOf(name, d)).toEqual([joiningNode, holder.name, staleReplica.name]);
-  scenario.separate(staleReplica, holder);
+  expect(scenario.findReplicas(name, d)).toEqual([joiningNode, holder.name, staleReplica.name]);
+  scenario.partition(staleReplica, holder);
   await scenario.get(staleReplica, name);
 };
 
@@ -164,7 +164,7 @@ const rangeLostAndRegained: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const joiningNode = 'node:4';
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
-  const [first, second, last] = scenario.replicasOf(name, a).map((replica) =>
+  const [first, second, last] = scenario.findReplicas(name, a).map((replica) =>
     must(
       [a, b, c].find((node) => node.name === replica),
       'a replica',
@@ -185,7 +185,7 @@ const rangeLostAndRegained: Script = async (scenario) => {
   );
   await scenario.program(d).service.leave();
   await scenario.until(isStable(3), () => 'the node has left');
-  expect(scenario.replicasOf(name, y)).toEqual([y.name, must(second, 'the second replica').name, offlineNode.name]);
+  expect(scenario.findReplicas(name, y)).toEqual([y.name, must(second, 'the second replica').name, offlineNode.name]);
   const { epoch } = must(scenario.program(y).layout(), 'a layout');
   offlineNode.start();
   await scenario.until(
@@ -201,18 +201,18 @@ const rangeLostAndRegained: Script = async (scenario) => {
 const recordWithoutItsBody: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   await putWithout(scenario, 'file', 'only on two', a, c);
-  scenario.separate(a, b);
+  scenario.partition(a, b);
   expect(await scenario.get(a, 'file')).toBe('only on two');
   await scenario.checkBodies(c);
 };
 
 /** The new replica is partitioned, so the leaving node must not clean up its data yet. */
 const prematureCleanup: Script = async (scenario) => {
-  const nodes = await scenario.found(['node:1', 'node:2', 'node:3', 'node:4']);
+  const nodes = await scenario.bootstrap(['node:1', 'node:2', 'node:3', 'node:4']);
   const name = 'file';
   await scenario.put(must(nodes[0], 'a node'), name, 'on three');
-  await scenario.rest();
-  const replicas = scenario.replicasOf(name, must(nodes[0], 'a node'));
+  await scenario.waitUntilQuiescent();
+  const replicas = scenario.findReplicas(name, must(nodes[0], 'a node'));
   const leavingNode = must(
     nodes.find((node) => node.name === replicas[2]),
     'a replica',
@@ -227,7 +227,7 @@ const prematureCleanup: Script = async (scenario) => {
   );
   const isObjectMissing = (): boolean =>
     scenario.program(newReplica).store.head(objectKey(name, KEY_BITS))?.kind !== 'object';
-  for (const node of nodes) if (node !== newReplica) scenario.separate(newReplica, node);
+  for (const node of nodes) if (node !== newReplica) scenario.partition(newReplica, node);
   await scenario.program(leavingNode).service.leave();
   await scenario.until(
     () => other.program()?.layout()?.phase === 'stable' && other.program()?.layout()?.members.length === 3,
@@ -236,7 +236,7 @@ const prematureCleanup: Script = async (scenario) => {
   await scenario.sleep(3000);
   if (leavingNode.isGone() && isObjectMissing())
     scenario.sim.fail(`${leavingNode.name} cleaned up its replica before ${newReplica.name} had the object`);
-  for (const node of nodes) if (node !== newReplica) scenario.unite(newReplica, node);
+  for (const node of nodes) if (node !== newReplica) scenario.heal(newReplica, node);
   await scenario.until(
     () => leavingNode.isGone() && !isObjectMissing(),
     () => 'the leaving node is gone and the new replica has the object',
@@ -266,25 +266,25 @@ const oldSnapshotVotes: Script = async (scenario) => {
  * the key as absent.
  */
 const oneReplicaSurvives: Script = async (scenario) => {
-  const nodes = await scenario.found([...NODE_NAMES, 'node:4', 'node:5']);
+  const nodes = await scenario.bootstrap([...NODE_NAMES, 'node:4', 'node:5']);
   const findNode = (name: string | undefined): SimNode =>
     must(
       nodes.find((node) => node.name === name),
       'a node',
     );
-  const replicas = scenario.replicasOf('file', must(nodes[0], 'a node'));
+  const replicas = scenario.findReplicas('file', must(nodes[0], 'a node'));
   const [holder, ...lost] = replicas.map(findNode);
   const reader = findNode(nodes.find(({ name }) => !replicas.includes(name))?.name);
   await scenario.put(reader, 'file', 'content');
   for (const node of lost) node.lose();
   await scenario.sleep(FAILURE_DETECTION_MS);
   expect(await scenario.program(reader).service.recover(true)).toMatchObject({ kind: 'recovered' });
-  scenario.separate(must(holder, 'the holder'), reader);
+  scenario.partition(must(holder, 'the holder'), reader);
   await scenario.get(reader, 'file').catch((error: unknown) => {
     scenario.sim.note('reader', String(error));
   });
-  scenario.unite(must(holder, 'the holder'), reader);
-  await scenario.rest();
+  scenario.heal(must(holder, 'the holder'), reader);
+  await scenario.waitUntilQuiescent();
   await scenario.get(reader, 'file');
 };
 

@@ -69,7 +69,10 @@ describe('an acceptor', () => {
     const slowWrite = new WriteOperation(put('1'), ALL_RULES);
     const step = acceptors.prepare(slowWrite, ballot(5), [0, 1]);
     acceptors.run(put('2'), ballot(6));
-    expect(acceptors.accept(slowWrite, ballot(5), step, [0, 1])).toEqual({ kind: 'retry', refused: ballot(6) });
+    expect(acceptors.accept(slowWrite, ballot(5), step, [0, 1])).toEqual({
+      kind: 'retry',
+      conflictingBallot: ballot(6),
+    });
   });
 });
 
@@ -100,7 +103,7 @@ describe('a proposer', () => {
     const acceptors = new AcceptorSet();
     acceptors.run(put('1'), ballot(9));
     const lateWrite = new WriteOperation(put('2'), ALL_RULES);
-    expect(acceptors.prepare(lateWrite, ballot(5), [0, 1])).toEqual({ kind: 'retry', refused: ballot(9) });
+    expect(acceptors.prepare(lateWrite, ballot(5), [0, 1])).toEqual({ kind: 'retry', conflictingBallot: ballot(9) });
     const step = acceptors.prepare(lateWrite, ballot(10), [0, 1]);
     expect(acceptors.accept(lateWrite, ballot(10), step, [0, 1])).toMatchObject({
       kind: 'finished',

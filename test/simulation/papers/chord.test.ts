@@ -2,19 +2,25 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import { NO_OVERLOAD } from '../../../src/cluster/ring/cluster-view.ts';
-import { ownerOf } from '../../../src/cluster/ring/owner.ts';
-import { pointers, successorAt } from '../../../src/cluster/ring/pointers.ts';
-import { layoutOf, memberAt, nobody, nodeIdOf, position } from '../../unit/cluster/ring/ring-fixture.ts';
+import { findOwner } from '../../../src/cluster/ring/owner.ts';
+import { computePointers, findSuccessor } from '../../../src/cluster/ring/pointers.ts';
+import {
+  buildStableLayout,
+  buildMember,
+  NO_NODE_IDS,
+  toSortableNodeId,
+  position,
+} from '../../unit/cluster/ring/ring-fixture.ts';
 
 const buildRing = (keyBits: number, keys: readonly number[], replicas = 1): Layout =>
-  layoutOf(
-    keys.map((key) => memberAt(`N${String(key).padStart(2, '0')}`, [key])),
+  buildStableLayout(
+    keys.map((key) => buildMember(`N${String(key).padStart(2, '0')}`, [key])),
     { keyBits, replicas },
   );
 
 function findOwnerName(layout: Layout, key: number, down: readonly string[] = []): string {
-  const id = ownerOf(
-    { self: nodeIdOf('N01'), layout, unreachable: new Set(down.map(nodeIdOf)), overload: NO_OVERLOAD },
+  const id = findOwner(
+    { self: toSortableNodeId('N01'), layout, unreachable: new Set(down.map(toSortableNodeId)), overload: NO_OVERLOAD },
     position(key),
   );
   return layout.members.find((m) => m.nodeId === id)?.name.slice(0, 3) ?? 'none';
@@ -59,27 +65,24 @@ describe('"The Base Chord Protocol": circle with m = 6, ten nodes and five keys'
   });
 
   test('find_successor returns the node itself for its own identifier and wraps past the last node', () => {
-    expect(successorAt(ring, position(38), nobody)?.name).toBe('N38:7000');
-    expect(successorAt(ring, position(54), nobody)?.name).toBe('N56:7000');
-    expect(successorAt(ring, position(57), nobody)?.name).toBe('N01:7000');
+    expect(findSuccessor(ring, position(38), NO_NODE_IDS)?.name).toBe('N38:7000');
+    expect(findSuccessor(ring, position(54), NO_NODE_IDS)?.name).toBe('N56:7000');
+    expect(findSuccessor(ring, position(57), NO_NODE_IDS)?.name).toBe('N01:7000');
   });
 
   test('"Impact of Node Joins on Lookups": successor and predecessor are each other\'s inverse', () => {
     for (const member of ring.members) {
-      const next = pointers(ring, member.nodeId, nobody)?.successor;
-      expect(next && pointers(ring, next.nodeId, nobody)?.predecessor.nodeId).toBe(member.nodeId);
+      const next = computePointers(ring, member.nodeId, NO_NODE_IDS)?.successor;
+      expect(next && computePointers(ring, next.nodeId, NO_NODE_IDS)?.predecessor.nodeId).toBe(member.nodeId);
     }
   });
 
   test('"Failure and Replication": the next in the successor list replaces a successor that does not respond', () => {
-    const down = new Set(['N14', 'N21'].map(nodeIdOf));
-    expect(pointers(ring, nodeIdOf('N08'), nobody)?.successors.map((m) => m.name.slice(0, 3))).toEqual([
-      'N14',
-      'N21',
-      'N32',
-      'N38',
-    ]);
-    expect(pointers(ring, nodeIdOf('N08'), down)?.successor.name).toBe('N32:7000');
+    const down = new Set(['N14', 'N21'].map(toSortableNodeId));
+    expect(
+      computePointers(ring, toSortableNodeId('N08'), NO_NODE_IDS)?.successors.map((m) => m.name.slice(0, 3)),
+    ).toEqual(['N14', 'N21', 'N32', 'N38']);
+    expect(computePointers(ring, toSortableNodeId('N08'), down)?.successor.name).toBe('N32:7000');
     expect(findOwnerName(buildRing(6, nodes, 3), 10, ['N14'])).toBe('N21');
     expect(findOwnerName(buildRing(6, nodes, 3), 10, ['N14', 'N21'])).toBe('N32');
   });

@@ -1,13 +1,13 @@
 /** Runs each checker on a valid state and on one that violates its invariant. */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
-import { ballotText } from '../../../src/common/domain/ballot.ts';
+import { formatBallot } from '../../../src/common/domain/ballot.ts';
 import type { BodyId, ClusterId, NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position } from '../../../src/common/domain/ring-position.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import { checkAcknowledged } from '../harness/checkers/acknowledged.ts';
-import { checkLeftovers } from '../harness/checkers/leftovers.ts';
+import { checkOrphanedFiles } from '../harness/checkers/orphaned-files.ts';
 import { RegisterChecker, type CheckedStore } from '../harness/checkers/registers.ts';
 import { checkReplicaSets } from '../harness/checkers/replica-sets.ts';
 import { LayoutChecker } from '../harness/checkers/layouts.ts';
@@ -122,14 +122,14 @@ describe('RegisterChecker', () => {
 });
 
 describe('acknowledged write checker (I14)', () => {
-  const version = ballotText(ballot(5));
+  const version = formatBallot(ballot(5));
   const createReplica = (
     n: number,
     accepted: Ballot,
     hasBody = true,
   ): Parameters<typeof checkAcknowledged>[3][number] => ({
     nodeId: node(n),
-    store: { head: () => createHead(accepted, accepted), holdsBody: () => hasBody, watermark: () => ZERO_BALLOT },
+    store: { head: () => createHead(accepted, accepted), hasBody: () => hasBody, watermark: () => ZERO_BALLOT },
   });
   const check = (...nodes: Parameters<typeof checkAcknowledged>[3][number][]): string | null =>
     checkAcknowledged('file', version, createLayout(), nodes);
@@ -154,23 +154,23 @@ describe('orphaned file checker (I20)', () => {
 
   test('reports only staged files and unreferenced bodies', () => {
     expect(
-      checkLeftovers('node:1', [`/data/node_1/bodies/bb/bb/${BODY}`, '/data/node_1/log/000001.seg'], store),
+      checkOrphanedFiles('node:1', [`/data/node_1/bodies/bb/bb/${BODY}`, '/data/node_1/log/000001.seg'], store),
     ).toEqual([]);
-    expect(checkLeftovers('node:1', [`/data/node_1/staging/${BODY}`], store)).toEqual([
+    expect(checkOrphanedFiles('node:1', [`/data/node_1/staging/${BODY}`], store)).toEqual([
       expect.stringContaining('still has staged file'),
     ]);
-    expect(checkLeftovers('node:1', [`/data/node_1/bodies/ee/ee/${'e'.repeat(32)}`], store)).toEqual([
+    expect(checkOrphanedFiles('node:1', [`/data/node_1/bodies/ee/ee/${'e'.repeat(32)}`], store)).toEqual([
       expect.stringContaining('unreferenced body'),
     ]);
   });
 });
 
 describe('layout checkers', () => {
-  const [range] = createLayout().arcs;
+  const [range] = createLayout().ranges;
 
   test('detect duplicate, non-member and missing replicas (I3)', () => {
     const withSet = (ids: readonly NodeId[]): Layout =>
-      createLayout({ arcs: range === undefined ? [] : [{ ...range, old: ids, new: ids }] });
+      createLayout({ ranges: range === undefined ? [] : [{ ...range, old: ids, new: ids }] });
     expect(checkReplicaSets(createLayout())).toEqual([]);
     expect(checkReplicaSets(withSet([node(1), node(1), node(2)]))).toEqual([
       expect.stringContaining('duplicate replica'),

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import type { PlannedFault } from '../harness/fault-plan.ts';
 import type { OperationId, RunCase } from '../harness/run-case.ts';
-import { caseText, parseCase } from '../harness/run-case.ts';
-import { Shrinker, violationKind } from '../harness/shrink.ts';
-import { CALM_NETWORK } from '../harness/sim-network.ts';
+import { serializeCase, parseCase } from '../harness/run-case.ts';
+import { Shrinker, normalizeViolation } from '../harness/shrink.ts';
+import { HEALTHY_NETWORK } from '../harness/sim-network.ts';
 
 const crashAt = (atMs: number): PlannedFault => ({ atMs, fault: { kind: 'crash', victim: atMs, downMs: 100 } });
 const OPERATIONS: readonly OperationId[] = Array.from({ length: 40 }, (_, i): OperationId => `${i % 4}/${i}`);
@@ -16,7 +16,7 @@ const START: RunCase = {
     initialNodes: 3,
     membersMin: 3,
     durationMs: 1000,
-    network: { ...CALM_NETWORK, lossProbability: 0.1 },
+    network: { ...HEALTHY_NETWORK, lossProbability: 0.1 },
     faults: Array.from({ length: 12 }, (_, i) => crashAt(i)),
     coreEnd: null,
     disaster: null,
@@ -27,8 +27,8 @@ const START: RunCase = {
 function shrink(violationOf: (runCase: RunCase) => string | null, runsMax = 500): Promise<RunCase | null> {
   return new Shrinker(
     {
-      violationOf: (runCase) => Promise.resolve(violationOf(runCase)),
-      operationsOf: () => OPERATIONS,
+      findViolation: (runCase) => Promise.resolve(violationOf(runCase)),
+      listOperations: () => OPERATIONS,
       onProgress: () => {},
     },
     { runsMax, salts: 2 },
@@ -47,7 +47,7 @@ describe('shrinking', () => {
     );
     expect(minimized?.plan.faults.map(({ atMs }) => atMs)).toEqual([3, 8]);
     expect(minimized?.operations).toEqual(['1/5', '3/39']);
-    expect(minimized?.plan.network).toEqual(CALM_NETWORK);
+    expect(minimized?.plan.network).toEqual(HEALTHY_NETWORK);
     expect(minimized?.plan.mayAdd).toBe(false);
   });
 
@@ -77,14 +77,16 @@ describe('shrinking', () => {
   });
 
   test('compares violations ignoring names and numbers', () => {
-    expect(violationKind('node:3 accepted "file 2" without holding its body c4735d09 (49159 bytes)')).toBe(
-      violationKind('node:12 accepted "x" without holding its body 00735d0f (16 bytes)'),
+    expect(normalizeViolation('node:3 accepted "file 2" without holding its body c4735d09 (49159 bytes)')).toBe(
+      normalizeViolation('node:12 accepted "x" without holding its body 00735d0f (16 bytes)'),
     );
-    expect(violationKind('node:3 exited unexpectedly: EIO')).not.toBe(violationKind('"a" is not linearizable'));
+    expect(normalizeViolation('node:3 exited unexpectedly: EIO')).not.toBe(
+      normalizeViolation('"a" is not linearizable'),
+    );
   });
 
   test('round-trips a case through serialization', () => {
-    expect(parseCase(caseText({ ...START, operations: OPERATIONS, dropped: ['readWriteBack'] }))).toEqual({
+    expect(parseCase(serializeCase({ ...START, operations: OPERATIONS, dropped: ['readWriteBack'] }))).toEqual({
       ...START,
       operations: OPERATIONS,
       dropped: ['readWriteBack'],

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { Lifeline } from '../harness/lifeline.ts';
+import { ProcessGate } from '../harness/process-gate.ts';
 import { ProcessClock } from '../harness/process-clock.ts';
 import type { SimulationResult } from '../harness/simulation.ts';
 import { Simulation } from '../harness/simulation.ts';
@@ -95,12 +95,12 @@ describe('ProcessGate', () => {
   test('timers of a dead process never fire', async () => {
     const fired: string[] = [];
     await run(1, async (sim) => {
-      const gate = new Lifeline(sim.clock);
+      const gate = new ProcessGate(sim.clock);
       const clock = new ProcessClock(sim.clock, gate, { skewMs: 0 });
       clock.after(10, () => fired.push('alive'));
       clock.after(30, () => fired.push('dead'));
       await sim.clock.sleep(20);
-      gate.cut();
+      gate.kill();
       clock.after(1, () => fired.push('set when dead'));
       await sim.clock.sleep(100);
     });
@@ -110,7 +110,7 @@ describe('ProcessGate', () => {
   test('a paused process receives its events in order after resuming', async () => {
     const fired: [string, number][] = [];
     await run(1, async (sim) => {
-      const gate = new Lifeline(sim.clock);
+      const gate = new ProcessGate(sim.clock);
       const clock = new ProcessClock(sim.clock, gate, { skewMs: 0 });
       clock.after(10, () => fired.push(['first', clock.monotonicNow()]));
       clock.after(20, () => fired.push(['second', clock.monotonicNow()]));
@@ -129,11 +129,11 @@ describe('ProcessGate', () => {
   test('a result that arrives after the process dies is never delivered', async () => {
     const events: string[] = [];
     await run(1, async (sim) => {
-      const gate = new Lifeline(sim.clock);
+      const gate = new ProcessGate(sim.clock);
       void gate.guard('disk operation', () => sim.clock.sleep(10)).then(() => events.push('delivered'));
       await sim.clock.sleep(5);
-      expect(gate.leftovers()).toEqual(['1 x disk operation']);
-      gate.cut();
+      expect(gate.openResources()).toEqual(['1 x disk operation']);
+      gate.kill();
       await sim.clock.sleep(100);
     });
     expect(events).toEqual([]);
@@ -141,15 +141,15 @@ describe('ProcessGate', () => {
 
   test('counts a timer as open until it fires or is canceled', async () => {
     await run(1, async (sim) => {
-      const gate = new Lifeline(sim.clock);
+      const gate = new ProcessGate(sim.clock);
       const clock = new ProcessClock(sim.clock, gate, { skewMs: 0 });
       const timer = clock.after(10, () => {});
       clock.after(5, () => {});
-      expect(gate.leftovers()).toEqual(['2 x timer']);
+      expect(gate.openResources()).toEqual(['2 x timer']);
       await sim.clock.sleep(6);
       timer.cancel();
       timer.cancel();
-      expect(gate.leftovers()).toEqual([]);
+      expect(gate.openResources()).toEqual([]);
     });
   });
 });

@@ -1,23 +1,23 @@
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { addRun, NO_TOTALS, missing } from '../harness/swarm-summary.ts';
+import { addRun, NO_TOTALS, findCoverageGaps } from '../harness/swarm-summary.ts';
 import type { WholeNodeRunResult } from '../harness/whole-node-run.ts';
 import { WholeNodeRun } from '../harness/whole-node-run.ts';
-import type { PlantedFault } from './stand-in.ts';
-import { INLINE_BYTES_MAX, StandInWorld } from './stand-in.ts';
+import type { InjectedBug } from './fake-node.ts';
+import { INLINE_BYTES_MAX, FakeCluster } from './fake-node.ts';
 
-function run(seed: number, bug: PlantedFault): Promise<WholeNodeRunResult> {
-  const cluster = new StandInWorld(bug);
+function run(seed: number, bug: InjectedBug): Promise<WholeNodeRunResult> {
+  const cluster = new FakeCluster(bug);
   return new WholeNodeRun(cluster.startProgram, {
     simulation: { seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 1_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
-      takesLostOut: false,
+      removesLostNodes: false,
       initialNodesMin: 3,
       initialNodesMax: 5,
       durationMs: 20_000,
       extraFaultsMax: 8,
-      coreEndShare: bug === 'stuck layout' ? 1 : 0.2,
+      livenessModeShare: bug === 'stuck layout' ? 1 : 0.2,
       disasterShare: 0,
     },
     workload: {
@@ -25,13 +25,13 @@ function run(seed: number, bug: PlantedFault): Promise<WholeNodeRunResult> {
       operationsPerClient: 30,
       durationMsMax: 60_000,
       thinkMsMax: 1400,
-      triesMax: 6,
+      attemptsMax: 6,
       bodies: { ...BODY_LIMITS, inlineBytesMax: INLINE_BYTES_MAX, chunkBytes: 8192, lagBytesMax: 16_384 },
     },
     namesMin: 4,
     namesMax: 8,
     bootMsMax: 30_000,
-    restMsMax: 60_000,
+    quiesceMsMax: 60_000,
     convergeMsMax: 30_000,
     runCase: null,
     versions: null,
@@ -39,7 +39,7 @@ function run(seed: number, bug: PlantedFault): Promise<WholeNodeRunResult> {
   }).run();
 }
 
-async function findFirstViolation(bug: PlantedFault, seedsMax: number): Promise<string> {
+async function findFirstViolation(bug: InjectedBug, seedsMax: number): Promise<string> {
   for (let seed = 1; seed <= seedsMax; seed++) {
     const { violations } = await run(seed, bug);
     if (violations[0] !== undefined) return violations[0];
@@ -57,7 +57,7 @@ describe('WholeNodeRun with fake nodes', () => {
     }
     // Fake nodes have no frames, data files, range movements or automatic removal.
     expect(
-      missing(totals).filter(
+      findCoverageGaps(totals).filter(
         (name) => !['repeat', 'body-rot', 'log-rot', 'log-crash', 'log-kill', 'wipe-moving', 'loss'].includes(name),
       ),
     ).toEqual([]);

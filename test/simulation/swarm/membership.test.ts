@@ -2,8 +2,8 @@
  * Randomized membership simulation. There must be one cluster and one layout per epoch, and every change must complete.
  */
 import { expect, test } from '@jest/globals';
-import { runFoundingStorm } from '../harness/membership/founding-storm.ts';
-import { runMembershipStorm } from '../harness/membership/membership-storm.ts';
+import { runBootstrapStress } from '../harness/membership/bootstrap-stress.ts';
+import { runMembershipStress } from '../harness/membership/membership-stress.ts';
 
 const SEEDS = 300;
 const BOOTSTRAP_SEEDS = 1000;
@@ -11,7 +11,7 @@ const BOOTSTRAP_SEEDS = 1000;
 test(`${SEEDS} randomized runs converge to one ring with correct pointers and no pending join or leave`, () => {
   const totals: Record<string, number> = {};
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const { problems, counts } = runMembershipStorm(seed);
+    const { problems, counts } = runMembershipStress(seed);
     if (problems.length > 0) throw new Error(`seed ${seed}: ${problems.join('; ')}`);
     for (const [name, count] of Object.entries(counts)) totals[name] = (totals[name] ?? 0) + count;
   }
@@ -22,9 +22,9 @@ test(`${SEEDS} randomized runs converge to one ring with correct pointers and no
 test('three initial nodes bootstrap at most one cluster despite partitions, crashes and up to two wiped disks', () => {
   const totals = { bootstraps: 0, wipes: 0 };
   for (let seed = 1; seed <= BOOTSTRAP_SEEDS; seed++) {
-    const { rings, wipes } = runFoundingStorm(seed);
-    if (rings > 1) throw new Error(`seed ${seed}: ${rings} clusters`);
-    totals.bootstraps += rings;
+    const { clusters, wipes } = runBootstrapStress(seed);
+    if (clusters > 1) throw new Error(`seed ${seed}: ${clusters} clusters`);
+    totals.bootstraps += clusters;
     totals.wipes += wipes;
   }
   expect(totals.bootstraps).toBeGreaterThan(BOOTSTRAP_SEEDS / 4);

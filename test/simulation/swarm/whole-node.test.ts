@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import type { SwarmTotals } from '../harness/swarm-summary.ts';
-import { missing, totalsText } from '../harness/swarm-summary.ts';
+import { findCoverageGaps, formatTotals } from '../harness/swarm-summary.ts';
 
 const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
 const SEEDS = 500;
@@ -57,11 +57,11 @@ describe('the full-node simulation', () => {
       expect(lines.filter((line) => line.includes('FAILED'))).toEqual([]);
       expect(exitCode).toBe(0);
       const { totals } = JSON.parse(lines.at(-1) ?? '{}') as { totals: SwarmTotals };
-      process.stderr.write(`${totalsText(totals)}\n${Math.round((Date.now() - startedMs) / 1000)} s\n`);
+      process.stderr.write(`${formatTotals(totals)}\n${Math.round((Date.now() - startedMs) / 1000)} s\n`);
       expect(totals.seeds).toBe(SEEDS);
       expect(totals.counts['runs with a crash']).toBe(SEEDS);
       expect(totals.counts['runs with a layout change']).toBe(SEEDS);
-      expect(missing(totals)).toEqual([]);
+      expect(findCoverageGaps(totals)).toEqual([]);
     },
     SWARM_TIMEOUT_MS,
   );

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import { parseBearerTokens, tokenKey } from '../../../src/api/http/bearer-tokens.ts';
+import { parseBearerTokens, findTokenKey } from '../../../src/api/http/bearer-tokens.ts';
 
 const TOKEN = 'k3vQz8LmXw2RtB7n';
 
@@ -26,9 +26,12 @@ describe('parseBearerTokens', () => {
 
   test('maps tokens to S3 access keys, and gives only "first" the admin role', () => {
     const tokens = parseBearerTokens(`first:${TOKEN}1\nanna:${TOKEN}2`);
-    expect(tokenKey('first', tokens)).toMatchObject({ secret: `${TOKEN}1`, user: { name: 'first', roles: ['own'] } });
-    expect(tokenKey('anna', tokens)).toMatchObject({ secret: `${TOKEN}2`, user: { name: 'anna', roles: ['see'] } });
-    expect(tokenKey('bert', tokens)).toBeNull();
+    expect(findTokenKey('first', tokens)).toMatchObject({
+      secret: `${TOKEN}1`,
+      user: { name: 'first', roles: ['own'] },
+    });
+    expect(findTokenKey('anna', tokens)).toMatchObject({ secret: `${TOKEN}2`, user: { name: 'anna', roles: ['see'] } });
+    expect(findTokenKey('bert', tokens)).toBeNull();
   });
 
   test('allows several tokens for one name', () => {

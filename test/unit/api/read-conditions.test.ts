@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { HLC_STEPS_PER_MS, type Ballot } from '../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
-import { lastModified, readVerdict } from '../../../src/api/v1/objects/read-conditions.ts';
+import { formatLastModified, evaluatePreconditions } from '../../../src/api/v1/objects/read-conditions.ts';
 
 const DAY_MS = 86_400_000;
 const NOW = Date.UTC(2026, 0, 2, 12) + 300;
@@ -11,11 +11,11 @@ const versionAt = (ms: number, step = 0): Ballot => ({
   nodeId: '0'.repeat(32) as NodeId,
 });
 const checkIfModifiedSince = (date: string, version: Ballot, nowMs: number): string =>
-  readVerdict({ 'if-modified-since': date }, version, nowMs).kind;
+  evaluatePreconditions({ 'if-modified-since': date }, version, nowMs).kind;
 
 describe('Last-Modified', () => {
   test('is the version timestamp once no other write can share its second', () => {
-    expect(lastModified(versionAt(NOW - DAY_MS), NOW)).toBe('Thu, 01 Jan 2026 12:00:00 GMT');
+    expect(formatLastModified(versionAt(NOW - DAY_MS), NOW)).toBe('Thu, 01 Jan 2026 12:00:00 GMT');
   });
 
   test.each([
@@ -24,7 +24,7 @@ describe('Last-Modified', () => {
     ['written a few seconds ago', -5_000],
   ])('of a version %s is not in the future and never validates a later version', (_name, offsetMs) => {
     const cachedVersion = versionAt(NOW + offsetMs);
-    const date = lastModified(cachedVersion, NOW);
+    const date = formatLastModified(cachedVersion, NOW);
     expect(Date.parse(date)).toBeLessThanOrEqual(NOW);
     for (const laterMs of [0, 2_000, DAY_MS, 2 * DAY_MS])
       expect(checkIfModifiedSince(date, versionAt(NOW + offsetMs, 1), NOW + laterMs)).toBe('proceed');
@@ -33,13 +33,13 @@ describe('Last-Modified', () => {
   test('validates an unchanged version after the settling period', () => {
     const version = versionAt(NOW);
     const later = NOW + 61_000;
-    expect(checkIfModifiedSince(lastModified(version, later), version, later)).toBe('not-modified');
+    expect(checkIfModifiedSince(formatLastModified(version, later), version, later)).toBe('not-modified');
   });
 });
 
 test('a future date does not validate a version with a future timestamp', () => {
   const [date, version] = [new Date(NOW + DAY_MS).toUTCString(), versionAt(NOW + DAY_MS)];
   expect(checkIfModifiedSince(date, version, NOW)).toBe('proceed');
-  expect(readVerdict({ 'if-unmodified-since': date }, version, NOW).kind).toBe('failed');
+  expect(evaluatePreconditions({ 'if-unmodified-since': date }, version, NOW).kind).toBe('failed');
   expect(checkIfModifiedSince(date, versionAt(NOW - DAY_MS), NOW)).toBe('not-modified');
 });

@@ -1,12 +1,12 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { expect, test } from '@jest/globals';
 import { IP_RANGES } from '../../../src/app/config/value-types.ts';
-import { applyForwardedHeaders, remoteClient, type RemoteClient } from '../../../src/api/http/remote-client.ts';
+import { applyForwardedHeaders, getRemoteClient, type RemoteClient } from '../../../src/api/http/remote-client.ts';
 
 function resolve(remoteAddress: string, headers: IncomingHttpHeaders, socket: object = {}): RemoteClient {
   const req = { headers, socket: { remoteAddress, ...socket } } as IncomingMessage;
   applyForwardedHeaders(req, ['10.0.0.0/8', 'fd00::/8']);
-  return remoteClient(req);
+  return getRemoteClient(req);
 }
 
 test('forwarding headers from an untrusted peer are ignored', () => {

@@ -9,13 +9,13 @@ const extractToken = (path: string): string => /^\/#\/sign-in\/([0-9a-f]{64})$/.
 test('sign-in links are single-use, expire after 10 minutes, and are limited to 10', () => {
   const clock = new ManualClock();
   const links = new SignInLinks({ clock, random: new SimRandom('links') });
-  const firstToken = extractToken(links.make('root'));
-  expect([links.take('guess'), links.take(firstToken), links.take(firstToken)]).toEqual([null, 'root', null]);
+  const firstToken = extractToken(links.create('root'));
+  expect([links.redeem('guess'), links.redeem(firstToken), links.redeem(firstToken)]).toEqual([null, 'root', null]);
 
-  const expiredToken = extractToken(links.make('root'));
+  const expiredToken = extractToken(links.create('root'));
   clock.nowMs += 10 * MINUTE_MS + 1;
-  expect(links.take(expiredToken)).toBeNull();
+  expect(links.redeem(expiredToken)).toBeNull();
 
-  const tokens = Array.from({ length: 11 }, (_, i) => extractToken(links.make(`${i}`)));
-  expect(tokens.map((token) => links.take(token))).toEqual([null, '1', '2', '3', '4', '5', '6', '7', '8', '9', '10']);
+  const tokens = Array.from({ length: 11 }, (_, i) => extractToken(links.create(`${i}`)));
+  expect(tokens.map((token) => links.redeem(token))).toEqual([null, '1', '2', '3', '4', '5', '6', '7', '8', '9', '10']);
 });

@@ -1,7 +1,7 @@
 import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { describe, expect, test } from '@jest/globals';
-import { formSignature, signatureOf, type SignedRequest } from '../../../src/api/http/signature.ts';
+import { parseFormSignature, parseSignature, type SignedRequest } from '../../../src/api/http/signature.ts';
 import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 
 const ID = 'AKIAIOSFODNN7EXAMPLE';
@@ -19,7 +19,7 @@ const request = (
 };
 const verifyRequest = (signed: SignedRequest, nowMs: number): string => {
   try {
-    return signatureOf(signed, nowMs)?.verify(SECRET) === null ? 'no match' : 'match';
+    return parseSignature(signed, nowMs)?.verify(SECRET) === null ? 'no match' : 'match';
   } catch (error) {
     return (error as { readonly code: string }).code;
   }
@@ -67,7 +67,7 @@ describe('Signature Version 4', () => {
   ];
 
   test.each(examples)('verifies the AWS %s example only with the correct secret', (_name, example) => {
-    const parsed = signatureOf(example, NOW);
+    const parsed = parseSignature(example, NOW);
     expect(parsed).toMatchObject({ keyId: ID, isPresigned: false });
     expect(parsed?.verify(SECRET)).toEqual({ kind: 'hashed', sha256: example.headers['x-amz-content-sha256'] });
     expect(parsed?.verify(`${SECRET}x`)).toBeNull();
@@ -145,7 +145,7 @@ describe('Signature Version 4 presigned URL', () => {
   const SECONDS = 1000;
 
   test('verifies the AWS example from 15 minutes before its date until it expires', () => {
-    const parsed = signatureOf(request(URL, HOST), NOW);
+    const parsed = parseSignature(request(URL, HOST), NOW);
     expect(parsed).toMatchObject({ keyId: ID, isPresigned: true });
     expect(parsed?.verify(SECRET)).toEqual({ kind: 'unsigned' });
     expect(parsed?.verify('other')).toBeNull();
@@ -187,7 +187,7 @@ describe('Signature Version 2', () => {
   ])('verifies the AWS %s example and rejects modifications', (_name, example) => {
     const now = at(example.headers.date ?? '');
     expect(verifyRequest(example, now)).toBe('match');
-    expect(signatureOf(example, now)?.verify('other')).toBeNull();
+    expect(parseSignature(example, now)?.verify('other')).toBeNull();
     expect(verifyRequest({ ...example, method: 'DELETE' }, now)).toBe('no match');
     expect(verifyRequest({ ...example, hostBucket: 'other' }, now)).toBe('no match');
     expect(verifyRequest({ ...example, headers: { ...example.headers, 'x-amz-acl': 'public-read' } }, now)).toBe(
@@ -226,8 +226,8 @@ test('version 2 signs every parameter that selects an operation or its target', 
 });
 
 test('an unsigned request parses to null', () => {
-  expect(signatureOf(request('/a?prefix=b', { authorization: 'Bearer x' }), 0)).toBeNull();
-  expect(signatureOf(request('/a', {}), 0)).toBeNull();
+  expect(parseSignature(request('/a?prefix=b', { authorization: 'Bearer x' }), 0)).toBeNull();
+  expect(parseSignature(request('/a', {}), 0)).toBeNull();
 });
 
 describe('POST Object form', () => {
@@ -246,11 +246,11 @@ describe('POST Object form', () => {
     const signature = createHmac('sha1', SECRET).update(POLICY).digest('base64');
     const version2 = { policy: POLICY, awsaccesskeyid: ID, signature };
     for (const fields of [version4, version2]) {
-      expect(formSignature(createFieldLookup(fields))?.keyId).toBe(ID);
-      expect(formSignature(createFieldLookup(fields))?.verify(SECRET)).toEqual({ kind: 'unsigned' });
-      expect(formSignature(createFieldLookup(fields))?.verify('other')).toBeNull();
-      expect(formSignature(createFieldLookup({ ...fields, policy: `${POLICY}x` }))?.verify(SECRET)).toBeNull();
+      expect(parseFormSignature(createFieldLookup(fields))?.keyId).toBe(ID);
+      expect(parseFormSignature(createFieldLookup(fields))?.verify(SECRET)).toEqual({ kind: 'unsigned' });
+      expect(parseFormSignature(createFieldLookup(fields))?.verify('other')).toBeNull();
+      expect(parseFormSignature(createFieldLookup({ ...fields, policy: `${POLICY}x` }))?.verify(SECRET)).toBeNull();
     }
-    expect(formSignature(createFieldLookup({ policy: POLICY }))).toBeNull();
+    expect(parseFormSignature(createFieldLookup({ policy: POLICY }))).toBeNull();
   });
 });

@@ -1,14 +1,14 @@
 /** Tests the Kubernetes nemesis against a fake Helm release that records the injected faults. */
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
-import { ClusterNemesis, type ShakenRelease } from '../../e2e/chaos/cluster-nemesis.ts';
+import { ClusterNemesis, type NemesisTarget } from '../../e2e/chaos/cluster-nemesis.ts';
 
 /** Simulating hours of short delays fires hundreds of thousands of fake timers. */
 jest.setTimeout(120_000);
 
 const FAULT_MS = 3_000;
 
-class FakeRelease implements ShakenRelease {
+class FakeRelease implements NemesisTarget {
   replicas = 3;
   readonly actions: string[] = [];
   /** Number of faults currently in effect. */
@@ -19,14 +19,14 @@ class FakeRelease implements ShakenRelease {
   get ordinals(): readonly number[] {
     return Array.from({ length: this.replicas }, (_, i) => i);
   }
-  get pods(): ShakenRelease['pods'] {
+  get pods(): NemesisTarget['pods'] {
     return this.ordinals.map((i) => ({
       name: this.podName(i),
       uid: '',
       ip: '',
       node: '',
       isReady: true,
-      isEnding: false,
+      isTerminating: false,
       restarts: 0,
     }));
   }
@@ -61,7 +61,7 @@ class FakeRelease implements ShakenRelease {
     this.actions.push('upgrade');
     return Promise.resolve();
   }
-  drainNodeOf(): Promise<string> {
+  drainHost(): Promise<string> {
     this.actions.push('drain');
     return Promise.reject(new Error('blocked by the PodDisruptionBudget'));
   }
@@ -76,16 +76,16 @@ class FakeRelease implements ShakenRelease {
     this.#partitions = 0;
     return Promise.resolve();
   }
-  cutNodeOf(): Promise<string> {
+  disconnectHost(): Promise<string> {
     return Promise.resolve('');
   }
-  killNodeOf(): Promise<string> {
+  powerOffHost(): Promise<string> {
     return Promise.resolve('');
   }
-  healNodes(): Promise<void> {
+  restoreHosts(): Promise<void> {
     return Promise.resolve();
   }
-  untilWhole(): Promise<number> {
+  waitUntilHealthy(): Promise<number> {
     return this.isFullyReplicated ? Promise.resolve(0) : Promise.reject(new Error('an object is under-replicated'));
   }
 

@@ -1,6 +1,6 @@
 /** Concurrent test processes allocate loopback ports some time before they bind them, so ports must be reserved. */
 import { afterEach, expect, jest, test } from '@jest/globals';
-import { freePorts } from '../../support/real-ring.ts';
+import { reservePorts } from '../../support/real-ring.ts';
 
 afterEach(() => {
   jest.restoreAllMocks();
@@ -8,8 +8,8 @@ afterEach(() => {
 
 test('does not reallocate a port that is reserved but not yet bound', async () => {
   const randomSpy = jest.spyOn(Math, 'random').mockReturnValueOnce(0.5);
-  const [first] = await freePorts(1);
+  const [first] = await reservePorts(1);
   randomSpy.mockReturnValueOnce(0.5);
-  const [second] = await freePorts(1);
+  const [second] = await reservePorts(1);
   expect(second).not.toBe(first);
 });

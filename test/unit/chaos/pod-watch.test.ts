@@ -84,5 +84,5 @@ test('rereads the log after a stream error without duplicating lines', async () 
   );
   await watch.end();
   expect(readLogs()).toBe('first line\nunhandled rejection\nsecond line\n');
-  expect(watch.neverLogged).toEqual(['dht-0 logged: unhandled rejection']);
+  expect(watch.fatalLogLines).toEqual(['dht-0 logged: unhandled rejection']);
 });

@@ -1,6 +1,6 @@
 /** Tests the availability statistics computed from probe samples. */
 import { describe, expect, test } from '@jest/globals';
-import { availabilityOf, quantile } from '../../e2e/chaos/probe.ts';
+import { computeAvailability, quantile } from '../../e2e/chaos/probe.ts';
 
 const sample = (
   sentAt: number,
@@ -10,7 +10,7 @@ const sample = (
 
 describe('availability', () => {
   test('reports no gap if all requests succeed, regardless of their spacing', () => {
-    expect(availabilityOf([sample(0), sample(5_000), sample(5_010)])).toMatchObject({
+    expect(computeAvailability([sample(0), sample(5_000), sample(5_010)])).toMatchObject({
       requests: 3,
       failed: 0,
       longestGapMs: 0,
@@ -19,7 +19,7 @@ describe('availability', () => {
 
   test('measures a gap from the last success before a failure to the first success after it', () => {
     expect(
-      availabilityOf([
+      computeAvailability([
         sample(0),
         sample(100),
         sample(120, '503'),
@@ -39,11 +39,11 @@ describe('availability', () => {
   });
 
   test('orders samples by send time, not by response time', () => {
-    expect(availabilityOf([sample(300), sample(100, '503'), sample(0, null, 5_000)]).longestGapMs).toBe(300);
+    expect(computeAvailability([sample(300), sample(100, '503'), sample(0, null, 5_000)]).longestGapMs).toBe(300);
   });
 
   test('counts leading and trailing failures but reports no gap for them', () => {
-    expect(availabilityOf([sample(0, '503'), sample(10), sample(20, '503')])).toMatchObject({
+    expect(computeAvailability([sample(0, '503'), sample(10), sample(20, '503')])).toMatchObject({
       failed: 2,
       longestGapMs: 0,
     });
@@ -51,7 +51,7 @@ describe('availability', () => {
 
   test('computes latency from successful requests only', () => {
     expect(
-      availabilityOf([sample(0, null, 3), sample(1, '503', 5_000), sample(2, null, 5), sample(3, null, 4)]),
+      computeAvailability([sample(0, null, 3), sample(1, '503', 5_000), sample(2, null, 5), sample(3, null, 4)]),
     ).toMatchObject({ median: 4, p99: 5 });
     expect(quantile([], 0.5)).toBe(0);
   });

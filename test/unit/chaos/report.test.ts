@@ -6,10 +6,10 @@ const createResult = (...violations: readonly string[]): ScenarioResult => ({
   keptAt: null,
   verdict: {
     scenario: 'kill-pod',
-    about: '',
+    description: '',
     seed: 1,
     seconds: 1,
-    wrong: violations,
+    violations,
     timeline: [],
     summary: [],
     historyFile: '',

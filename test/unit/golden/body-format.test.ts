@@ -8,8 +8,8 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened } from '../storage/store-fixture.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from '../storage/store-fixture.ts';
 import { asVersion2 } from './directory-version.ts';
 import { testSimDisk } from '../storage/test-disk.ts';
 
@@ -29,7 +29,7 @@ const sha256 = createHash('sha256').update(BODY).digest('hex');
 const base = liveRecord(ballot(10), bodyId(0xabcd), BODY.length);
 const record: LiveRecord = { ...base, body: { ...base.body, where: 'file', sha256 } };
 
-async function stage(store: ObjectStore, end: number): Promise<void> {
+async function stage(store: LocalStore, end: number): Promise<void> {
   const writer = await store.openBody(keyAt(1), bodyId(end === BODY.length ? 0xabcd : 0xef), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = 0; offset < end; offset += CHUNK)
@@ -48,8 +48,8 @@ describe('body file format version 1', () => {
         await disk.open(file, 'create')
       ).write(0, [Buffer.from(hex, 'hex'), name.startsWith('log/') ? Buffer.alloc(64) : Buffer.alloc(0)]);
     }
-    const store = await opened(disk, OPTIONS);
-    expect(store.holdsBody(keyAt(1), bodyId(0xabcd))).toBe(true);
+    const store = await mustOpenStore(disk, OPTIONS);
+    expect(store.hasBody(keyAt(1), bodyId(0xabcd))).toBe(true);
     expect(await store.readBody(keyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
     const head = store.head(keyAt(1));
     expect(head === null ? null : await store.load(keyAt(1), head)).toEqual({ name: 'käse.bin', record });
@@ -59,7 +59,7 @@ describe('body file format version 1', () => {
 
   test('writes bytes identical to the golden files', async () => {
     const disk = testSimDisk('golden');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     await stage(store, BODY.length);
     await store.accept(keyAt(1), 'käse.bin', ballot(10), record);
     await stage(store, CHUNK);

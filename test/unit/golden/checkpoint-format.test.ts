@@ -12,19 +12,19 @@ import type { Position } from '../../../src/common/domain/ring-position.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { NamePacker } from '../../../src/storage/index/name-block.ts';
+import { NameBlockBuilder } from '../../../src/storage/index/name-block.ts';
 import { readLogRecord, recordType, writeLogRecord, type LogRecord } from '../../../src/storage/log/log-record.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
-import { dumpOf } from '../storage/store-dump.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { dumpStore } from '../storage/store-dump.ts';
 import {
-  arc,
+  tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
   keyAt,
   liveRecord,
   node,
-  opened,
+  mustOpenStore,
   openStore,
   tombstone,
 } from '../storage/store-fixture.ts';
@@ -43,10 +43,10 @@ const loadGolden = (version: number): Golden =>
   JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as Golden;
 const VERSION = 2;
 /** The checkpoint interval is large enough that only shutdown writes one. */
-const OPTIONS: Partial<ObjectStoreOptions> = {
+const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  upkeep: { checkpointBytes: 16_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 16_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
 const layout: Layout = {
@@ -70,21 +70,21 @@ const layout: Layout = {
   voters: [node(1)],
   recoveries: [],
   phase: 'stable',
-  arcs: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), 2]]) }],
+  ranges: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), 2]]) }],
 };
 
-async function writeEverything(store: ObjectStore): Promise<void> {
-  await store.savePromisedFounder(node(1));
+async function writeEverything(store: LocalStore): Promise<void> {
+  await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(layout, []);
   await store.saveSlot({ promised: ballot(3), accepted: null });
-  await store.saveCaught(3, new Set([100 as Position]));
-  store.remember(node(2), 4, 12_345);
+  await store.saveCaughtUpRanges(3, new Set([100 as Position]));
+  store.recordPeerPosition(node(2), 4, 12_345);
   await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
   await store.accept(keyAt(1), 'käse.txt', ballot(10), liveRecord(ballot(10), bodyId(1), 3));
   await store.accept(keyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
   await store.promise(keyAt(2 ** 40, 1), 'promised', ballot(12), null);
   await store.stage(keyAt(3), bodyId(3), Buffer.from('staged'));
-  await store.raiseWatermark(arc(2 ** 33, 2 ** 40), ballot(9));
+  await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
 }
 
 const MOVES: readonly LogRecord[] = [
@@ -125,9 +125,9 @@ const findCheckpoint = (disk: SimDisk): string =>
 
 async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
   const disk = testSimDisk('golden checkpoint');
-  const store = await opened(disk.boot(), OPTIONS);
+  const store = await mustOpenStore(disk.boot(), OPTIONS);
   await writeEverything(store);
-  const dump = await dumpOf(store, [{ key: keyAt(3), bodyId: bodyId(3) }]);
+  const dump = await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }]);
   await store.close();
   return { disk, dump };
 }
@@ -135,9 +135,9 @@ async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> 
 describe('checkpoint format', () => {
   test.each([1, 2])('loads a version %i checkpoint with no log left to replay', async (version) => {
     const { dump } = await createPopulatedDisk();
-    const store = await opened((await createGoldenDisk(version)).boot(), OPTIONS);
-    expect(await dumpOf(store, [{ key: keyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
-    expect(store.upkeep().sinceCheckpointBytes).toBe(0);
+    const store = await mustOpenStore((await createGoldenDisk(version)).boot(), OPTIONS);
+    expect(await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
+    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
   });
 
   test('writes bytes identical to the golden files', async () => {
@@ -155,7 +155,7 @@ describe('checkpoint format', () => {
   });
 
   test('encodes prefix-compressed names as in the golden file', () => {
-    const builder = new NamePacker(1000);
+    const builder = new NameBlockBuilder(1000);
     for (const name of ['a', 'a/1', 'a/2', 'a/2'.padEnd(200, 'x'), 'a/2'.padEnd(201, 'x'), 'b'])
       builder.add(Buffer.from(name), name === 'a/2' ? Buffer.alloc(20, 7) : null);
     expect(builder.take().toString('hex')).toBe(loadGolden(VERSION).names);

@@ -5,23 +5,23 @@
 import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { ceilingOf, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import { toCeilingBallot, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import { readLogRecord, recordType, writeLogRecord } from '../../../src/storage/log/log-record.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
 import {
-  arc,
+  tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
   keyAt,
   liveRecord,
   node,
-  opened,
+  mustOpenStore,
   tombstone,
 } from '../storage/store-fixture.ts';
 import { asVersion2 } from './directory-version.ts';
@@ -61,7 +61,7 @@ const makeLayout = (epoch: number): Layout => ({
   ],
   voters: [node(1)],
   phase: 'moving',
-  arcs: [
+  ranges: [
     { end: 100 as Position, old: [node(1)], new: [node(1), node(2)], since: new Map([[node(2), epoch]]) },
     { end: 200 as Position, old: [node(1)], new: [node(2), node(1)], since: new Map() },
   ],
@@ -69,12 +69,12 @@ const makeLayout = (epoch: number): Layout => ({
 });
 
 /** Writes each type of log record, including inline and empty bodies. */
-async function writeEverything(store: ObjectStore): Promise<void> {
-  await store.savePromisedFounder(node(1));
-  await store.adoptLayout(makeLayout(1), [arc(100, 200)]);
+async function writeEverything(store: LocalStore): Promise<void> {
+  await store.savePromisedBootstrapNode(node(1));
+  await store.adoptLayout(makeLayout(1), [tokenRange(100, 200)]);
   await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
-  await store.saveCaught(1, new Set([100 as Position, 200 as Position]));
-  store.remember(node(2), 4, 12_345);
+  await store.saveCaughtUpRanges(1, new Set([100 as Position, 200 as Position]));
+  store.recordPeerPosition(node(2), 4, 12_345);
   await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
   await store.accept(keyAt(1), 'käse.txt', ballot(10), liveRecord(ballot(10), bodyId(1), 3));
   await Promise.all([
@@ -82,12 +82,12 @@ async function writeEverything(store: ObjectStore): Promise<void> {
     store.accept(keyAt(2), 'gone', ballot(11), tombstone(ballot(11))),
   ]);
   await store.stage(keyAt(3), bodyId(3), Buffer.alloc(0));
-  await store.raiseWatermark(arc(0, 2 ** 32), ballot(9));
+  await store.raiseWatermark(tokenRange(0, 2 ** 32), ballot(9));
   await store.promise(keyAt(4), 'left', ballot(12), null);
   await store.release([{ key: keyAt(4), accepted: ZERO_BALLOT }]);
   await store.abandonLayout(node(7) as string as ClusterId);
   await store.accept(keyAt(5), 'erased', ballot(13), tombstone(ballot(13)));
-  await store.erase([{ key: keyAt(5), ballot: ballot(13) }]);
+  await store.purgeTombstones([{ key: keyAt(5), ballot: ballot(13) }]);
 }
 
 describe('storage format version 1', () => {
@@ -99,13 +99,13 @@ describe('storage format version 1', () => {
       await file.write(0, [Buffer.from(hex, 'hex')]);
       await file.close();
     }
-    const store = await opened(disk, { recordCacheBytes: 0, bodyCacheBytes: 0 });
+    const store = await mustOpenStore(disk, { recordCacheBytes: 0, bodyCacheBytes: 0 });
     expect(store.incarnation).toBe(2);
-    expect(store.promisedFounder()).toBe(node(1));
+    expect(store.promisedBootstrapNode()).toBe(node(1));
     expect(store.layout()).toEqual(makeLayout(1));
     expect(store.slot()).toEqual({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
-    expect(store.caught()).toEqual(new Set([100, 200]));
-    expect(store.remembered(node(2))).toEqual({ boot: 4, position: 12_345 });
+    expect(store.caughtUpRanges()).toEqual(new Set([100, 200]));
+    expect(store.getPeerPosition(node(2))).toEqual({ boot: 4, position: 12_345 });
     expect(store.watermark(keyAt(2 ** 32))).toEqual(ballot(9));
     expect(store.watermark(keyAt(5))).toEqual(ballot(13));
     expect(store.head(keyAt(5))).toBe(null);
@@ -118,12 +118,12 @@ describe('storage format version 1', () => {
       expect(head === null ? null : await store.load(key, head)).toEqual({ name, record });
     }
     expect(await store.readBody(keyAt(1), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.from('one'), size: 3 });
-    expect(store.holdsBody(keyAt(3), bodyId(3))).toBe(true);
+    expect(store.hasBody(keyAt(3), bodyId(3))).toBe(true);
   });
 
   test('writes bytes identical to the golden files', async () => {
     const disk = testSimDisk('golden');
-    const store = await opened(disk.boot());
+    const store = await mustOpenStore(disk.boot());
     await writeEverything(store);
     await store.close();
     const written = Object.fromEntries(
@@ -140,7 +140,7 @@ describe('storage format version 1', () => {
 });
 
 test('version 2 adds the promise ceiling record', () => {
-  const record = { kind: 'ceiling', ballot: ceilingOf({ epoch: 3, hlc: 5 }) } as const;
+  const record = { kind: 'ceiling', ballot: toCeilingBallot({ epoch: 3, hlc: 5 }) } as const;
   const writer = new BinaryWriter(64);
   writeLogRecord(writer, record);
   const bytes = writer.finish();

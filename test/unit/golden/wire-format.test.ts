@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder, type Frame } from '../../../src/rpc/protocol/frame.ts';
-import { decodeHello, encodeHello, encodeRefusal } from '../../../src/rpc/protocol/hello.ts';
+import { decodeHello, encodeHello, encodeRejection } from '../../../src/rpc/protocol/hello.ts';
 import type { PeerMessage } from '../../../src/rpc/protocol/message.ts';
 import { fc } from '../../support/property-testing.ts';
 import { messageByKind } from '../rpc/protocol/arbitrary-messages.ts';
@@ -62,7 +62,7 @@ describe('wire format', () => {
     }
     for (const hex of golden['refusal'] ?? []) {
       const outcome = decodeHello(parseFrame(hex));
-      expect(outcome.kind === 'rejection' && encodeRefusal(outcome.rejection).toString('hex')).toBe(hex);
+      expect(outcome.kind === 'rejection' && encodeRejection(outcome.rejection).toString('hex')).toBe(hex);
     }
   });
 

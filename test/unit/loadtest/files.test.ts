@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { CORRECTNESS } from '../../../loadtest/lib/limits.ts';
+import { CORRECTNESS } from '../../../loadtest/lib/thresholds.ts';
 import { SCENARIOS, scenarioProfile, type Profile } from '../../../loadtest/lib/profile.ts';
 
 const LOADTEST = path.resolve(import.meta.dirname, '../../../loadtest');

@@ -1,14 +1,14 @@
 import { describe, expect, test } from '@jest/globals';
 import {
-  comparison,
-  knee,
+  compareP99,
+  findKnee,
   makeReport,
   rampSteps,
   type Environment,
-  type Measured,
-  type MeasuredMetric,
+  type K6Summary,
+  type K6Metric,
 } from '../../../loadtest/lib/report.ts';
-import { reportText } from '../../../loadtest/lib/report-text.ts';
+import { formatReport } from '../../../loadtest/lib/report-text.ts';
 
 const environment: Environment = {
   target: 'here',
@@ -19,19 +19,19 @@ const environment: Environment = {
   chartVersion: null,
   machine: null,
 };
-const trend = (p99: number, thresholds: MeasuredMetric['thresholds'] = {}): MeasuredMetric => ({
+const trend = (p99: number, thresholds: K6Metric['thresholds'] = {}): K6Metric => ({
   type: 'trend',
   contains: 'time',
   values: { avg: 1, med: 1, 'p(95)': 1, 'p(99)': p99, max: p99, count: 10 },
   thresholds,
 });
-const counter = (count: number, thresholds: MeasuredMetric['thresholds'] = {}): MeasuredMetric => ({
+const counter = (count: number, thresholds: K6Metric['thresholds'] = {}): K6Metric => ({
   type: 'counter',
   contains: 'default',
   values: { count, rate: 1 },
   thresholds,
 });
-const createSummary = (metrics: Measured['metrics']): Measured => ({ metrics, state: { testRunDurationMs: 4000 } });
+const createSummary = (metrics: K6Summary['metrics']): K6Summary => ({ metrics, state: { testRunDurationMs: 4000 } });
 const options = { scenario: 'steady', profile: 'ci', seed: 1, beganAt: '2026-01-01T00:00:00Z', environment };
 
 test('a run passes only if every threshold is met', () => {
@@ -39,7 +39,7 @@ test('a run passes only if every threshold is met', () => {
   const failingRun = createSummary({ lost_objects: counter(1, { 'count==0': { ok: false } }) });
   expect(makeReport(passingRun, options).isPassed).toBe(true);
   expect(makeReport(failingRun, options).isPassed).toBe(false);
-  expect(reportText(makeReport(failingRun, options))).toContain('FAILED  lost_objects count==0');
+  expect(formatReport(makeReport(failingRun, options))).toContain('FAILED  lost_objects count==0');
   expect(makeReport(passingRun, { ...options, comparisons: [{ what: 'x', isKept: false }] }).isPassed).toBe(false);
 });
 
@@ -49,18 +49,18 @@ test('abort-only and display-only thresholds do not affect the result', () => {
     stale_reads: counter(0, { 'count==0': { ok: true } }),
     'http_reqs{a:b}': counter(1, { 'count>=0': { ok: true } }),
   });
-  const report = makeReport(abortedRun, { ...options, isStop: (metric) => metric.includes('{step:') });
+  const report = makeReport(abortedRun, { ...options, isAbortOnly: (metric) => metric.includes('{step:') });
   expect(report.isPassed).toBe(true);
   expect(report.limits).toEqual([{ what: 'stale_reads count==0', isKept: true }]);
 });
 
 describe('the saturation point (knee)', () => {
-  const step = (rate: number, count: number, p99: number, failed: number): Measured['metrics'] => ({
+  const step = (rate: number, count: number, p99: number, failed: number): K6Summary['metrics'] => ({
     [`http_reqs{step:${rate}}`]: counter(count),
     [`http_req_duration{step:${rate}}`]: trend(p99),
     [`http_req_failed{step:${rate}}`]: { type: 'rate', contains: 'default', values: { rate: failed } },
   });
-  const computeSteps = (metrics: Measured['metrics']): ReturnType<typeof rampSteps> =>
+  const computeSteps = (metrics: K6Summary['metrics']): ReturnType<typeof rampSteps> =>
     rampSteps(createSummary(metrics), {
       rates: [10, 20, 40, 80],
       tag: String,
@@ -81,21 +81,21 @@ describe('the saturation point (knee)', () => {
       [20, true],
       [40, false],
     ]);
-    expect(knee(steps)?.rate).toBe(20);
+    expect(findKnee(steps)?.rate).toBe(20);
   });
 
   test('precedes the first slow or failed step, even if a later step passed', () => {
     expect(
-      knee(computeSteps({ ...step(10, 100, 5, 0), ...step(20, 200, 2500, 0), ...step(40, 400, 9, 0) }))?.rate,
+      findKnee(computeSteps({ ...step(10, 100, 5, 0), ...step(20, 200, 2500, 0), ...step(40, 400, 9, 0) }))?.rate,
     ).toBe(10);
-    expect(knee(computeSteps({ ...step(10, 100, 5, 0), ...step(20, 200, 5, 0.06) }))?.rate).toBe(10);
-    expect(knee(computeSteps(step(10, 50, 5, 0)))).toBeNull();
+    expect(findKnee(computeSteps({ ...step(10, 100, 5, 0), ...step(20, 200, 5, 0.06) }))?.rate).toBe(10);
+    expect(findKnee(computeSteps(step(10, 50, 5, 0)))).toBeNull();
   });
 });
 
 test('a latency comparison passes below the ratio or below the absolute floor', () => {
   const compare = (base: number, other: number): boolean =>
-    comparison(createSummary({ 'http_req_duration{a:1}': trend(base), 'http_req_duration{a:2}': trend(other) }), {
+    compareP99(createSummary({ 'http_req_duration{a:1}': trend(base), 'http_req_duration{a:2}': trend(other) }), {
       base: 'a:1',
       other: 'a:2',
       ratio: 2,
@@ -104,5 +104,5 @@ test('a latency comparison passes below the ratio or below the absolute floor', 
   expect(compare(100, 199)).toBe(true);
   expect(compare(100, 201)).toBe(false);
   expect(compare(1, 49)).toBe(true);
-  expect(comparison(createSummary({}), { base: 'a:1', other: 'a:2', ratio: 2, floor: 50 }).isKept).toBe(false);
+  expect(compareP99(createSummary({}), { base: 'a:1', other: 'a:2', ratio: 2, floor: 50 }).isKept).toBe(false);
 });

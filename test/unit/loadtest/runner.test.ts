@@ -3,12 +3,12 @@ import {
   ackedLine,
   AcknowledgedWrites,
   PREPARED_LINE,
-  refusedLine,
-  Refusals,
+  rejectedLine,
+  RejectionCounter,
   removedLine,
 } from '../../../loadtest/lib/log-lines.ts';
 import { parseCommandLine } from '../../../loadtest/runner/command-line.ts';
-import { findK6, outcomeOf } from '../../../loadtest/runner/k6-program.ts';
+import { findK6, toOutcome } from '../../../loadtest/runner/k6-binary.ts';
 
 describe('command-line parsing', () => {
   test('parses a scenario with options, and reports invalid arguments', () => {
@@ -36,18 +36,18 @@ describe('command-line parsing', () => {
 });
 
 test('distinguishes failed thresholds from a run that did not complete', () => {
-  expect(outcomeOf(0, true)).toBe('passed');
-  expect(outcomeOf(0, false)).toBe('limits-broken');
-  expect(outcomeOf(99, false)).toBe('limits-broken');
+  expect(toOutcome(0, true)).toBe('passed');
+  expect(toOutcome(0, false)).toBe('limits-broken');
+  expect(toOutcome(99, false)).toBe('limits-broken');
   // A ramp aborts by design when it reaches the saturation point.
-  expect(outcomeOf(99, true)).toBe('passed');
-  for (const exitCode of [107, 110, 1, null]) expect(outcomeOf(exitCode, true)).toBe('not-run');
-  expect(outcomeOf(0, null)).toBe('not-run');
+  expect(toOutcome(99, true)).toBe('passed');
+  for (const exitCode of [107, 110, 1, null]) expect(toOutcome(exitCode, true)).toBe('not-run');
+  expect(toOutcome(0, null)).toBe('not-run');
 });
 
 test('prints installation instructions if k6 is missing', () => {
   const missing = findK6({ K6: '/nowhere/k6' });
-  expect(missing.kind === 'missing' && missing.why).toContain('https://github.com/grafana/k6/releases');
+  expect(missing.kind === 'missing' && missing.reason).toContain('https://github.com/grafana/k6/releases');
 });
 
 describe('AcknowledgedWrites', () => {
@@ -79,14 +79,14 @@ describe('AcknowledgedWrites', () => {
 });
 
 test('counts rejections by operation and reason', () => {
-  const rejections = new Refusals();
+  const rejections = new RejectionCounter();
   const problem = (code: string): string =>
     `503 {"code":"${code}","detail":"12 requests\nare being served","outcome":"not-applied"}`;
   for (const line of [
-    refusedLine('put', problem('A')),
-    refusedLine('put', problem('B')),
-    refusedLine('put', problem('B')),
-    refusedLine('get', 'dial: connection refused'),
+    rejectedLine('put', problem('A')),
+    rejectedLine('put', problem('B')),
+    rejectedLine('put', problem('B')),
+    rejectedLine('get', 'dial: connection refused'),
   ])
     expect(rejections.read(line)).toBe(true);
   expect(rejections.read('lost: a')).toBe(false);

@@ -11,10 +11,10 @@ import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ListRequest } from '../../../src/common/domain/object-operation.ts';
 import { hasher } from '../../../src/common/domain/hasher.ts';
-import { replicaSets } from '../../../src/cluster/ring/placement.ts';
-import { found, ListingRing, type ListingNode } from '../../support/listing-ring.ts';
+import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
+import { toFoundOutcome, ListingRing, type ListingNode } from '../../support/listing-ring.ts';
 import { ballot } from '../../support/register-replica.ts';
-import { layoutOf, memberAt, position } from '../cluster/ring/ring-fixture.ts';
+import { buildStableLayout, buildMember, position } from '../cluster/ring/ring-fixture.ts';
 
 type Draw = fc.GeneratorValue;
 
@@ -31,20 +31,20 @@ function draw<T>(g: Draw, arbitrary: fc.Arbitrary<T>): T {
 
 /** Generates a layout with random ranges and replica sets. The new sets of `before` become the old sets. */
 function drawLayout(g: Draw, nodeCount: number, epoch: number, before: Layout | null): Layout {
-  const members = Array.from({ length: nodeCount }, (_, i) => memberAt(`n${i}`, [i * 7]));
-  const base = layoutOf(members, { keyBits: KEY_BITS, replicas: 3, epoch });
+  const members = Array.from({ length: nodeCount }, (_, i) => buildMember(`n${i}`, [i * 7]));
+  const base = buildStableLayout(members, { keyBits: KEY_BITS, replicas: 3, epoch });
   const ids = base.members.map((member) => member.nodeId);
   const set = (): NodeId[] =>
     draw(g, fc.shuffledSubarray(ids, { minLength: Math.min(3, nodeCount), maxLength: Math.min(3, nodeCount) }));
   const randomEnds = draw(g, fc.uniqueArray(fc.nat(2 ** KEY_BITS - 1), { minLength: 1, maxLength: 5 }));
-  const ends = [...new Set([...randomEnds, ...(before?.arcs.map((arc) => arc.end as number) ?? [])])].sort(
+  const ends = [...new Set([...randomEnds, ...(before?.ranges.map((arc) => arc.end as number) ?? [])])].sort(
     (a, b) => a - b,
   );
-  const arcs = ends.map((end) => {
-    const old = before === null ? set() : replicaSets(before, position(end)).new;
+  const ranges = ends.map((end) => {
+    const old = before === null ? set() : findReplicaSets(before, position(end)).new;
     return { end: position(end), old, new: draw(g, fc.boolean()) ? old : set(), since: new Map() };
   });
-  return { ...base, phase: 'moving', arcs };
+  return { ...base, phase: 'moving', ranges };
 }
 
 type Kind = 'object' | 'tombstone';
@@ -66,7 +66,7 @@ function drawLaggards(
 }
 
 function hasQuorums(layout: Layout, down: ReadonlySet<NodeId>): boolean {
-  return layout.arcs.every((arc) =>
+  return layout.ranges.every((arc) =>
     [arc.old, arc.new].every((set) => set.filter((id) => !down.has(id)).length > set.length / 2),
   );
 }
@@ -142,7 +142,7 @@ const drawSelection = (g: Draw): { prefix: string; delimiter: string | null; lim
 });
 const drawOptions = (g: Draw) => ({
   entriesMax: draw(g, fc.integer({ min: 1, max: 9 })),
-  looksMax: draw(g, fc.integer({ min: 1, max: 9 })),
+  scanLimit: draw(g, fc.integer({ min: 1, max: 9 })),
 });
 
 test('lists every chosen live object once and in order despite lagging, stale or down replicas', async () => {
@@ -154,9 +154,9 @@ test('lists every chosen live object once and in order despite lagging, stale or
       const requiredKeys: string[] = [];
       const optionalKeys: string[] = [];
       const chosen = new Map<string, Kind>();
-      ring.found = (name) => (chosen.get(name) === 'object' ? found(ballot(10)) : { kind: 'absent' });
+      ring.stubRead = (name) => (chosen.get(name) === 'object' ? toFoundOutcome(ballot(10)) : { kind: 'absent' });
       for (const name of draw(g, NAMES)) {
-        const sets = replicaSets(layout, hasher(name, KEY_BITS));
+        const sets = findReplicaSets(layout, hasher(name, KEY_BITS));
         const kind = draw(g, fc.constantFrom<Kind>('object', 'object', 'tombstone'));
         chosen.set(name, kind);
         const laggards = drawLaggards(g, sets);
@@ -201,9 +201,10 @@ test('lists every unmodified key exactly once during concurrent writes and layou
       const changing = names.filter((name) => !requiredKeys.includes(name));
       let hlc = 1;
       const kinds = new Map<string, Kind>(names.map((name) => [name, 'object']));
-      ring.found = (name) => (kinds.get(name) === 'object' ? found(ballot(hlc, layout.epoch)) : { kind: 'absent' });
+      ring.stubRead = (name) =>
+        kinds.get(name) === 'object' ? toFoundOutcome(ballot(hlc, layout.epoch)) : { kind: 'absent' };
       const write = (name: string, withLaggards: boolean): void => {
-        const sets = replicaSets(layout, hasher(name, KEY_BITS));
+        const sets = findReplicaSets(layout, hasher(name, KEY_BITS));
         const laggards = withLaggards ? drawLaggards(g, sets) : new Set();
         for (const id of sets.all)
           if (!laggards.has(id)) ring.write(id, name, ballot(hlc, layout.epoch), kinds.get(name) ?? 'object');

@@ -5,20 +5,20 @@ import { fc } from '../../support/property-testing.ts';
 import type { LayoutMember } from '../../../src/common/domain/layout.ts';
 import {
   clockwiseDistance,
-  isInArc,
-  KEY_BITS_MAX,
-  KEY_BITS_MIN,
-  positionOfKey,
+  isInTokenRange,
+  MAX_KEY_BITS,
+  MIN_KEY_BITS,
+  getKeyPosition,
   ringSize,
 } from '../../../src/common/domain/ring-position.ts';
 import { hasher, nodeKey, objectKey } from '../../../src/common/domain/hasher.ts';
-import { preferenceList } from '../../../src/cluster/ring/preference-list.ts';
-import { shares } from '../../../src/cluster/ring/shares.ts';
+import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
+import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
 import { allocateTokens } from '../../../src/cluster/ring/token-allocation.ts';
-import { tokenRing } from '../../../src/cluster/ring/token-ring.ts';
-import { layoutOf, memberAt, position, randomIdOf } from '../cluster/ring/ring-fixture.ts';
+import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
+import { buildStableLayout, buildMember, position, toHashedNodeId } from '../cluster/ring/ring-fixture.ts';
 
-const keyBits = fc.integer({ min: KEY_BITS_MIN, max: KEY_BITS_MAX });
+const keyBits = fc.integer({ min: MIN_KEY_BITS, max: MAX_KEY_BITS });
 /** Generates M and `count` positions, biased toward boundary and adjacent values. */
 const ringWithPositions = (count: number): fc.Arbitrary<{ bits: number; at: number[] }> =>
   keyBits.chain((bits) => {
@@ -33,8 +33,8 @@ describe('positions', () => {
       fc.property(ringWithPositions(3), ({ bits, at: [x = 0, from = 0, to = 0] }) => {
         const length = from === to ? ringSize(bits) : clockwiseDistance(from, to, bits);
         const distance = x === from ? ringSize(bits) : clockwiseDistance(from, x, bits);
-        expect(isInArc(x, from, to)).toBe(distance <= length);
-        if (from !== to) expect(isInArc(x, from, to)).toBe(!isInArc(x, to, from));
+        expect(isInTokenRange(x, from, to)).toBe(distance <= length);
+        if (from !== to) expect(isInTokenRange(x, from, to)).toBe(!isInTokenRange(x, to, from));
       }),
       { numRuns: 3000 },
     );
@@ -57,7 +57,7 @@ describe('positions', () => {
         const digest = createHash('sha256').update(name).digest('hex');
         const expected = Number(BigInt(`0x${digest}`) % (1n << BigInt(bits)));
         expect(hasher(name, bits)).toBe(expected);
-        expect(positionOfKey(objectKey(name, bits), bits)).toBe(expected);
+        expect(getKeyPosition(objectKey(name, bits), bits)).toBe(expected);
         expect(objectKey(name, bits)).toMatch(/^[0-9a-f]{40}$/);
       }),
       { numRuns: 1000 },
@@ -85,14 +85,14 @@ describe('a preference list', () => {
         ({ bits, at }, replicaCount, nodes) => {
           const [from = 0, ...tokens] = at;
           const members = Array.from({ length: nodes }, (_, i) =>
-            memberAt(`n${i}`, [tokens[i % tokens.length] ?? 0, tokens[(i * 3 + 1) % tokens.length] ?? 0]),
+            buildMember(`n${i}`, [tokens[i % tokens.length] ?? 0, tokens[(i * 3 + 1) % tokens.length] ?? 0]),
           );
           const distance = ({ tokens: own }: LayoutMember): number =>
             Math.min(...own.map((token) => clockwiseDistance(from, token, bits)));
           const naive = [...members]
             .sort((a, b) => distance(a) - distance(b) || (a.nodeId < b.nodeId ? -1 : 1))
             .map(({ nodeId }) => nodeId);
-          expect(preferenceList(tokenRing(members), position(from), replicaCount)).toEqual(
+          expect(buildPreferenceList(buildTokenRing(members), position(from), replicaCount)).toEqual(
             naive.slice(0, Math.min(replicaCount, nodes)),
           );
         },
@@ -117,7 +117,7 @@ describe('token allocation', () => {
   ): LayoutMember[] {
     const members: LayoutMember[] = [];
     for (const name of names) {
-      const joiner = { nodeId: randomIdOf(name), name, zone: '', weight: 1 };
+      const joiner = { nodeId: toHashedNodeId(name), name, zone: '', weight: 1 };
       members.push({ ...joiner, advertise: name, tokens: allocateTokens(joiner, members, options), state: 'member' });
     }
     return members;
@@ -134,7 +134,7 @@ describe('token allocation', () => {
         (names, bits, tokensPerNode, candidatesPerToken, replicas) => {
           const options = { keyBits: bits, replicas, tokensPerNode, candidatesPerToken };
           const members = grow(names.slice(1), options);
-          const joiner = { nodeId: randomIdOf(names[0] ?? ''), name: names[0] ?? '', zone: '', weight: 1 };
+          const joiner = { nodeId: toHashedNodeId(names[0] ?? ''), name: names[0] ?? '', zone: '', weight: 1 };
           const tokens = allocateTokens(joiner, members, options);
           expect(allocateTokens(joiner, [...members].reverse(), options)).toEqual(tokens);
           const [host = '', port = ''] = (names[0] ?? '').split(':');
@@ -155,7 +155,7 @@ describe('token allocation', () => {
     fc.assert(
       fc.property(addresses({ min: 4, max: 12 }), (names) => {
         const members = grow(names, { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 });
-        const held = [...shares(layoutOf(members, { keyBits: 48 })).values()].map(
+        const held = [...computeRingShares(buildStableLayout(members, { keyBits: 48 })).values()].map(
           ({ heldShare }) => (heldShare * names.length) / 3,
         );
         expect(Math.max(...held)).toBeLessThanOrEqual(1.2);

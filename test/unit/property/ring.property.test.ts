@@ -3,16 +3,24 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
-import { isInArc, type RingArc } from '../../../src/common/domain/ring-position.ts';
-import { foundingLayout } from '../../../src/cluster/layout/founding-layout.ts';
-import { nextLayout, type Situation } from '../../../src/cluster/layout/next-layout.ts';
-import { arcsHeldBy, arcsNotHeldBy } from '../../../src/cluster/ring/held-arcs.ts';
-import { allReplicaSets, replicaSets } from '../../../src/cluster/ring/placement.ts';
-import { pointers } from '../../../src/cluster/ring/pointers.ts';
-import { preferenceList } from '../../../src/cluster/ring/preference-list.ts';
-import { shares } from '../../../src/cluster/ring/shares.ts';
-import { tokenRing } from '../../../src/cluster/ring/token-ring.ts';
-import { joinerOf, layoutOf, memberAt, nobody, nodeIdOf, position, randomIdOf } from '../cluster/ring/ring-fixture.ts';
+import { isInTokenRange, type TokenRange } from '../../../src/common/domain/ring-position.ts';
+import { createInitialLayout } from '../../../src/cluster/layout/initial-layout.ts';
+import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
+import { findRangesHeldBy, findRangesNotHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
+import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
+import { computePointers } from '../../../src/cluster/ring/pointers.ts';
+import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
+import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
+import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
+import {
+  buildJoiningNode,
+  buildStableLayout,
+  buildMember,
+  NO_NODE_IDS,
+  toSortableNodeId,
+  position,
+  toHashedNodeId,
+} from '../cluster/ring/ring-fixture.ts';
 
 const KEY_BITS = 8;
 const RING_SIZE = 256;
@@ -23,7 +31,7 @@ const members = fc
     minLength: 1,
     maxLength: 9,
   })
-  .map((list) => list.map(({ tokens, zone }, i) => memberAt(`n${i}`, tokens, `z${zone}`)));
+  .map((list) => list.map(({ tokens, zone }, i) => buildMember(`n${i}`, tokens, `z${zone}`)));
 const replicaCount = fc.integer({ min: 1, max: 5 });
 
 /** Reference implementation: walks tokens clockwise, taking unused zones first and then the skipped nodes. */
@@ -57,7 +65,7 @@ describe('any ring', () => {
   test('assigns each position min(n, members) distinct nodes, in distinct zones where possible (I3)', () => {
     fc.assert(
       fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (all, n, at) => {
-        const list = preferenceList(tokenRing(all), position(at), n);
+        const list = buildPreferenceList(buildTokenRing(all), position(at), n);
         expect(list).toEqual(naiveList(all, at, n));
         expect(new Set(list).size).toBe(Math.min(n, all.length));
         const zoneOf = new Map(all.map((m) => [m.nodeId, m.zone]));
@@ -70,8 +78,8 @@ describe('any ring', () => {
   test('yields preference lists that are independent of member order', () => {
     fc.assert(
       fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (all, n, at) => {
-        expect(preferenceList(tokenRing([...all].reverse()), position(at), n)).toEqual(
-          preferenceList(tokenRing(all), position(at), n),
+        expect(buildPreferenceList(buildTokenRing([...all].reverse()), position(at), n)).toEqual(
+          buildPreferenceList(buildTokenRing(all), position(at), n),
         );
       }),
     );
@@ -80,24 +88,24 @@ describe('any ring', () => {
   test('is covered exactly once by its token ranges, and placement finds the right range', () => {
     fc.assert(
       fc.property(members, replicaCount, (all, replicas) => {
-        const layout = layoutOf(all, { keyBits: KEY_BITS, replicas });
-        const ends = layout.arcs.map((arc) => arc.end);
+        const layout = buildStableLayout(all, { keyBits: KEY_BITS, replicas });
+        const ends = layout.ranges.map((arc) => arc.end);
         expect(ends).toEqual([...new Set(ends)].sort((x, y) => x - y));
         for (let at = 0; at < RING_SIZE; at++) {
-          const covering = allReplicaSets(layout).filter((sets) => isInArc(at, sets.from, sets.end));
-          expect(covering).toEqual([replicaSets(layout, position(at))]);
+          const covering = getAllReplicaSets(layout).filter((sets) => isInTokenRange(at, sets.from, sets.end));
+          expect(covering).toEqual([findReplicaSets(layout, position(at))]);
           expect(covering[0]?.old).toEqual(naiveList(all, at, replicas));
         }
-        const nodeShares = [...shares(layout).values()];
+        const nodeShares = [...computeRingShares(layout).values()];
         expect(nodeShares.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
         expect(nodeShares.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(Math.min(replicas, all.length));
         const positions = Array.from({ length: RING_SIZE }, (_, at) => at);
-        const countCoverage = (arcs: readonly RingArc[]): number[] =>
-          positions.map((at) => arcs.filter((arc) => isInArc(at, arc.from, arc.to)).length);
+        const countCoverage = (arcs: readonly TokenRange[]): number[] =>
+          positions.map((at) => arcs.filter((arc) => isInTokenRange(at, arc.from, arc.to)).length);
         for (const { nodeId } of all) {
-          const isHeld = positions.map((at) => replicaSets(layout, position(at)).all.includes(nodeId));
-          expect(countCoverage(arcsHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 1 : 0)));
-          expect(countCoverage(arcsNotHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 0 : 1)));
+          const isHeld = positions.map((at) => findReplicaSets(layout, position(at)).all.includes(nodeId));
+          expect(countCoverage(findRangesHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 1 : 0)));
+          expect(countCoverage(findRangesNotHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 0 : 1)));
         }
       }),
       { numRuns: 40 },
@@ -107,17 +115,17 @@ describe('any ring', () => {
   test('forms one cycle of successors and predecessors whose intervals cover the ring once (I4)', () => {
     fc.assert(
       fc.property(members, fc.array(fc.nat(8)), (all, down) => {
-        const layout = layoutOf(all, { keyBits: KEY_BITS });
-        const unreachable = new Set(down.map((i) => nodeIdOf(`n${i}`)));
+        const layout = buildStableLayout(all, { keyBits: KEY_BITS });
+        const unreachable = new Set(down.map((i) => toSortableNodeId(`n${i}`)));
         const up = layout.members.filter((m) => !unreachable.has(m.nodeId));
         let covered = 0;
         const visited = new Set<NodeId>();
         let at = up[0]?.nodeId;
         while (at !== undefined && !visited.has(at)) {
           visited.add(at);
-          const nodePointers = pointers(layout, at, unreachable);
+          const nodePointers = computePointers(layout, at, unreachable);
           if (nodePointers === null) throw new Error('Expected pointers for a member.');
-          expect(pointers(layout, nodePointers.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(at);
+          expect(computePointers(layout, nodePointers.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(at);
           expect(nodePointers.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
           const self = up.find((m) => m.nodeId === at);
           const distance =
@@ -137,19 +145,19 @@ describe('any ring', () => {
 describe('a membership change', () => {
   const options = { abortAfterMs: 10_000, settleMs: 0 };
 
-  function decideNext(layout: Layout, change: Partial<Situation>): Layout {
+  function decideNext(layout: Layout, change: Partial<LayoutPlanInput>): Layout {
     const ids = [...layout.members.map((m) => m.nodeId), ...(change.joins ?? []).map((j) => j.nodeId)];
-    const result = nextLayout(
+    const result = planNextLayout(
       layout,
       {
         joins: [],
         leaves: new Set(),
-        outs: new Set(),
+        removals: new Set(),
         live: new Set(ids),
         seen: new Map(ids.map((id) => [id, layout.epoch])),
         layoutAgeMs: 0,
-        caughtForMs: 0,
-        caught: new Map(ids.map((id) => [id, new Set(layout.arcs.map((arc) => arc.end))])),
+        caughtUpForMs: 0,
+        caughtUp: new Map(ids.map((id) => [id, new Set(layout.ranges.map((arc) => arc.end))])),
         ...change,
       },
       options,
@@ -162,23 +170,23 @@ describe('a membership change', () => {
     fc.assert(
       fc.property(fc.integer({ min: 3, max: 8 }), fc.nat(1000), (count, salt) => {
         const name = (i: number): string => `n${salt}-${i}:1`;
-        const start = foundingLayout({
-          clusterId: nodeIdOf('c') as unknown as Layout['clusterId'],
+        const start = createInitialLayout({
+          clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'],
           keyBits: 16,
           replicas: 3,
           tokensPerNode: 3,
           candidatesPerToken: 2,
-          members: Array.from({ length: count }, (_, i) => joinerOf(name(i))),
+          members: Array.from({ length: count }, (_, i) => buildJoiningNode(name(i))),
         });
-        const joiner = joinerOf(name(count));
+        const joiner = buildJoiningNode(name(count));
         const joining = decideNext(start, { joins: [joiner] });
-        for (const sets of allReplicaSets(joining)) {
+        for (const sets of getAllReplicaSets(joining)) {
           expect(sets.new.filter((id) => !sets.old.includes(id) && id !== joiner.nodeId)).toEqual([]);
           expect(sets.isMoving).toBe(sets.new.includes(joiner.nodeId));
         }
-        const leavingNode = randomIdOf(name(0));
+        const leavingNode = toHashedNodeId(name(0));
         const leaving = decideNext(decideNext(joining, {}), { leaves: new Set([leavingNode]) });
-        for (const sets of allReplicaSets(leaving)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
+        for (const sets of getAllReplicaSets(leaving)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
       }),
       { numRuns: 40 },
     );
@@ -187,27 +195,30 @@ describe('a membership change', () => {
   test('has `old` and `new` sets equal to those of the previous and next stable layouts (I3)', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(9), { minLength: 1, maxLength: 8 }), (steps) => {
-        let layout = foundingLayout({
-          clusterId: nodeIdOf('c') as unknown as Layout['clusterId'],
+        let layout = createInitialLayout({
+          clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'],
           keyBits: 8,
           replicas: 3,
           tokensPerNode: 2,
           candidatesPerToken: 1,
-          members: [joinerOf('n0:1')],
+          members: [buildJoiningNode('n0:1')],
         });
         for (const step of steps) {
-          const id = randomIdOf(`n${step}:1`);
+          const id = toHashedNodeId(`n${step}:1`);
           const isMember = layout.members.some((m) => m.nodeId === id);
           if (isMember && layout.members.length === 1) continue;
-          const moving = decideNext(layout, isMember ? { leaves: new Set([id]) } : { joins: [joinerOf(`n${step}:1`)] });
+          const moving = decideNext(
+            layout,
+            isMember ? { leaves: new Set([id]) } : { joins: [buildJoiningNode(`n${step}:1`)] },
+          );
           const stable = decideNext(moving, {});
           expect([moving.epoch, stable.epoch]).toEqual([layout.epoch + 1, layout.epoch + 2]);
           for (let at = 0; at < RING_SIZE; at++) {
-            expect(replicaSets(moving, position(at)).old).toEqual(replicaSets(layout, position(at)).old);
-            expect(replicaSets(moving, position(at)).new).toEqual(replicaSets(stable, position(at)).old);
-            expect(replicaSets(stable, position(at)).old).toHaveLength(Math.min(3, stable.members.length));
+            expect(findReplicaSets(moving, position(at)).old).toEqual(findReplicaSets(layout, position(at)).old);
+            expect(findReplicaSets(moving, position(at)).new).toEqual(findReplicaSets(stable, position(at)).old);
+            expect(findReplicaSets(stable, position(at)).old).toHaveLength(Math.min(3, stable.members.length));
           }
-          expect(pointers(stable, stable.members[0]?.nodeId as NodeId, nobody)).not.toBeNull();
+          expect(computePointers(stable, stable.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();
           layout = stable;
         }
       }),

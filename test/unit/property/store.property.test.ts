@@ -14,8 +14,8 @@ import { compareNames } from '../../../src/common/domain/name-order.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../../src/common/domain/stored-object.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
-import { arc, ballot, bodyId, keyAt, liveRecord, opened, tombstone } from '../storage/store-fixture.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { tokenRange, ballot, bodyId, keyAt, liveRecord, mustOpenStore, tombstone } from '../storage/store-fixture.ts';
 import { testSimDisk } from '../storage/test-disk.ts';
 
 const CHUNK = 1024;
@@ -45,7 +45,7 @@ interface Model {
 
 interface Real {
   readonly disk: SimDisk;
-  store: ObjectStore;
+  store: LocalStore;
 }
 
 const toKey = (k: number): ObjectKey => keyAt((k * 0x2aaaaaaaaaaa + 5) % 2 ** 48, k);
@@ -67,7 +67,7 @@ function getBodies(model: Model, k: number): Map<BodyId, Buffer> {
 
 /** A mutation of the store, and its effect on the model once durable. */
 interface Change {
-  readonly begin: (store: ObjectStore) => Promise<unknown>;
+  readonly begin: (store: LocalStore) => Promise<unknown>;
   readonly apply: (model: Model) => void;
 }
 
@@ -185,7 +185,7 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
     }
     default:
       return {
-        begin: (store) => store.raiseWatermark(arc(0, 0), b),
+        begin: (store) => store.raiseWatermark(tokenRange(0, 0), b),
         apply: (at) => {
           at.watermark = maxBallot(at.watermark, b);
         },
@@ -204,13 +204,13 @@ async function compare(model: Model, { store }: Real): Promise<void> {
     expect(compareBallots(head?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
     if (head !== null) expect((await store.load(key, head))?.record ?? null).toEqual(expected?.record ?? null);
     for (const [id, bytes] of model.bodies.get(k) ?? []) {
-      expect(store.holdsBody(key, id)).toBe(true);
+      expect(store.hasBody(key, id)).toBe(true);
       const read = await store.readBody(key, id, 0, 10_000);
       expect(read?.bytes.equals(bytes)).toBe(true);
     }
   }
   const scanned = store
-    .scan(arc(0, 0), null, 100)
+    .scan(tokenRange(0, 0), null, 100)
     .entries.filter(({ kind }) => kind !== 'none')
     .map(({ key }) => key);
   expect(scanned).toEqual(accepted.map(([k]) => toKey(k)).sort());
@@ -251,7 +251,7 @@ class RestartCommand implements StoreCommand {
 
   async run(model: Model, real: Real): Promise<void> {
     await real.store.close();
-    real.store = await opened(real.disk.boot(), OPTIONS);
+    real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
     await compare(model, real);
   }
 
@@ -263,7 +263,7 @@ class CrashCommand implements StoreCommand {
 
   async run(model: Model, real: Real): Promise<void> {
     real.disk.crash();
-    real.store = await opened(real.disk.boot(), OPTIONS);
+    real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
     await compare(model, real);
   }
 
@@ -291,7 +291,7 @@ class CrashInChangeCommand implements StoreCommand {
         setImmediate(resolve);
       });
     real.disk.crash();
-    real.store = await opened(real.disk.boot(), OPTIONS);
+    real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
     const head = real.store.head(toKey(k));
     const n = model.count;
     if (
@@ -299,7 +299,7 @@ class CrashInChangeCommand implements StoreCommand {
       compareBallots(real.store.watermark(toKey(0)), ballot(n)) === 0
     )
       change.apply(model);
-    else if (real.store.holdsBody(toKey(k), bodyId(n))) {
+    else if (real.store.hasBody(toKey(k), bodyId(n))) {
       // The body is staged, but no record references it yet.
       const read = await real.store.readBody(toKey(k), bodyId(n), 0, 10_000);
       getBodies(model, k).set(bodyId(n), read?.bytes ?? Buffer.alloc(0));
@@ -327,7 +327,7 @@ test('the store matches the model under any sequence of mutations, restarts and 
   await fc.assert(
     fc.asyncProperty(commands, fc.nat(1000), async (list, seed) => {
       const disk = testSimDisk(`model ${seed}`);
-      const real: Real = { disk, store: await opened(disk.boot(), OPTIONS) };
+      const real: Real = { disk, store: await mustOpenStore(disk.boot(), OPTIONS) };
       const model: Model = { registers: new Map(), bodies: new Map(), watermark: ZERO_BALLOT, count: 0 };
       await fc.asyncModelRun(() => ({ model, real }), list);
     }),

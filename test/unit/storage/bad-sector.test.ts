@@ -4,8 +4,8 @@ import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
-import { ballot, bodyId, keyAt, liveRecord, opened, openStore } from './store-fixture.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { ballot, bodyId, keyAt, liveRecord, mustOpenStore, openStore } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
 
 const SECTOR_BYTES = 512;
@@ -13,11 +13,11 @@ const SECTOR_BYTES = 512;
 const RECOVERY_SECTOR_BYTES = 4096;
 const SEGMENT_BYTES = 8192;
 const SIZE = 400;
-const OPTIONS: Partial<ObjectStoreOptions> = {
+const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: SEGMENT_BYTES,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  upkeep: { checkpointBytes: 20_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 20_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 const noDelay = (): Promise<void> => Promise.resolve();
 const ticks = async (count: number): Promise<void> => {
@@ -39,18 +39,18 @@ function overrideMember<T extends object>(original: T, name: keyof T, replacemen
 class BadSectors {
   readonly #bad = new Set<string>();
   /** Number of reads that will still fail. */
-  left = Infinity;
+  remainingErrors = Infinity;
 
-  spoil(path: string, position: number): void {
+  markBad(path: string, position: number): void {
     this.#bad.add(`${path}:${Math.floor(position / SECTOR_BYTES)}`);
   }
 
-  under(disk: Disk): Disk {
+  wrap(disk: Disk): Disk {
     const open = async (path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> => {
       const file = await disk.open(path, mode);
       const read = (position: number, length: number): Promise<Buffer> => {
         for (let sector = Math.floor(position / SECTOR_BYTES); sector * SECTOR_BYTES < position + length; sector++) {
-          if (this.#bad.has(`${path}:${sector}`) && this.left-- > 0)
+          if (this.#bad.has(`${path}:${sector}`) && this.remainingErrors-- > 0)
             return Promise.reject(Object.assign(new Error('EIO: i/o error, read'), { code: 'EIO' }));
         }
         return file.read(position, length);
@@ -61,7 +61,7 @@ class BadSectors {
   }
 }
 
-async function put(store: ObjectStore, n: number, at = n): Promise<void> {
+async function put(store: LocalStore, n: number, at = n): Promise<void> {
   const bytes = Buffer.alloc(SIZE, n & 255);
   void store.promise(keyAt(at), `name ${at}`, ballot(n), { bodyId: bodyId(n), bytes });
   const record = liveRecord(ballot(n), bodyId(n), SIZE);
@@ -93,23 +93,23 @@ async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
   return work;
 }
 
-function openWithClock(disk: Disk): Promise<ObjectStore> {
+function openWithClock(disk: Disk): Promise<LocalStore> {
   const clock = testClock();
-  return runWithClock(clock, opened(disk, OPTIONS, { clock }));
+  return runWithClock(clock, mustOpenStore(disk, OPTIONS, { clock }));
 }
 
 describe('an unreadable sector', () => {
   test('does not affect startup if its segment is not replayed', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
-    let store = await opened(disk.boot(), OPTIONS);
+    let store = await mustOpenStore(disk.boot(), OPTIONS);
     for (let n = 1; n <= 60; n++) await put(store, n);
     await ticks(20);
     const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
     expect(position).toBeLessThan(SEGMENT_BYTES);
     await store.close();
-    sectors.spoil(path, position + SECTOR_BYTES);
-    store = await opened(sectors.under(disk.boot()), OPTIONS);
+    sectors.markBad(path, position + SECTOR_BYTES);
+    store = await mustOpenStore(sectors.wrap(disk.boot()), OPTIONS);
     expect(store.totals().objects).toBe(60);
     await put(store, 61);
     await store.close();
@@ -118,14 +118,14 @@ describe('an unreadable sector', () => {
   test('in the newest checkpoint causes a fallback to the older one', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     for (let n = 1; n <= 100; n++) await put(store, n);
     await ticks(20);
     await store.close();
     const checkpoints = [...disk.snapshot().keys()].filter((path) => path.endsWith('.ckpt')).sort();
     expect(checkpoints).toHaveLength(2);
-    sectors.spoil(checkpoints.at(-1) ?? '', 2000);
-    const reopened = await openWithClock(sectors.under(disk.boot()));
+    sectors.markBad(checkpoints.at(-1) ?? '', 2000);
+    const reopened = await openWithClock(sectors.wrap(disk.boot()));
     expect(reopened.totals().objects).toBe(100);
     await reopened.close();
   });
@@ -136,28 +136,28 @@ describe('an unreadable sector', () => {
   ])('%s', async (_, errors, expectedStored) => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
-    const store = await opened(disk.boot());
+    const store = await mustOpenStore(disk.boot());
     for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(4 * RECOVERY_SECTOR_BYTES, n));
     await store.close();
     const { path, position } = findInLog(disk, Buffer.alloc(RECOVERY_SECTOR_BYTES, 1));
-    sectors.spoil(path, position + RECOVERY_SECTOR_BYTES);
-    sectors.left = errors;
-    const reopened = await openWithClock(sectors.under(disk.boot()));
-    expect([1, 2, 3].map((n) => reopened.holdsBody(keyAt(n), bodyId(n)))).toEqual(expectedStored);
+    sectors.markBad(path, position + RECOVERY_SECTOR_BYTES);
+    sectors.remainingErrors = errors;
+    const reopened = await openWithClock(sectors.wrap(disk.boot()));
+    expect([1, 2, 3].map((n) => reopened.hasBody(keyAt(n), bodyId(n)))).toEqual(expectedStored);
     await reopened.close();
   });
 
   test('at the end of the log is not truncated as a torn write', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
-    const store = await opened(disk.boot());
+    const store = await mustOpenStore(disk.boot());
     for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(SIZE, n));
     await store.close();
     const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 3));
-    sectors.spoil(path, position);
+    sectors.markBad(path, position);
     const before = disk.snapshot().get(path);
     const clock = testClock();
-    const outcome = await runWithClock(clock, openStore(sectors.under(disk.boot()), {}, { clock }));
+    const outcome = await runWithClock(clock, openStore(sectors.wrap(disk.boot()), {}, { clock }));
     expect(outcome).toMatchObject({ kind: 'damaged', file: path, detail: 'the end of the log cannot be read' });
     expect(disk.snapshot().get(path)).toEqual(before);
   });
@@ -167,21 +167,21 @@ describe('an unreadable sector', () => {
     const sectors = new BadSectors();
     const failures: unknown[] = [];
     const corruptKeys = new Set<ObjectKey | null>();
-    const store = await opened(sectors.under(disk.boot()), OPTIONS, {
+    const store = await mustOpenStore(sectors.wrap(disk.boot()), OPTIONS, {
       onFailure: (error) => failures.push(error),
-      onDamage: (_, key) => corruptKeys.add(key),
+      onCorruption: (_, key) => corruptKeys.add(key),
     });
     await put(store, 1);
     const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
-    sectors.spoil(path, position);
+    sectors.markBad(path, position);
     for (let n = 2; n <= 600; n++) await put(store, n, 2 + (n % 20));
     await ticks(50);
     expect(failures).toEqual([]);
     expect([...corruptKeys]).toEqual([keyAt(1)]);
-    expect(store.upkeep().removedSegments).toBeGreaterThan(5);
+    expect(store.maintenanceStats().removedSegments).toBeGreaterThan(5);
     expect([...disk.snapshot().keys()]).toContain(path);
     // The data is intact once the sector becomes readable again.
-    sectors.left = 0;
+    sectors.remainingErrors = 0;
     expect((await store.readBody(keyAt(1), bodyId(1), 0, SIZE))?.bytes).toEqual(Buffer.alloc(SIZE, 1));
     await store.close();
   });
@@ -192,13 +192,13 @@ describe('an unreadable sector', () => {
   ])('found by scrub %s', async (_, errors, isIntact) => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
-    const store = await opened(sectors.under(disk.boot()), OPTIONS);
+    const store = await mustOpenStore(sectors.wrap(disk.boot()), OPTIONS);
     await put(store, 7);
     const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 7));
-    sectors.spoil(path, position + SECTOR_BYTES / 2);
-    sectors.left = errors;
+    sectors.markBad(path, position + SECTOR_BYTES / 2);
+    sectors.remainingErrors = errors;
     expect(await store.verify(keyAt(7), noDelay)).toMatchObject({ isIntact });
-    expect(store.holdsBody(keyAt(7), bodyId(7))).toBe(isIntact);
+    expect(store.hasBody(keyAt(7), bodyId(7))).toBe(isIntact);
     await store.close();
   });
 });

@@ -11,14 +11,14 @@ import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../../src/common/domain/stored-object.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
 import { testRandom, testSimDisk } from './test-disk.ts';
 
 const CHUNK = 300;
-const OPTIONS: Partial<ObjectStoreOptions> = {
+const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
-  upkeep: { checkpointBytes: 2000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 2000, liveShareMin: 0.5, bytesPerSecond: Infinity },
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
   bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK, lagBytesMax: 1200 },
@@ -46,7 +46,7 @@ class Model {
   readonly staged = new Map<number, ObjectKey>();
 }
 
-async function stage(store: ObjectStore, key: ObjectKey, n: number): Promise<void> {
+async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   const bytes = makeBody(n);
   if (isInline(n)) return store.stage(key, bodyId(n), bytes);
   const writer = await store.openBody(key, bodyId(n), 'sha256');
@@ -62,7 +62,7 @@ async function stage(store: ObjectStore, key: ObjectKey, n: number): Promise<voi
   if ((await writer.finish({ size: bytes.length, sha256: sha256(bytes) })) !== 'held') throw new Error('mismatch');
 }
 
-async function step(store: ObjectStore, model: Model, n: number, random: Random): Promise<void> {
+async function step(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
   const key = makeKey(random.below(3));
   if (random.below(4) === 0) {
     await store.accept(key, `key ${key}`, ballot(n), tombstone(ballot(n)));
@@ -71,7 +71,7 @@ async function step(store: ObjectStore, model: Model, n: number, random: Random)
   }
   await stage(store, key, n);
   model.staged.set(n, key);
-  expect(store.holdsBody(key, bodyId(n))).toBe(true);
+  expect(store.hasBody(key, bodyId(n))).toBe(true);
   if (random.below(4) === 0) return;
   const done = store.accept(key, `key ${key}`, ballot(n), makeRecord(n));
   model.staged.delete(n);
@@ -79,12 +79,12 @@ async function step(store: ObjectStore, model: Model, n: number, random: Random)
   model.accepted.set(key, { n, isTombstone: false });
 }
 
-async function check(store: ObjectStore, model: Model): Promise<void> {
+async function check(store: LocalStore, model: Model): Promise<void> {
   for (const [key, expected] of model.accepted) {
     const head = store.head(key);
     expect(compareBallots(head?.accepted ?? ballot(0), ballot(expected.n))).toBeGreaterThanOrEqual(0);
     if (head?.bodyId === null || head === null) continue;
-    expect(store.holdsBody(key, head.bodyId)).toBe(true);
+    expect(store.hasBody(key, head.bodyId)).toBe(true);
     const n = Number(`0x${head.bodyId}`);
     expect((await store.readBody(key, head.bodyId, 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
   }
@@ -110,8 +110,8 @@ async function runLifetime(
 ): Promise<void> {
   let isFinished = false;
   const lifetime = (async () => {
-    const store = await opened(disk.boot(), OPTIONS, {
-      onDamage: (detail) => {
+    const store = await mustOpenStore(disk.boot(), OPTIONS, {
+      onCorruption: (detail) => {
         throw new Error(detail);
       },
       onFailure: (error) => {
@@ -202,15 +202,15 @@ describe('crashes with large bodies', () => {
         hasCrashed = true;
         disk.crash();
       });
-      const store = await opened(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
+      const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
       await stage(store, makeKey(1), 1);
       await store.accept(makeKey(1), 'n', ballot(1), makeRecord(1));
       crashIn = 1 + (seed % 4);
       void store.accept(makeKey(1), 'n', ballot(2), tombstone(ballot(2)));
       for (let i = 0; i < 20 && !hasCrashed; i++) await new Promise((resolve) => setImmediate(resolve));
       crashIn = Infinity;
-      const reopened = await opened(disk.boot(), OPTIONS);
-      if (reopened.head(makeKey(1))?.kind === 'object' && !reopened.holdsBody(makeKey(1), bodyId(1))) lostCount++;
+      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+      if (reopened.head(makeKey(1))?.kind === 'object' && !reopened.hasBody(makeKey(1), bodyId(1))) lostCount++;
     }
     expect(lostCount).toBeGreaterThan(0);
   });

@@ -6,10 +6,20 @@ import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
-import { SUM_BYTES } from '../../../src/storage/bodies/body-format.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
+import { CHUNK_CHECKSUM_BYTES } from '../../../src/storage/bodies/body-format.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { BodyWriter } from '../../../src/storage/register-store.ts';
-import { arc, ballot, bodyId, DIRECTORY, keyAt, liveRecord, node, opened, tombstone } from './store-fixture.ts';
+import {
+  tokenRange,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  keyAt,
+  liveRecord,
+  node,
+  mustOpenStore,
+  tombstone,
+} from './store-fixture.ts';
 import { testClock, testSimDisk } from './test-disk.ts';
 
 const CHUNK = 1024;
@@ -23,9 +33,9 @@ const makeBody = (n: number, size: number): Buffer =>
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 /** Returns the concatenated CRCs of the body's chunks. */
 function computeChecksums(bytes: Buffer): Buffer {
-  const checksums = Buffer.alloc((bytes.length / CHUNK) * SUM_BYTES);
+  const checksums = Buffer.alloc((bytes.length / CHUNK) * CHUNK_CHECKSUM_BYTES);
   for (let i = 0; i * CHUNK < bytes.length; i++)
-    checksums.writeUInt32BE(crc32(bytes.subarray(i * CHUNK, (i + 1) * CHUNK)), i * SUM_BYTES);
+    checksums.writeUInt32BE(crc32(bytes.subarray(i * CHUNK, (i + 1) * CHUNK)), i * CHUNK_CHECKSUM_BYTES);
   return checksums;
 }
 
@@ -36,7 +46,7 @@ function largeRecord(n: number, bytes: Buffer, version = n): LiveRecord {
   return { ...record, body: { ...record.body, sha256: sha256(bytes), where: 'file' } };
 }
 
-async function openWriter(store: ObjectStore, n: number, at: ObjectKey = key): Promise<BodyWriter> {
+async function openWriter(store: LocalStore, n: number, at: ObjectKey = key): Promise<BodyWriter> {
   const writer = await store.openBody(at, bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   return writer;
@@ -47,13 +57,13 @@ async function appendFrom(writer: BodyWriter, bytes: Buffer, end = bytes.length)
     await writer.append(bytes.subarray(at, Math.min(at + CHUNK, end)));
 }
 
-async function stageFile(store: ObjectStore, n: number, bytes: Buffer, at: ObjectKey = key): Promise<void> {
+async function stageFile(store: LocalStore, n: number, bytes: Buffer, at: ObjectKey = key): Promise<void> {
   const writer = await openWriter(store, n, at);
   await appendFrom(writer, bytes);
   expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
 }
 
-async function putFile(store: ObjectStore, n: number, bytes: Buffer, at: ObjectKey = key): Promise<void> {
+async function putFile(store: LocalStore, n: number, bytes: Buffer, at: ObjectKey = key): Promise<void> {
   await stageFile(store, n, bytes, at);
   await store.accept(at, `name ${n}`, ballot(n), largeRecord(n, bytes));
 }
@@ -130,9 +140,12 @@ async function copyAfterKill(disk: ReturnType<typeof testSimDisk>): Promise<Retu
 
 async function openRecordingCorruption(
   disk: ReturnType<typeof testSimDisk>,
-): Promise<{ store: ObjectStore; corruptions: string[] }> {
+): Promise<{ store: LocalStore; corruptions: string[] }> {
   const corruptions: string[] = [];
-  return { store: await opened(disk.boot(), OPTIONS, { onDamage: (detail) => corruptions.push(detail) }), corruptions };
+  return {
+    store: await mustOpenStore(disk.boot(), OPTIONS, { onCorruption: (detail) => corruptions.push(detail) }),
+    corruptions,
+  };
 }
 
 describe('a large body', () => {
@@ -140,12 +153,12 @@ describe('a large body', () => {
     'of %i bytes is stored once finished and survives a restart',
     async (size) => {
       const disk = testSimDisk('1');
-      let store = await opened(disk.boot(), OPTIONS);
+      let store = await mustOpenStore(disk.boot(), OPTIONS);
       const bytes = makeBody(1, size);
       const writer = await openWriter(store, 1);
       expect(writer.length).toBe(0);
       await appendFrom(writer, bytes);
-      expect(store.holdsBody(key, bodyId(1))).toBe(false);
+      expect(store.hasBody(key, bodyId(1))).toBe(false);
       expect(await store.readBody(key, bodyId(1), 0, size)).toBeNull();
       expect(await writer.finish({ size, sha256: sha256(bytes) })).toBe('held');
       for (const isAccepted of [false, true]) {
@@ -153,9 +166,9 @@ describe('a large body', () => {
         for (const isRestarted of [false, true]) {
           if (isRestarted) {
             await store.close();
-            store = await opened(disk.boot(), OPTIONS);
+            store = await mustOpenStore(disk.boot(), OPTIONS);
           }
-          expect(store.holdsBody(key, bodyId(1))).toBe(true);
+          expect(store.hasBody(key, bodyId(1))).toBe(true);
           expect(await store.readBody(key, bodyId(1), 0, size + 10)).toEqual({ bytes, size });
         }
       }
@@ -165,7 +178,7 @@ describe('a large body', () => {
   );
 
   test('supports arbitrary range reads', async () => {
-    const store = await opened(testSimDisk('1').boot(), OPTIONS);
+    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     const bytes = makeBody(1, 5 * CHUNK + 100);
     await putFile(store, 1, bytes);
     for (const [offset, length] of [
@@ -186,7 +199,7 @@ describe('a large body', () => {
   });
 
   test('supports pipelined appends', async () => {
-    const store = await opened(testSimDisk('1').boot(), OPTIONS);
+    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     const bytes = makeBody(1, 200 * CHUNK + 5);
     const writer = await openWriter(store, 1);
     const appends: Promise<void>[] = [];
@@ -204,18 +217,18 @@ describe('a body writer', () => {
       { size: 3001, sha256: sha256(makeBody(1, 3000)) },
     ]) {
       const disk = testSimDisk('1');
-      const store = await opened(disk.boot(), OPTIONS);
+      const store = await mustOpenStore(disk.boot(), OPTIONS);
       const writer = await openWriter(store, 1);
       await appendFrom(writer, makeBody(1, 3000));
       expect(await writer.finish(expected)).toBe('mismatch');
-      expect(store.holdsBody(key, bodyId(1))).toBe(false);
+      expect(store.hasBody(key, bodyId(1))).toBe(false);
       expect([...listFiles(disk, 'staging'), ...listFiles(disk, 'bodies')]).toEqual([]);
       await stageFile(store, 1, makeBody(1, 3000));
     }
   });
 
   test('has exclusive access to its body until it is released', async () => {
-    const store = await opened(testSimDisk('1').boot(), OPTIONS);
+    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     const [first, second] = await Promise.all([
       store.openBody(key, bodyId(1), 'sha256'),
       store.openBody(key, bodyId(1), 'sha256'),
@@ -231,7 +244,7 @@ describe('a body writer', () => {
 
   test('resumes an aborted write, including after a restart', async () => {
     let disk = testSimDisk('1');
-    let store = await opened(disk.boot(), OPTIONS);
+    let store = await mustOpenStore(disk.boot(), OPTIONS);
     const bytes = makeBody(1, 20 * CHUNK + 17);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes, 3 * CHUNK);
@@ -241,8 +254,8 @@ describe('a body writer', () => {
     await appendFrom(reopened, bytes, 8 * CHUNK);
     await store.close();
     disk = await copyAfterKill(disk);
-    store = await opened(disk.boot(), OPTIONS);
-    expect(store.holdsBody(key, bodyId(1))).toBe(false);
+    store = await mustOpenStore(disk.boot(), OPTIONS);
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
     const last = await openWriter(store, 1);
     expect(last.length).toBe(8 * CHUNK);
     await appendFrom(last, bytes);
@@ -253,7 +266,7 @@ describe('a body writer', () => {
 
   test('resumes after the last valid chunk', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     const bytes = makeBody(1, 9 * CHUNK + 1);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes);
@@ -267,12 +280,12 @@ describe('a body writer', () => {
 
   test('resumes from the last background fsync after a process kill', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     const bytes = makeBody(1, 300 * CHUNK);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes, 200 * CHUNK);
     await settle();
-    const reopened = await openWriter(await opened((await copyAfterKill(disk)).boot(), OPTIONS), 1);
+    const reopened = await openWriter(await mustOpenStore((await copyAfterKill(disk)).boot(), OPTIONS), 1);
     expect(reopened.length).toBeGreaterThanOrEqual(192 * CHUNK);
     expect(reopened.length).toBeLessThan(200 * CHUNK);
     await appendFrom(reopened, bytes);
@@ -283,20 +296,20 @@ describe('a body writer', () => {
     const disk = testSimDisk('1');
     const port = disk.boot();
     const checksumBytes = countChecksumBytes(port);
-    const store = await opened(port, OPTIONS);
+    const store = await mustOpenStore(port, OPTIONS);
     const bytes = makeBody(1, 1000 * CHUNK);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes, 650 * CHUNK);
     await settle();
-    expect(checksumBytes()).toBeGreaterThanOrEqual(640 * SUM_BYTES);
-    expect(checksumBytes()).toBeLessThan(650 * SUM_BYTES);
+    expect(checksumBytes()).toBeGreaterThanOrEqual(640 * CHUNK_CHECKSUM_BYTES);
+    expect(checksumBytes()).toBeLessThan(650 * CHUNK_CHECKSUM_BYTES);
     await writer.abort('keep');
-    expect(checksumBytes()).toBe(650 * SUM_BYTES);
+    expect(checksumBytes()).toBe(650 * CHUNK_CHECKSUM_BYTES);
     const reopened = await openWriter(store, 1);
     expect(reopened.length).toBe(650 * CHUNK);
     await appendFrom(reopened, bytes);
     await reopened.abort('keep');
-    expect(checksumBytes()).toBe(1000 * SUM_BYTES);
+    expect(checksumBytes()).toBe(1000 * CHUNK_CHECKSUM_BYTES);
     expect(disk.snapshot().get(getChecksumsPath(bodyId(1)))).toEqual(computeChecksums(bytes));
   });
 
@@ -305,7 +318,7 @@ describe('a body writer', () => {
     async (scenario) => {
       const disk = testSimDisk('1');
       const port = disk.boot();
-      const store = await opened(port, OPTIONS);
+      const store = await mustOpenStore(port, OPTIONS);
       const bytes = makeBody(1, 300 * CHUNK);
       let writer = await openWriter(store, 1);
       await appendFrom(writer, bytes, 150 * CHUNK);
@@ -335,7 +348,7 @@ describe('a body writer', () => {
 
   test('reports a full disk on open and on append', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     const writer = await openWriter(store, 1);
     disk.setCapacity(64 * 2 ** 20);
     await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
@@ -353,7 +366,7 @@ describe('a body writer', () => {
 
   test('fails to finish and deletes its file after a chunk write error', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     const writer = await openWriter(store, 1);
     const bytes = makeBody(1, 3 * CHUNK);
     disk.failNext('write', 'EIO');
@@ -370,7 +383,7 @@ describe('a body writer', () => {
 
   test('reclaims aborted transfers when the disk is full', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, makeBody(1, 10 * CHUNK));
     await writer.abort('keep');
@@ -385,11 +398,11 @@ describe('a body writer', () => {
     async (operation) => {
       const disk = testSimDisk('1');
       const failures: unknown[] = [];
-      const store = await opened(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
+      const store = await mustOpenStore(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
       disk.failNext(operation, 'EIO');
       await expect(stageFile(store, 1, makeBody(1, 3000))).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
       expect(failures).toEqual([]);
-      expect(store.holdsBody(key, bodyId(1))).toBe(false);
+      expect(store.hasBody(key, bodyId(1))).toBe(false);
       await putFile(store, 2, makeBody(2, 3000));
       expect((await store.readBody(key, bodyId(2), 0, 3000))?.bytes).toEqual(makeBody(2, 3000));
     },
@@ -401,20 +414,20 @@ describe('a body writer', () => {
       for (const code of ['EIO', 'ENOSPC']) {
         const disk = testSimDisk('1');
         const failures: unknown[] = [];
-        const store = await opened(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
+        const store = await mustOpenStore(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
         disk.failNext(operation, code);
         await expect(stageFile(store, 1, makeBody(1, 3000))).rejects.toMatchObject({
           code: code === 'EIO' ? 'DHT_ERR_DISK_FAILED' : 'DHT_ERR_DISK_FULL',
         });
         expect(failures.length).toBe(code === 'EIO' ? 1 : 0);
-        expect(store.holdsBody(key, bodyId(1))).toBe(false);
+        expect(store.hasBody(key, bodyId(1))).toBe(false);
       }
     },
   );
 
   test('is aborted when the store closes', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     const writer = await openWriter(store, 1);
     await writer.append(makeBody(1, CHUNK));
     const opening = store.openBody(key, bodyId(2), 'sha256');
@@ -432,7 +445,7 @@ describe('a body file', () => {
     'is unlinked only after its replacement by %s is durable',
     async (scenario) => {
       const disk = testSimDisk('1');
-      const store = await opened(disk.boot(), OPTIONS);
+      const store = await mustOpenStore(disk.boot(), OPTIONS);
       await putFile(store, 1, bytes);
       await stageFile(store, 2, bytes);
       const replace = (): Promise<void> => {
@@ -441,21 +454,21 @@ describe('a body file', () => {
         return store.release([{ key, accepted: ballot(1) }]);
       };
       const done = replace();
-      expect(store.holdsBody(key, bodyId(1))).toBe(false);
+      expect(store.hasBody(key, bodyId(1))).toBe(false);
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
       expect(await store.openBody(key, bodyId(1), 'sha256')).toBe('busy');
       await done;
       await settle();
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
-      expect(store.holdsBody(key, bodyId(2))).toBe(true);
+      expect(store.hasBody(key, bodyId(2))).toBe(true);
       await stageFile(store, 1, bytes);
-      expect(store.holdsBody(key, bodyId(1))).toBe(true);
+      expect(store.hasBody(key, bodyId(1))).toBe(true);
     },
   );
 
   test('is kept when its record is accepted again or its register is discarded', async () => {
-    const store = await opened(testSimDisk('1').boot(), OPTIONS);
+    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.accept(key, 'n', ballot(5), largeRecord(1, bytes));
     await settle();
@@ -480,13 +493,13 @@ describe('a body file', () => {
       ],
       voters: [node(1)],
       phase: 'stable' as const,
-      arcs: [],
+      ranges: [],
       recoveries: [],
     };
-    await store.adoptLayout(layout, [arc(0, 0)]);
+    await store.adoptLayout(layout, [tokenRange(0, 0)]);
     await settle();
     expect(store.head(key)).toBeNull();
-    expect(store.holdsBody(key, bodyId(1))).toBe(true);
+    expect(store.hasBody(key, bodyId(1))).toBe(true);
     await store.accept(key, 'n', ballot(9), largeRecord(1, bytes));
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
   });
@@ -495,7 +508,7 @@ describe('a body file', () => {
     const disk = testSimDisk('1');
     const port = disk.boot();
     const log = holdLogWrites(port);
-    const store = await opened(port, OPTIONS);
+    const store = await mustOpenStore(port, OPTIONS);
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
     log.hold();
@@ -518,7 +531,7 @@ describe('a body file', () => {
     const disk = testSimDisk('1');
     const port = disk.boot();
     const log = holdLogWrites(port);
-    const store = await opened(port, OPTIONS);
+    const store = await mustOpenStore(port, OPTIONS);
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes);
@@ -538,7 +551,7 @@ describe('a body file', () => {
 
   test('is unlinked prematurely when R7 is disabled', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
+    const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
     await putFile(store, 1, bytes);
     let isDurable = false;
     let wasGoneBefore = false;
@@ -556,12 +569,12 @@ describe('a body file', () => {
   test('stays readable for the linger time after each read once unlinked', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
-    const store = await opened(disk.boot(), OPTIONS, { clock });
+    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
     expect(await store.readBody(key, bodyId(1), 0, 1000)).not.toBeNull();
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await settle();
-    expect(store.holdsBody(key, bodyId(1))).toBe(false);
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     for (let at = 1000; at < 5000; at += 1000) {
       clock.advance(bodies.lingerMs - 1);
@@ -573,7 +586,7 @@ describe('a body file', () => {
   });
 
   test('stays readable while its replacement is in flight', async () => {
-    const store = await opened(testSimDisk('1').boot(), OPTIONS);
+    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.readBody(key, bodyId(1), 0, 1000);
     const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
@@ -584,7 +597,7 @@ describe('a body file', () => {
 
   test('does not linger for an idle reader', async () => {
     const clock = testClock();
-    const store = await opened(testSimDisk('1').boot(), OPTIONS, { clock });
+    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
     await store.readBody(key, bodyId(1), 0, 1000);
     clock.advance(bodies.lingerMs);
@@ -594,7 +607,7 @@ describe('a body file', () => {
   });
 
   test('is reopened after its handle is evicted', async () => {
-    const store = await opened(testSimDisk('1').boot(), OPTIONS);
+    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     for (let n = 1; n <= 150; n++) await putFile(store, n, makeBody(n, 2000), keyAt(n));
     for (let round = 0; round < 2; round++) {
       const read = await Promise.all(
@@ -608,22 +621,22 @@ describe('a body file', () => {
   test('is removed when the staging TTL expires with no referencing record', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
-    const store = await opened(disk.boot(), OPTIONS, { clock });
+    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await stageFile(store, 1, bytes);
     clock.advance(bodies.stagingTtlMs - 1);
-    expect(store.holdsBody(key, bodyId(1))).toBe(true);
+    expect(store.hasBody(key, bodyId(1))).toBe(true);
     clock.advance(bodies.stagingTtlMs);
-    expect(store.holdsBody(key, bodyId(1))).toBe(false);
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
     await settle();
     expect(listFiles(disk, 'bodies')).toEqual([]);
   });
 
   test('is removed when the staged body limit is exceeded', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), { ...OPTIONS, stagedBodiesMax: 2 });
+    const store = await mustOpenStore(disk.boot(), { ...OPTIONS, stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await stageFile(store, n, bytes);
     await settle();
-    expect([1, 2, 3].map((n) => store.holdsBody(key, bodyId(n)))).toEqual([false, true, true]);
+    expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
     expect(listFiles(disk, 'bodies').length).toBe(2);
   });
 });
@@ -644,7 +657,7 @@ describe('orphaned and missing body files', () => {
 
   test('removes orphans after the staging TTL and ignores foreign files', async () => {
     const disk = testSimDisk('1');
-    await (await opened(disk.boot(), OPTIONS)).close();
+    await (await mustOpenStore(disk.boot(), OPTIONS)).close();
     const orphans = [
       `${DIRECTORY}/staging/${bodyId(5)}`,
       `${DIRECTORY}/staging/${bodyId(6)}.sums`,
@@ -657,12 +670,12 @@ describe('orphaned and missing body files', () => {
     ];
     for (const path of [...orphans, ...foreign]) await create(disk, path);
     const clock = testClock();
-    const store = await opened(disk.boot(), OPTIONS, { clock });
+    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
     clock.advance(bodies.stagingTtlMs - 1);
     await settle();
     expect(orphans.every((path) => disk.snapshot().has(path))).toBe(true);
-    expect(store.holdsBody(key, bodyId(7))).toBe(false);
+    expect(store.hasBody(key, bodyId(7))).toBe(false);
     clock.advance(1);
     await settle();
     expect(orphans.some((path) => disk.snapshot().has(path))).toBe(false);
@@ -675,11 +688,11 @@ describe('orphaned and missing body files', () => {
     async (scenario) => {
       const disk = testSimDisk('1');
       const clock = testClock();
-      let store = await opened(disk.boot(), OPTIONS, { clock });
+      let store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
       if (scenario === 'later attempt aborted') {
         await store.close();
         await create(disk, getBodyPath(bodyId(7)));
-        store = await opened(disk.boot(), OPTIONS, { clock });
+        store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
         await (await openWriter(store, 7)).abort('drop');
       } else {
         disk.failNext('sync-directory', 'ENOSPC');
@@ -697,7 +710,7 @@ describe('orphaned and missing body files', () => {
   test('an aborted rewrite does not affect the stored body', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
-    const store = await opened(disk.boot(), OPTIONS, { clock });
+    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
     await (await openWriter(store, 1)).abort('keep');
     for (let i = 0; i < 3; i++) {
@@ -710,14 +723,14 @@ describe('orphaned and missing body files', () => {
 
   test('removes the file of a replaced record at startup', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     disk.failNext('remove', 'EIO');
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await settle();
     await store.close();
     expect(listFiles(disk, 'bodies').length).toBe(1);
-    const reopened = await opened(disk.boot(), OPTIONS);
+    const reopened = await mustOpenStore(disk.boot(), OPTIONS);
     await settle();
     expect(listFiles(disk, 'bodies')).toEqual([]);
     await reopened.close();
@@ -725,7 +738,7 @@ describe('orphaned and missing body files', () => {
 
   test('reports a missing file, keeps its register, and allows the body to be repaired', async () => {
     const disk = testSimDisk('1');
-    let store = await opened(disk.boot(), OPTIONS);
+    let store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await stageFile(store, 2, bytes);
     await store.close();
@@ -737,7 +750,7 @@ describe('orphaned and missing body files', () => {
       store = found.store;
       expect(found.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
       expect(store.head(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
-      expect([1, 2].map((n) => store.holdsBody(key, bodyId(n)))).toEqual([false, false]);
+      expect([1, 2].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, false]);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
       if (boot === 0) await store.close();
     }
@@ -746,7 +759,7 @@ describe('orphaned and missing body files', () => {
     await store.close();
     const { store: last, corruptions } = await openRecordingCorruption(disk);
     expect(corruptions).toEqual([]);
-    expect(last.holdsBody(key, bodyId(1))).toBe(true);
+    expect(last.hasBody(key, bodyId(1))).toBe(true);
   });
 });
 
@@ -754,10 +767,10 @@ describe('closing a store while the log is blocked on disk space', () => {
   test('completes and keeps the file of a body whose deletion was not durable', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
-    const store = await opened(disk.boot(), OPTIONS, { clock });
+    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await putFile(store, 1, makeBody(1, 3000));
     await settle();
-    disk.setUsedPart(1);
+    disk.setUsedFraction(1);
     const outcomes = [
       store.accept(key, 'name 1', ballot(2), tombstone(ballot(2))),
       ...Array.from({ length: 60 }, (_, i) => store.promise(keyAt(i), 'x'.repeat(500), ballot(9), null)),
@@ -779,8 +792,8 @@ describe('closing a store while the log is blocked on disk space', () => {
     ]);
     expect(closeResult).toBe('closed');
     expect(new Set(await Promise.all(outcomes))).toEqual(new Set(['rejected']));
-    disk.setUsedPart(null);
-    const reopened = await opened(disk.boot(), OPTIONS, { clock });
+    disk.setUsedFraction(null);
+    const reopened = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     expect(reopened.head(key)?.kind).toBe('object');
     expect((await reopened.readBody(key, bodyId(1), 0, 3000))?.bytes).toEqual(makeBody(1, 3000));
     await reopened.close();
@@ -802,23 +815,23 @@ describe('corruption', () => {
     ['the chunk size', tableOffset + 24 + 27, 0],
   ])('in %s is never served, and rewriting the body repairs it', async (_region, position, offset) => {
     const disk = testSimDisk('1');
-    let store = await opened(disk.boot(), OPTIONS);
+    let store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.close();
     disk.flipBit(getBodyPath(bodyId(1)), position, 1);
     const found = await openRecordingCorruption(disk);
     store = found.store;
-    expect(store.holdsBody(key, bodyId(1))).toBe(true);
+    expect(store.hasBody(key, bodyId(1))).toBe(true);
     expect(await store.readBody(key, bodyId(1), offset, 10)).toBeNull();
     expect(found.corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
-    expect(store.holdsBody(key, bodyId(1))).toBe(false);
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
     await stageFile(store, 1, bytes);
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
   });
 
   test('in one chunk leaves the others readable until it is detected', async () => {
     const disk = testSimDisk('1');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK + 5, 1);
     expect(await store.readBody(key, bodyId(1), 0, 2 * CHUNK)).not.toBeNull();
@@ -846,7 +859,7 @@ describe('chunks appended during a write', () => {
   /** Appends one chunk, then three more while its write is in flight. `first` determines that write's outcome. */
   async function appendDuringWrite(first: () => Promise<void>): Promise<{ writes: number[]; statuses: string[] }> {
     const disk = testSimDisk('gathered').boot();
-    const store = await opened(disk, OPTIONS);
+    const store = await mustOpenStore(disk, OPTIONS);
     const writes: number[] = [];
     const { promise: gate, resolve: resume } = Promise.withResolvers<void>();
     const open = disk.open.bind(disk);

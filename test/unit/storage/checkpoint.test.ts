@@ -12,17 +12,17 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { IndexSnapshot } from '../../../src/storage/index/index-snapshot.ts';
 import { NOTHING_ACCEPTED, type BucketEntries } from '../../../src/storage/index/entry-format.ts';
 import { KeyIndex } from '../../../src/storage/index/key-index.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
-import { dumpOf, type StagedBody } from './store-dump.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { dumpStore, type StagedBody } from './store-dump.ts';
 import {
-  arc,
+  tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
   keyAt,
   liveRecord,
   node,
-  opened,
+  mustOpenStore,
   openStore,
   tombstone,
 } from './store-fixture.ts';
@@ -30,14 +30,14 @@ import { testClock, testRandom, testSimDisk } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
 const LOG = `${DIRECTORY}/log`;
-const NO_CHECKPOINTS: Partial<ObjectStoreOptions> = {
-  upkeep: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity },
+const NO_CHECKPOINTS: Partial<LocalStoreOptions> = {
+  maintenance: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
-const FREQUENT_CHECKPOINTS: Partial<ObjectStoreOptions> = {
+const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  upkeep: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
 const makeKey = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
@@ -71,12 +71,12 @@ const makeLayout = (epoch: number): Layout => ({
   voters: [node(1)],
   recoveries: [],
   phase: 'stable',
-  arcs: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), epoch]]) }],
+  ranges: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), epoch]]) }],
 });
 
 /** Applies random changes of every kind and returns the bodies that were staged. */
 async function applyRandomChanges(
-  store: ObjectStore,
+  store: LocalStore,
   random: Random,
   from: number,
   count: number,
@@ -97,7 +97,7 @@ async function applyRandomChanges(
         staged.push({ key, bodyId: bodyId(n) });
         break;
       case 3:
-        void store.raiseWatermark(arc(random.below(2 ** 47), 2 ** 47 + random.below(2 ** 46)), ballot(n));
+        void store.raiseWatermark(tokenRange(random.below(2 ** 47), 2 ** 47 + random.below(2 ** 46)), ballot(n));
         break;
       case 4: {
         const head = store.head(key);
@@ -105,12 +105,12 @@ async function applyRandomChanges(
         break;
       }
       case 5:
-        store.remember(node(1 + random.below(3)), n, n);
+        store.recordPeerPosition(node(1 + random.below(3)), n, n);
         break;
       case 6:
         if (random.below(4) > 0) break;
-        void store.adoptLayout(makeLayout(n), [arc(random.below(2 ** 48), random.below(2 ** 48))]);
-        void store.saveCaught(n, new Set([n as Position]));
+        void store.adoptLayout(makeLayout(n), [tokenRange(random.below(2 ** 48), random.below(2 ** 48))]);
+        void store.saveCaughtUpRanges(n, new Set([n as Position]));
         void store.saveSlot({ promised: ballot(n), accepted: { ballot: ballot(n), value: makeLayout(n + 1) } });
         break;
       default:
@@ -134,15 +134,15 @@ async function createTwoCheckpoints(
   seed: string,
 ): Promise<{ disk: SimDisk; dump: unknown; staged: readonly StagedBody[] }> {
   const disk = testSimDisk(seed);
-  const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+  const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
   const random = testRandom(seed);
   const staged = [
     ...(await applyRandomChanges(store, random, 1, 500)),
     ...(await applyRandomChanges(store, random, 1000, 300)),
   ];
   await store.close();
-  const reopened = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
-  const dump = await dumpOf(reopened, staged);
+  const reopened = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+  const dump = await dumpStore(reopened, staged);
   await reopened.close();
   expect(listFiles(disk, '.ckpt')).toHaveLength(2);
   return { disk, dump, staged };
@@ -155,12 +155,12 @@ describe('checkpoints', () => {
       const random = testRandom(`same ${seed}`);
       const staged: StagedBody[] = [];
       for (let boot = 0; boot < 4; boot++) {
-        const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+        const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
         staged.push(...(await applyRandomChanges(store, random, 1 + boot * 1000, 250)));
-        const dump = await dumpOf(store, staged);
+        const dump = await dumpStore(store, staged);
         await store.close();
-        const reopened = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
-        expect(await dumpOf(reopened, staged)).toEqual(dump);
+        const reopened = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+        expect(await dumpStore(reopened, staged)).toEqual(dump);
         await reopened.close();
       }
       expect(listFiles(disk, '.ckpt')).toHaveLength(2);
@@ -172,9 +172,9 @@ describe('checkpoints', () => {
     const { disk, dump, staged } = await createTwoCheckpoints('skips');
     const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
     const position = Number(/(\d+)\.ckpt$/.exec(newest)?.[1]);
-    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
     expect(store.recoveredPosition).toBeGreaterThanOrEqual(position);
-    expect(await dumpOf(store, staged)).toEqual(dump);
+    expect(await dumpStore(store, staged)).toEqual(dump);
   });
 
   test('falls back to the older checkpoint if any block of the newest is corrupt', async () => {
@@ -185,13 +185,13 @@ describe('checkpoints', () => {
       const { disk, dump, staged } = await createTwoCheckpoints('older');
       disk.flipBit(newest, position, position % 8);
       const errors: string[] = [];
-      const store = await opened(
+      const store = await mustOpenStore(
         disk.boot(),
         { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS },
         { log: { ...silentLog, error: (message) => errors.push(message) } },
       );
       expect(errors).toEqual(['Unreadable checkpoint; falling back to an older one and a longer log replay']);
-      expect(await dumpOf(store, staged)).toEqual(dump);
+      expect(await dumpStore(store, staged)).toEqual(dump);
     }
   });
 
@@ -203,61 +203,61 @@ describe('checkpoints', () => {
     const { disk, dump, staged } = await createTwoCheckpoints('verified');
     const errors: string[] = [];
     const log = { ...silentLog, error: (message: string) => errors.push(message) };
-    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
+    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
     const before = listFiles(disk, '.ckpt').sort();
     for (const index of corruptIndexes) disk.flipBit(before[index] ?? '', 1000, 1);
     expect(await store.verifyCheckpoints(tick)).toBe(false);
     expect(errors).toEqual(corruptIndexes.map(() => 'Corrupt checkpoint detected; writing a new one'));
-    while (store.upkeep().checkpoints === 0) await tick();
+    while (store.maintenanceStats().checkpoints === 0) await tick();
     await ticks(20);
     expect(await store.verifyCheckpoints(tick)).toBe(true);
     const intact = before.filter((__, index) => !corruptIndexes.includes(index));
     expect(listFiles(disk, '.ckpt')).toEqual(expect.arrayContaining(intact));
     await store.close();
-    const reopened = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
-    expect(await dumpOf(reopened, staged)).toEqual(dump);
+    const reopened = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
+    expect(await dumpStore(reopened, staged)).toEqual(dump);
     expect(errors).toHaveLength(corruptIndexes.length);
     await reopened.close();
   });
 
   test('verification triggers a checkpoint only if the log has grown', async () => {
     const disk = testSimDisk('grown');
-    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
     await store.promise(makeKey(1), 'n', ballot(1), null);
     expect(await store.verifyCheckpoints(tick)).toBe(true);
-    while (store.upkeep().checkpoints === 0) await tick();
-    expect(store.upkeep().sinceCheckpointBytes).toBe(0);
+    while (store.maintenanceStats().checkpoints === 0) await tick();
+    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
     expect(await store.verifyCheckpoints(tick)).toBe(true);
     await ticks(20);
-    expect(store.upkeep().checkpoints).toBe(1);
+    expect(store.maintenanceStats().checkpoints).toBe(1);
     await store.close();
   });
 
   test('fallback tolerates removed segments that held only expired staged bodies', async () => {
     const disk = testSimDisk('expired');
     const clock = testClock();
-    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
+    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
     for (let n = 1; n <= 40; n++) await store.stage(makeKey(n), bodyId(n), Buffer.alloc(300, n));
     for (let n = 100; n < 140; n++) await store.promise(makeKey(n), 'n', ballot(n), null);
-    store.checkpointSoon();
+    store.requestCheckpoint();
     await ticks(20);
     clock.advance(2 * STAGING_TTL_MS);
     // The next checkpoint drops the expired bodies and their segments, but the previous one still references them.
-    const isDone = (): boolean => store.upkeep().removedSegments > 0 && listFiles(disk, '.ckpt').length === 2;
+    const isDone = (): boolean => store.maintenanceStats().removedSegments > 0 && listFiles(disk, '.ckpt').length === 2;
     for (let n = 140; n < 400 && !isDone(); n++) {
       await store.promise(makeKey(n), 'x'.repeat(100), ballot(n), null);
       await ticks(2);
     }
-    expect(store.upkeep().removedSegments).toBeGreaterThan(0);
-    const dump = await dumpOf(store);
+    expect(store.maintenanceStats().removedSegments).toBeGreaterThan(0);
+    const dump = await dumpStore(store);
     await store.close();
     const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
     expect(listFiles(disk, '.ckpt')).toHaveLength(2);
     disk.flipBit(newest, 100, 3);
-    const reopened = await opened(disk.boot(), FREQUENT_CHECKPOINTS, { clock: testClock() });
-    expect(await dumpOf(reopened)).toEqual(dump);
+    const reopened = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, { clock: testClock() });
+    expect(await dumpStore(reopened)).toEqual(dump);
     for (let n = 1; n <= 40; n++)
-      expect(reopened.holdsBody(makeKey(n), bodyId(n))).toBe(
+      expect(reopened.hasBody(makeKey(n), bodyId(n))).toBe(
         (await reopened.readBody(makeKey(n), bodyId(n), 0, 300)) !== null,
       );
     await reopened.close();
@@ -265,24 +265,24 @@ describe('checkpoints', () => {
 
   test("keeps the segment that ends at the older checkpoint's position", async () => {
     const disk = testSimDisk('end');
-    let store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+    let store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
     // Promises leave no live data. One batch each, of varying size, so that segments end at many positions.
     for (let n = 1; n <= 2000; n++) {
       await store.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
       await ticks(1);
       if (n % 100 !== 0) continue;
-      const dump = await dumpOf(store);
+      const dump = await dumpStore(store);
       const copy = testSimDisk('copy');
       copy.restore(disk.takeSnapshot());
       const checkpoints = listFiles(copy, '.ckpt').sort();
       if (checkpoints.length < 2) continue;
       copy.flipBit(checkpoints.at(-1) ?? '', 100, 3);
-      const reopened = await opened(copy.boot(), FREQUENT_CHECKPOINTS);
-      expect(await dumpOf(reopened)).toEqual(dump);
+      const reopened = await mustOpenStore(copy.boot(), FREQUENT_CHECKPOINTS);
+      expect(await dumpStore(reopened)).toEqual(dump);
       await reopened.close();
     }
     await store.close();
-    store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+    store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
     await store.close();
   });
 
@@ -296,13 +296,13 @@ describe('checkpoints', () => {
       await file.sync();
       await file.close();
       const errors: string[] = [];
-      const store = await opened(
+      const store = await mustOpenStore(
         disk.boot(),
         { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS },
         { log: { ...silentLog, error: (message) => errors.push(message) } },
       );
       expect(errors).toHaveLength(1);
-      expect(await dumpOf(store, staged)).toEqual(dump);
+      expect(await dumpStore(store, staged)).toEqual(dump);
     }
   });
 
@@ -328,15 +328,15 @@ describe('checkpoints', () => {
 
   test('replays a complete log if both are corrupt', async () => {
     const disk = testSimDisk('log is whole');
-    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, segmentBytes: 2 ** 24 });
+    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, segmentBytes: 2 ** 24 });
     const staged = await applyRandomChanges(store, testRandom('log is whole'), 1, 400);
-    const dump = await dumpOf(store, staged);
+    const dump = await dumpStore(store, staged);
     await store.close();
     expect(listFiles(disk, '.ckpt')).toHaveLength(2);
     for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 300, 1);
-    expect(await dumpOf(await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }), staged)).toEqual(
-      dump,
-    );
+    expect(
+      await dumpStore(await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }), staged),
+    ).toEqual(dump);
   });
 
   test('fails startup if the checkpoint is ahead of the log', async () => {
@@ -360,8 +360,8 @@ describe('checkpoints', () => {
   test('tolerates corrupt headers in segments before the checkpoint', async () => {
     const { disk, dump, staged } = await createTwoCheckpoints('header');
     for (const path of listFiles(disk, '.seg').sort().slice(0, 3)) disk.flipBit(path, 20, 1);
-    const store = await opened(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
-    expect(await dumpOf(store, staged)).toEqual(dump);
+    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+    expect(await dumpStore(store, staged)).toEqual(dump);
     await store.close();
   });
 
@@ -376,7 +376,7 @@ describe('checkpoints', () => {
   test('fsyncs the directory after every rename', async () => {
     const order: string[] = [];
     const disk = testSimDisk('order', (operation) => order.push(operation));
-    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS);
+    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
     await applyRandomChanges(store, testRandom('order'), 1, 400);
     await store.close();
     expect(order.filter((operation) => operation === 'rename').length).toBeGreaterThan(3);
@@ -389,7 +389,7 @@ describe('checkpoints', () => {
   test('skips a checkpoint on ENOSPC and keeps running', async () => {
     const disk = testSimDisk('full');
     const warnings: string[] = [];
-    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS, {
+    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, {
       log: { ...silentLog, warn: (message) => warnings.push(message) },
       onFailure: (error) => {
         throw error as Error;
@@ -398,17 +398,19 @@ describe('checkpoints', () => {
     disk.failNext('write', 'ENOSPC', 1, '.ckpt');
     const staged = await applyRandomChanges(store, testRandom('full'), 1, 400);
     expect(warnings).toContain('Failed to write a checkpoint; the log keeps growing until a retry succeeds');
-    const dump = await dumpOf(store, staged);
+    const dump = await dumpStore(store, staged);
     await store.close();
     expect(listFiles(disk, '.ckpt.tmp')).toEqual([]);
     expect(listFiles(disk, '.ckpt').length).toBeGreaterThan(0);
-    expect(await dumpOf(await opened(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
+    expect(await dumpStore(await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
   });
 
   test('treats a failed checkpoint fsync as fatal', async () => {
     const disk = testSimDisk('eio');
     const failures: unknown[] = [];
-    const store = await opened(disk.boot(), FREQUENT_CHECKPOINTS, { onFailure: (error) => failures.push(error) });
+    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, {
+      onFailure: (error) => failures.push(error),
+    });
     disk.failNext('sync', 'EIO', 0, '.ckpt');
     await applyRandomChanges(store, testRandom('eio'), 1, 200);
     expect(failures).toHaveLength(1);
@@ -447,7 +449,7 @@ describe('an index snapshot', () => {
       const entries = (): Map<number, string> => {
         const all = new Map<number, string>();
         for (let bucket = index.nextBucket(0); bucket < 65_536; bucket = index.nextBucket(bucket + 1)) {
-          const bucketEntries = index.entriesOf(bucket);
+          const bucketEntries = index.readBucket(bucket);
           if (bucketEntries.bytes.length > 0) all.set(bucket, toHex(bucketEntries));
         }
         return all;

@@ -6,17 +6,17 @@ import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
-import { dumpOf } from './store-dump.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened } from './store-fixture.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { dumpStore } from './store-dump.ts';
+import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
 import { testRandom, testSimDisk } from './test-disk.ts';
 
 const CHECKPOINT_BYTES = 20_000;
-const OPTIONS: Partial<ObjectStoreOptions> = {
+const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 8192,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  upkeep: { checkpointBytes: CHECKPOINT_BYTES, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: CHECKPOINT_BYTES, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 const KEYS = 150;
 const SIZE = 400;
@@ -32,7 +32,7 @@ const ticks = async (count: number): Promise<void> => {
   for (let i = 0; i < count; i++) await tick();
 };
 
-async function put(store: ObjectStore, key: ObjectKey, n: number): Promise<void> {
+async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
   await store.accept(key, `name of ${key}`, ballot(n), liveRecord(ballot(n), bodyId(n), SIZE));
 }
@@ -47,7 +47,7 @@ describe('compaction', () => {
     'bounds the log at twice the live data plus a few checkpoint intervals under overwrites in %s',
     async (order) => {
       const disk = testSimDisk('short');
-      const store = await opened(disk.boot(), OPTIONS);
+      const store = await mustOpenStore(disk.boot(), OPTIONS);
       const random = testRandom('short');
       let peakBytes = 0;
       for (let n = 0; n < OVERWRITES * KEYS; n++) {
@@ -55,7 +55,7 @@ describe('compaction', () => {
         if (n % KEYS === 0) peakBytes = Math.max(peakBytes, logBytes(disk));
       }
       await ticks(20);
-      const { liveBytes, compactedSegments, removedSegments, copiedBytes } = store.upkeep();
+      const { liveBytes, compactedSegments, removedSegments, copiedBytes } = store.maintenanceStats();
       expect(liveBytes).toBeGreaterThan(KEYS * SIZE);
       expect(logBytes(disk)).toBeLessThan(2 * liveBytes + 3 * CHECKPOINT_BYTES);
       expect(peakBytes).toBeLessThan(2 * liveBytes + 4 * CHECKPOINT_BYTES);
@@ -63,16 +63,16 @@ describe('compaction', () => {
       // Compaction copies no more than it reclaims.
       expect(copiedBytes).toBeLessThanOrEqual(store.recoveredPosition + removedSegments * 8192);
       if (order === 'random order') expect(compactedSegments).toBeGreaterThan(5);
-      const dump = await dumpOf(store);
+      const dump = await dumpStore(store);
       await store.close();
-      const reopened = await opened(disk.boot(), OPTIONS);
-      expect(await dumpOf(reopened)).toEqual(dump);
+      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+      expect(await dumpStore(reopened)).toEqual(dump);
     },
   );
 
   test('preserves staged bodies', async () => {
     const disk = testSimDisk('staged');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     await store.stage(makeKey(9999), bodyId(77_777), makeBody(7));
     for (let n = 0; n < 10 * KEYS; n++) await put(store, makeKey(n % KEYS), n + 1);
     await ticks(20);
@@ -80,7 +80,7 @@ describe('compaction', () => {
     expect((await store.readBody(makeKey(9999), bodyId(77_777), 0, SIZE))?.bytes).toEqual(makeBody(7));
     await store.accept(makeKey(9999), 'late', ballot(1), liveRecord(ballot(1), bodyId(77_777), SIZE));
     await store.close();
-    const reopened = await opened(disk.boot(), OPTIONS);
+    const reopened = await mustOpenStore(disk.boot(), OPTIONS);
     expect((await reopened.readBody(makeKey(9999), bodyId(77_777), 0, SIZE))?.bytes).toEqual(makeBody(7));
   });
 
@@ -88,7 +88,7 @@ describe('compaction', () => {
     for (let seed = 0; seed < 4; seed++) {
       const disk = testSimDisk(`races ${seed}`);
       const random = testRandom(`races ${seed}`);
-      const store = await opened(disk.boot(), OPTIONS);
+      const store = await mustOpenStore(disk.boot(), OPTIONS);
       const promised = new Map<ObjectKey, number>();
       const accepted = new Map<ObjectKey, number>();
       for (let n = 1; n < 1500; n++) {
@@ -113,8 +113,8 @@ describe('compaction', () => {
       }
       await store.flushed();
       await ticks(10);
-      expect(store.upkeep().compactedSegments).toBeGreaterThan(0);
-      const check = (candidate: ObjectStore): void => {
+      expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
+      const check = (candidate: LocalStore): void => {
         for (let k = 0; k < KEYS; k++) {
           const head = candidate.head(makeKey(k));
           expect([head?.promised.hlc ?? 0, head?.accepted.hlc ?? 0]).toEqual([
@@ -124,17 +124,17 @@ describe('compaction', () => {
         }
       };
       check(store);
-      const dump = await dumpOf(store);
+      const dump = await dumpStore(store);
       await store.close();
-      const reopened = await opened(disk.boot(), OPTIONS);
+      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
       check(reopened);
-      expect(await dumpOf(reopened)).toEqual(dump);
+      expect(await dumpStore(reopened)).toEqual(dump);
     }
   });
 
   test('resolves a stale head to the moved record, or to null if it was replaced', async () => {
     const disk = testSimDisk('readers');
-    const store = await opened(disk.boot(), OPTIONS);
+    const store = await mustOpenStore(disk.boot(), OPTIONS);
     for (let n = 0; n < KEYS; n++) await put(store, makeKey(n), n + 1);
     const kept = store.head(makeKey(1));
     const replaced = store.head(makeKey(2));
@@ -148,7 +148,7 @@ describe('compaction', () => {
   test('reports corrupt data without copying it, and keeps the segment of a corrupt record', async () => {
     const disk = testSimDisk('corruption');
     const corruptKeys: (ObjectKey | null)[] = [];
-    const store = await opened(disk.boot(), OPTIONS, { onDamage: (_, key) => corruptKeys.push(key) });
+    const store = await mustOpenStore(disk.boot(), OPTIONS, { onCorruption: (_, key) => corruptKeys.push(key) });
     for (let n = 0; n < 3; n++) await put(store, makeKey(1000 + n), n + 1);
     await store.flushed();
     const first = `${DIRECTORY}/log/000001.seg`;
@@ -162,7 +162,7 @@ describe('compaction', () => {
     // The keys are reported so that repair starts immediately instead of waiting for scrub.
     expect(new Set(corruptKeys)).toEqual(new Set([makeKey(1000), makeKey(1001)]));
     expect(corruptKeys).toHaveLength(2);
-    expect(store.holdsBody(makeKey(1000), bodyId(1))).toBe(false);
+    expect(store.hasBody(makeKey(1000), bodyId(1))).toBe(false);
     expect(listSegments(disk)[0]).toBe(first);
     const head = store.head(makeKey(1001));
     if (head === null) throw new Error('no head');

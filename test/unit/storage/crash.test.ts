@@ -15,27 +15,27 @@ import {
   recordCrc,
   SEGMENT_HEADER_BYTES,
 } from '../../../src/storage/log/log-format.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import {
-  arc,
+  tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
   keyAt,
   liveRecord,
   node,
-  opened,
+  mustOpenStore,
   openStore,
   tombstone,
 } from './store-fixture.ts';
 import { testClock, testRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
-const SMALL: Partial<ObjectStoreOptions> = {
+const SMALL: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  upkeep: { checkpointBytes: 5000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 5000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
 interface RegisterModel {
@@ -48,7 +48,7 @@ interface RegisterModel {
 class Model {
   readonly registers = new Map<ObjectKey, RegisterModel>();
   readonly staged = new Map<ObjectKey, Set<BodyId>>();
-  remembered = 0;
+  peerBoot = 0;
   watermark = ZERO_BALLOT;
   position = 0;
   boots = 0;
@@ -64,7 +64,7 @@ const makeBody = (n: number): Buffer => Buffer.alloc(1 + ((n * 977) % 3000), n &
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x100000001) % 2 ** 48, n);
 
 /** Runs a few concurrent changes on different keys. */
-async function step(store: ObjectStore, model: Model, n: number, random: Random): Promise<void> {
+async function step(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
   const changes = Array.from({ length: 1 + random.below(3) }, async (_, i) => {
     const id = n * 10 + i;
     const key = makeKey(random.below(4) * 3 + i);
@@ -75,13 +75,13 @@ async function step(store: ObjectStore, model: Model, n: number, random: Random)
         await store.promise(key, 'n', version, null);
         break;
       case 1:
-        await store.raiseWatermark(arc(0, 0), version);
+        await store.raiseWatermark(tokenRange(0, 0), version);
         model.watermark = version;
         return;
       case 2:
-        store.remember(node(2), id, id);
+        store.recordPeerPosition(node(2), id, id);
         await store.accept(key, 'n', version, tombstone(version));
-        model.remembered = Math.max(model.remembered, id);
+        model.peerBoot = Math.max(model.peerBoot, id);
         if (compareBallots(version, register.accepted) > 0)
           Object.assign(register, { accepted: version, bodyId: null });
         break;
@@ -100,7 +100,7 @@ async function step(store: ObjectStore, model: Model, n: number, random: Random)
 }
 
 /** Checks that the store contains everything in the model. It may also contain later, unacknowledged changes. */
-async function check(store: ObjectStore, model: Model): Promise<void> {
+async function check(store: LocalStore, model: Model): Promise<void> {
   expect(store.recoveredPosition).toBeGreaterThanOrEqual(model.position);
   expect(store.incarnation).toBeGreaterThan(model.boots);
   model.boots = store.incarnation;
@@ -117,7 +117,7 @@ async function check(store: ObjectStore, model: Model): Promise<void> {
     }
   }
   expect(compareBallots(store.watermark(makeKey(0)), model.watermark)).toBeGreaterThanOrEqual(0);
-  expect(store.remembered(node(2))?.boot ?? 0).toBeGreaterThanOrEqual(model.remembered);
+  expect(store.getPeerPosition(node(2))?.boot ?? 0).toBeGreaterThanOrEqual(model.peerBoot);
 }
 
 function createSimDisk(seed: string, onOperation?: (count: number) => void): SimDisk {
@@ -139,7 +139,7 @@ async function runLifetime(
 ): Promise<void> {
   let isFinished = false;
   const lifetime = (async () => {
-    const store = await opened(disk.boot(), SMALL);
+    const store = await mustOpenStore(disk.boot(), SMALL);
     await check(store, model);
     for (let n = firstStep; n < firstStep + steps; n++) await step(store, model, n, random);
   })().finally(() => {
@@ -214,14 +214,14 @@ describe('crashes', () => {
       const model = new Model();
       crashAt = 25 + (seed % 50);
       await runLifetime(disk, model, testRandom(`torn ${seed}`), 1, 50, () => hasCrashed);
-      const store = await opened(disk.boot(), SMALL, {
+      const store = await mustOpenStore(disk.boot(), SMALL, {
         log: { ...silentLog, warn: (message) => warnings.push(message) },
       });
       await check(store, model);
       await store.close();
       const truncationCount = warnings.length;
       await (
-        await opened(disk.boot(), SMALL, { log: { ...silentLog, warn: (message) => warnings.push(message) } })
+        await mustOpenStore(disk.boot(), SMALL, { log: { ...silentLog, warn: (message) => warnings.push(message) } })
       ).close();
       expect(warnings.length).toBe(truncationCount);
     }
@@ -235,7 +235,7 @@ describe('corruption', () => {
   /** Writes three batches with one object each. */
   async function writeThreeBatches(): Promise<{ disk: SimDisk; ends: number[] }> {
     const disk = createSimDisk('corruption');
-    const store = await opened(disk.boot());
+    const store = await mustOpenStore(disk.boot());
     const ends: number[] = [];
     for (const n of [1, 2, 3]) {
       await store.promise(makeKey(n), 'n', ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
@@ -269,8 +269,8 @@ describe('corruption', () => {
     for (const position of [offset, offset + 500, offset + makeBody(1).length - 1]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(LOG, position, 2);
-      const store = await opened(disk.boot());
-      expect([1, 2, 3].map((n) => store.holdsBody(makeKey(n), bodyId(n)))).toEqual([false, true, true]);
+      const store = await mustOpenStore(disk.boot());
+      expect([1, 2, 3].map((n) => store.hasBody(makeKey(n), bodyId(n)))).toEqual([false, true, true]);
       expect(store.head(makeKey(1))?.promised).toEqual(ballot(1));
       await store.close();
     }
@@ -281,7 +281,7 @@ describe('corruption', () => {
     for (const position of [ends[1] ?? 0, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, (ends[2] ?? 0) - 1]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(LOG, position, 3);
-      const store = await opened(disk.boot());
+      const store = await mustOpenStore(disk.boot());
       expect([1, 2, 3].map((n) => store.head(makeKey(n)) !== null)).toEqual([true, true, false]);
       expect(store.recoveredPosition + SEGMENT_HEADER_BYTES).toBe(ends[1]);
     }
@@ -311,14 +311,14 @@ describe('corruption', () => {
   test('at runtime is never served: a body is dropped and a record fails the read', async () => {
     const corruptions: string[] = [];
     const disk = createSimDisk('running');
-    const store = await opened(disk.boot(), SMALL, { onDamage: (detail) => corruptions.push(detail) });
+    const store = await mustOpenStore(disk.boot(), SMALL, { onCorruption: (detail) => corruptions.push(detail) });
     const bytes = makeBody(1);
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes });
     const bodyEnd = store.durablePosition() + SEGMENT_HEADER_BYTES;
     await store.accept(makeKey(1), 'n', ballot(1), liveRecord(ballot(1), bodyId(1), bytes.length));
     disk.flipBit(LOG, bodyEnd - 5, 1);
     expect(await store.readBody(makeKey(1), bodyId(1), 0, 10)).toBeNull();
-    expect(store.holdsBody(makeKey(1), bodyId(1))).toBe(false);
+    expect(store.hasBody(makeKey(1), bodyId(1))).toBe(false);
     disk.flipBit(LOG, store.durablePosition() + SEGMENT_HEADER_BYTES - 5, 1);
     const head = store.head(makeKey(1));
     await expect(head === null ? null : store.load(makeKey(1), head)).rejects.toMatchObject({
@@ -331,7 +331,7 @@ describe('corruption', () => {
     const { disk, ends } = await writeThreeBatches();
     const copied = disk.snapshot().get(LOG)?.subarray(SEGMENT_HEADER_BYTES, ends[2]) ?? Buffer.alloc(0);
     const other = createSimDisk('other');
-    const store = await opened(other.boot(), {}, { random: testRandom('another salt') });
+    const store = await mustOpenStore(other.boot(), {}, { random: testRandom('another salt') });
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: copied });
     await store.close();
     other.flipBit(LOG, SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES + 20, 1);

@@ -6,9 +6,18 @@ import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened, storeOptions, tombstone } from './store-fixture.ts';
+import {
+  ballot,
+  bodyId,
+  DIRECTORY,
+  keyAt,
+  liveRecord,
+  mustOpenStore,
+  storeOptions,
+  tombstone,
+} from './store-fixture.ts';
 import { testClock, testRandom } from './test-disk.ts';
 
 const INSTANT = { minMs: 0, maxMs: 0 };
@@ -37,23 +46,23 @@ async function flushMicrotasks(): Promise<void> {
   for (let i = 0; i < 200; i++) await Promise.resolve();
 }
 
-function put(store: ObjectStore, n: number, bytes: number): Promise<void> {
+function put(store: LocalStore, n: number, bytes: number): Promise<void> {
   const key = keyAt(n * 1000);
   const staged = store.promise(key, `file ${n}`, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes, n) });
   return staged.then(() => store.accept(key, `file ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), bytes)));
 }
 
-const isStored = (store: ObjectStore, n: number): boolean =>
-  store.head(keyAt(n * 1000))?.kind === 'object' && store.holdsBody(keyAt(n * 1000), bodyId(n));
+const isStored = (store: LocalStore, n: number): boolean =>
+  store.head(keyAt(n * 1000))?.kind === 'object' && store.hasBody(keyAt(n * 1000), bodyId(n));
 
 describe('a full volume', () => {
   test('rejects bodies above 97% usage, allows deletes and promises, and recovers when space is freed', async () => {
     const clock = testClock();
     const disk = createDisk(4 * MIB);
-    const store = await opened(disk.boot(), {}, { clock });
+    const store = await mustOpenStore(disk.boot(), {}, { clock });
     await put(store, 1, 1000);
     for (const n of [3, 4, 5]) await put(store, n, 60_000);
-    disk.setUsedPart(0.975);
+    disk.setUsedFraction(0.975);
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
     expect(store.spaceView().level).toBe('read-only');
@@ -73,8 +82,8 @@ describe('a full volume', () => {
   test('releases the ballast to log a delete and recreates it when space is freed', async () => {
     const clock = testClock();
     const disk = createDisk(16 * MIB);
-    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastPieceBytes: 16 * 1024 };
-    const store = await opened(disk.boot(), { space }, { clock });
+    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };
+    const store = await mustOpenStore(disk.boot(), { space }, { clock });
     const ballastBytes = (): number => disk.snapshot().get(`${DIRECTORY}/ballast`)?.length ?? 0;
     const advanceTime = async (): Promise<void> => {
       for (let i = 0; i < 20; i++) {
@@ -89,8 +98,8 @@ describe('a full volume', () => {
     const pages = Array.from({ length: 16 }, (_, i) => ballast.toString('hex', i * 4096, (i + 1) * 4096));
     expect(new Set(pages).size).toBe(pages.length);
     await store.close();
-    const reopened = await opened(disk.boot(), { space }, { clock });
-    disk.setUsedPart(1);
+    const reopened = await mustOpenStore(disk.boot(), { space }, { clock });
+    disk.setUsedFraction(1);
     await reopened.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     expect(ballastBytes()).toBe(0);
     expect(reopened.spaceView().level).toBe('read-only');
@@ -104,8 +113,8 @@ describe('a full volume', () => {
   test('allows startup and deletes if it was filled while the node was down', async () => {
     const clock = testClock();
     const disk = createDisk(16 * MIB);
-    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastPieceBytes: 16 * 1024 };
-    const store = await opened(disk.boot(), { space }, { clock });
+    const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };
+    const store = await mustOpenStore(disk.boot(), { space }, { clock });
     await put(store, 1, 20_000);
     for (let i = 0; i < 20; i++) {
       clock.advance(500);
@@ -113,28 +122,28 @@ describe('a full volume', () => {
     }
     await store.close();
     await fill(disk.boot());
-    const reopened = await opened(disk.boot(), { space }, { clock });
+    const reopened = await mustOpenStore(disk.boot(), { space }, { clock });
     expect(isStored(reopened, 1)).toBe(true);
     await reopened.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await reopened.close();
-    expect((await opened(disk.boot(), { space }, { clock })).head(keyAt(1000))?.kind).toBe('tombstone');
+    expect((await mustOpenStore(disk.boot(), { space }, { clock })).head(keyAt(1000))?.kind).toBe('tombstone');
   });
 
   test('allows startup and deletes if it is filled right after startup and again after each crash', async () => {
-    const options: Partial<ObjectStoreOptions> = {
-      space: { ...storeOptions.space, ballastBytes: MIB, ballastPieceBytes: 64 * 1024, ballastDelayMs: 1e9 },
+    const options: Partial<LocalStoreOptions> = {
+      space: { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: 64 * 1024, ballastDelayMs: 1e9 },
       segmentBytes: 4 * MIB,
     };
     const disk = createDisk(16 * MIB);
     let port = disk.boot();
-    let store = await opened(port, options);
+    let store = await mustOpenStore(port, options);
     for (const n of [1, 2, 3]) await put(store, n, 1000);
     for (const n of [1, 2, 3]) {
       await fill(port);
       disk.kill();
       port = disk.boot();
       await fill(port);
-      store = await opened(port, options);
+      store = await mustOpenStore(port, options);
       await store.accept(keyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
       await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     }
@@ -145,22 +154,22 @@ describe('a full volume', () => {
     const space: SpaceTuning = {
       ...storeOptions.space,
       ballastBytes: 256 * 1024,
-      ballastPieceBytes: 64 * 1024,
+      ballastChunkBytes: 64 * 1024,
       ballastDelayMs: 1e9,
     };
     const disk = createDisk(16 * MIB);
     const port = disk.boot();
-    const store = await opened(port, { space });
+    const store = await mustOpenStore(port, { space });
     await put(store, 1, 1000);
     await flushMicrotasks();
     await fill(port);
     const sibling = { space, directory: '/data/127.0.0.1_7002', name: '127.0.0.1:7002' };
-    await expect(opened(port, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
+    await expect(mustOpenStore(port, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(true);
     disk.kill();
-    const reopened = await opened(disk.boot(), sibling);
+    const reopened = await mustOpenStore(disk.boot(), sibling);
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(false);
-    await reopened.savePromisedFounder(reopened.nodeId);
+    await reopened.savePromisedBootstrapNode(reopened.nodeId);
     await reopened.close();
   });
 
@@ -168,17 +177,17 @@ describe('a full volume', () => {
     const clock = testClock();
     const disk = createDisk(2 ** 40);
     const port = disk.boot();
-    const store = await opened(port, {}, { clock });
+    const store = await mustOpenStore(port, {}, { clock });
     await put(store, 1, 1000);
     disk.totalInodes = 1000;
     for (let n = 0; disk.space().freeInodes >= 10; n++) await (await port.open(`/data/${n}`, 'create')).close();
     await expect(store.openBody(keyAt(2000), bodyId(2), 'sha256')).rejects.toThrow(/^the remaining 9 of 1000 inodes/);
     expect(store.spaceView().level).toBe('ample');
-    expect(store.spaceView().refusal).toContain('inodes');
+    expect(store.spaceView().lastRejection).toContain('inodes');
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
     expect(store.spaceView()).toMatchObject({ level: 'read-only', scarce: 'inodes' });
-    expect(store.noRoom(keyAt(2000), 'client')?.message).toContain('inodes');
+    expect(store.checkCapacity(keyAt(2000), 'client')?.message).toContain('inodes');
     await store.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await store.close();
   });
@@ -186,9 +195,9 @@ describe('a full volume', () => {
   test('blocks the log when there is no ballast, rejects new changes, and resumes without a restart', async () => {
     const clock = testClock();
     const disk = createDisk(4 * MIB);
-    const store = await opened(disk.boot(), {}, { clock });
+    const store = await mustOpenStore(disk.boot(), {}, { clock });
     await put(store, 1, 1000);
-    disk.setUsedPart(1);
+    disk.setUsedFraction(1);
     let isDone = false;
     // Exceed the log's preallocated space.
     const blockedWrites = Promise.all(
@@ -210,7 +219,7 @@ describe('a full volume', () => {
     expect(store.spaceView().isStalled).toBe(false);
     await store.promise(keyAt(77), 'n', ballot(51), null);
     await store.close();
-    const reopened = await opened(disk.boot(), {}, { clock });
+    const reopened = await mustOpenStore(disk.boot(), {}, { clock });
     expect(reopened.head(keyAt(39))?.promised).toEqual(ballot(50));
     await reopened.close();
   });
@@ -222,7 +231,7 @@ describe('a full volume', () => {
         const clock = testClock();
         const disk = createDisk(64 * MIB);
         let failure: unknown = null;
-        const store = await opened(
+        const store = await mustOpenStore(
           disk.boot(),
           { segmentBytes: 4096 },
           {
@@ -245,9 +254,9 @@ describe('a full volume', () => {
         }
         expect(failure).toBeNull();
         expect(acknowledged.size).toBeGreaterThan(9);
-        disk.forgiveFaults();
+        disk.clearFaults();
         disk.crash();
-        const recovered = await opened(disk.boot(), { segmentBytes: 4096 }, { clock });
+        const recovered = await mustOpenStore(disk.boot(), { segmentBytes: 4096 }, { clock });
         for (const n of acknowledged) expect(isStored(recovered, n)).toBe(true);
         await recovered.close();
       }

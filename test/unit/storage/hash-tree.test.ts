@@ -4,15 +4,21 @@ import { equalBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/doma
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
 import {
-  isInArc,
-  positionOfKey,
+  isInTokenRange,
+  getKeyPosition,
   ringSize,
   type ObjectKey,
-  type RingArc,
+  type TokenRange,
 } from '../../../src/common/domain/ring-position.ts';
-import { addDigest, digestOf, DIGEST_WORDS, PAGE_BUCKETS, PAGE_COUNT } from '../../../src/storage/index/hash-tree.ts';
+import {
+  addDigest,
+  computeRegisterDigest,
+  DIGEST_WORDS,
+  PAGE_BUCKETS,
+  PAGE_COUNT,
+} from '../../../src/storage/index/hash-tree.ts';
 import { StoreState } from '../../../src/storage/store-state.ts';
-import { arc, ballot, bodyId, keyAt, liveRecord, tombstone } from './store-fixture.ts';
+import { tokenRange, ballot, bodyId, keyAt, liveRecord, tombstone } from './store-fixture.ts';
 
 const NOW = 0 as MonotonicMs;
 const LOCATION = { recordAt: 100, recordBytes: 10, bodyAt: 200 };
@@ -50,7 +56,7 @@ const arbitraryCase = fc.constantFrom(8, 13, 16, 20, 48).chain((keyBits) =>
   fc.record({
     keyBits: fc.constant(keyBits),
     changes: fc.array(arbitraryChange(keyBits), { maxLength: 40 }),
-    range: fc.tuple(arbitraryPosition(keyBits), arbitraryPosition(keyBits)).map(([from, to]) => arc(from, to)),
+    range: fc.tuple(arbitraryPosition(keyBits), arbitraryPosition(keyBits)).map(([from, to]) => tokenRange(from, to)),
   }),
 );
 
@@ -87,14 +93,14 @@ function buildState(
 function computeExpectedDigests(
   model: ReadonlyMap<ObjectKey, AcceptedValue>,
   keyBits: number,
-  { from, to }: RingArc,
+  { from, to }: TokenRange,
   page: number | null,
 ): Uint32Array {
   const digests = new Uint32Array((page === null ? PAGE_COUNT : PAGE_BUCKETS) * DIGEST_WORDS);
   for (const [key, { accepted }] of model) {
     const [keyPage, bucket] = [parseInt(key.slice(0, 2), 16), parseInt(key.slice(2, 4), 16)];
-    if (!isInArc(positionOfKey(key, keyBits), from, to) || (page !== null && page !== keyPage)) continue;
-    addDigest(digestOf(key, accepted), 0, digests, page === null ? keyPage : bucket);
+    if (!isInTokenRange(getKeyPosition(key, keyBits), from, to) || (page !== null && page !== keyPage)) continue;
+    addDigest(computeRegisterDigest(key, accepted), 0, digests, page === null ? keyPage : bucket);
   }
   return digests;
 }
@@ -108,15 +114,15 @@ describe('the hash tree', () => {
         for (const page of [0, 1, PAGE_COUNT - 1])
           expect(state.digests([range], page)).toEqual(computeExpectedDigests(model, keyBits, range, page));
         const inside = [...model].filter(
-          ([key, { isObject }]) => isObject && isInArc(positionOfKey(key, keyBits), range.from, range.to),
+          ([key, { isObject }]) => isObject && isInTokenRange(getKeyPosition(key, keyBits), range.from, range.to),
         );
-        expect(state.objectsIn([range])).toBe(inside.length);
+        expect(state.countObjects([range])).toBe(inside.length);
       }),
     );
   });
 
   test('differs between two replicas exactly when their accepted ballots differ', () => {
-    const fullRing = arc(0, 0);
+    const fullRing = tokenRange(0, 0);
     fc.assert(
       fc.property(
         fc.array(arbitraryChange(16), { maxLength: 8 }),
@@ -142,8 +148,10 @@ describe('the hash tree', () => {
       48,
       [1, 5, 2 ** 40].map((position) => ({ key: keyAt(position), value: { accepted: ballot(7), isObject: true } })),
     );
-    expect(state.digests([arc(10, 20)], null).every((word) => word === 0)).toBe(true);
-    expect(state.digests([arc(0, 4), arc(4, 2 ** 41)], null)).toEqual(state.digests([arc(0, 2 ** 41)], null));
+    expect(state.digests([tokenRange(10, 20)], null).every((word) => word === 0)).toBe(true);
+    expect(state.digests([tokenRange(0, 4), tokenRange(4, 2 ** 41)], null)).toEqual(
+      state.digests([tokenRange(0, 2 ** 41)], null),
+    );
   });
 
   test('depends on every field of the key and ballot', () => {
@@ -157,7 +165,7 @@ describe('the hash tree', () => {
       [keyAt(1), ballot(1, 2)],
       [keyAt(1), ballot(1, 1, 2)],
     ];
-    for (const [key, accepted] of cases) digests.add(String(digestOf(key, accepted)));
+    for (const [key, accepted] of cases) digests.add(String(computeRegisterDigest(key, accepted)));
     expect(digests.size).toBe(cases.length);
   });
 });

@@ -2,11 +2,11 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import { bucketsOf, BUCKET_COUNT, wholeBucketsOf } from '../../../src/storage/index/bucket-table.ts';
+import { findOverlappingBuckets, BUCKET_COUNT, findContainedBuckets } from '../../../src/storage/index/bucket-table.ts';
 import { BODY_IN_FILE } from '../../../src/storage/log/log-format.ts';
 import { NOTHING_ACCEPTED, type AcceptedEntry, type IndexEntry } from '../../../src/storage/index/entry-format.ts';
 import { KeyIndex } from '../../../src/storage/index/key-index.ts';
-import { arc, ballot, bodyId, keyAt } from './store-fixture.ts';
+import { tokenRange, ballot, bodyId, keyAt } from './store-fixture.ts';
 
 const FULL_SPAN = { first: 0, last: 2 ** 48 - 1 };
 
@@ -47,7 +47,7 @@ const arbitraryChange = fc.oneof(
 
 function scanAll(index: KeyIndex, after: ObjectKey | null): (readonly [ObjectKey, IndexEntry])[] {
   const entries: (readonly [ObjectKey, IndexEntry])[] = [];
-  index.walk(FULL_SPAN, after, (key, entry) => {
+  index.scan(FULL_SPAN, after, (key, entry) => {
     entries.push([key, entry]);
     return 'continue';
   });
@@ -114,7 +114,7 @@ describe('the key index', () => {
           for (const [key, entry] of entries) index.setAccepted(key, entry);
           loaded.loadNodeIds(index.nodeIds());
           for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
-            loaded.loadBucket(bucket, index.entriesOf(bucket));
+            loaded.loadBucket(bucket, index.readBucket(bucket));
           expect(scanAll(loaded, null)).toEqual(scanAll(index, null));
           expect(loaded.allocatedBytes).toBe(index.allocatedBytes);
           expect([loaded.registers, loaded.objects, loaded.tombstones, loaded.bodyBytes, loaded.fileBytes]).toEqual([
@@ -145,12 +145,12 @@ describe('mapping token ranges to buckets', () => {
   test('matches a brute-force enumeration at M = 8', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(255), fc.nat(255)), { minLength: 1, maxLength: 4 }), (pairs) => {
-        const ranges = pairs.map(([from, to]) => arc(from, to));
+        const ranges = pairs.map(([from, to]) => tokenRange(from, to));
         const inside = new Set(pairs.flatMap(([from, to]) => listPositions(from, to)));
-        const contained = wholeBucketsOf(ranges, 8);
+        const contained = findContainedBuckets(ranges, 8);
         const isContained = (bucket: number): boolean =>
           contained.some(({ first, last }) => bucket >= first && bucket <= last);
-        const overlapping = ranges.flatMap((range) => bucketsOf(range, 8));
+        const overlapping = ranges.flatMap((range) => findOverlappingBuckets(range, 8));
         const isOverlapping = (bucket: number): boolean =>
           overlapping.some(({ first, last }) => bucket >= first && bucket <= last);
         for (let position = 0; position < 256; position++) {
@@ -163,10 +163,12 @@ describe('mapping token ranges to buckets', () => {
 
   test('counts a bucket as contained only if the ranges together cover all its positions', () => {
     const end = 3 * 2 ** 32 - 1;
-    expect(wholeBucketsOf([arc(2 ** 32 - 1, end)], 48)).toEqual([{ first: 1, last: 2 }]);
-    expect(wholeBucketsOf([arc(2 ** 32, end)], 48)).toEqual([{ first: 2, last: 2 }]);
-    expect(wholeBucketsOf([arc(2 ** 32 - 1, end - 1)], 48)).toEqual([{ first: 1, last: 1 }]);
-    expect(wholeBucketsOf([arc(2 ** 32 + 9, end), arc(2 ** 32 - 1, 2 ** 32 + 9)], 48)).toEqual([{ first: 1, last: 2 }]);
-    expect(wholeBucketsOf([arc(7, 7)], 48)).toEqual([{ first: 0, last: BUCKET_COUNT - 1 }]);
+    expect(findContainedBuckets([tokenRange(2 ** 32 - 1, end)], 48)).toEqual([{ first: 1, last: 2 }]);
+    expect(findContainedBuckets([tokenRange(2 ** 32, end)], 48)).toEqual([{ first: 2, last: 2 }]);
+    expect(findContainedBuckets([tokenRange(2 ** 32 - 1, end - 1)], 48)).toEqual([{ first: 1, last: 1 }]);
+    expect(findContainedBuckets([tokenRange(2 ** 32 + 9, end), tokenRange(2 ** 32 - 1, 2 ** 32 + 9)], 48)).toEqual([
+      { first: 1, last: 2 },
+    ]);
+    expect(findContainedBuckets([tokenRange(7, 7)], 48)).toEqual([{ first: 0, last: BUCKET_COUNT - 1 }]);
   });
 });

@@ -3,9 +3,9 @@
  * test kills the process at every operation, restarts it, cuts the power, and checks that no recovered state was lost.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { ballot, bodyId, keyAt, liveRecord, opened } from './store-fixture.ts';
+import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
 import { testClock, testRandom } from './test-disk.ts';
 
 const KEYS = [1, 2, 3, 4, 5, 6].map((n) => keyAt(n * 1000));
@@ -26,7 +26,7 @@ function createDisk(seed: string, onOperation: (count: number) => void): SimDisk
 }
 
 /** Writes 1 KB objects sequentially, enough to roll over to a new segment. */
-async function write(store: ObjectStore): Promise<void> {
+async function write(store: LocalStore): Promise<void> {
   for (const [i, key] of KEYS.entries()) {
     await store.promise(key, 'n', ballot(i + 1), { bodyId: bodyId(i), bytes: Buffer.alloc(1000, i) });
     await store.accept(key, 'n', ballot(i + 1), liveRecord(ballot(i + 1), bodyId(i), 1000));
@@ -34,7 +34,7 @@ async function write(store: ObjectStore): Promise<void> {
 }
 
 /** Returns the recovered position and each key's promised and accepted ballots. */
-const readState = (store: ObjectStore): readonly number[] => [
+const readState = (store: LocalStore): readonly number[] => [
   store.recoveredPosition,
   ...KEYS.flatMap((key) => [store.head(key)?.promised.hlc ?? 0, store.head(key)?.accepted.hlc ?? 0]),
 ];
@@ -45,14 +45,14 @@ describe('after a process kill', () => {
     const baseline = createDisk('whole', (count) => {
       operations = count;
     });
-    await write(await opened(baseline.boot(), SMALL));
+    await write(await mustOpenStore(baseline.boot(), SMALL));
     expect(operations).toBeGreaterThan(30);
     for (let faultAt = 1; faultAt <= operations; faultAt++) {
       const disk: SimDisk = createDisk(`${fault} ${faultAt}`, (count) => {
         if (count === faultAt && fault === 'killed') disk.kill();
         if (count === faultAt && fault === 'sync failed') disk.failNext('sync', 'EIO');
       });
-      const workload = opened(disk.boot(), SMALL)
+      const workload = mustOpenStore(disk.boot(), SMALL)
         .then(write)
         .catch(() => undefined);
       const flushMicrotasks = async (): Promise<void> => {
@@ -60,9 +60,9 @@ describe('after a process kill', () => {
       };
       await Promise.race([workload, flushMicrotasks()]);
       disk.kill();
-      const recovered = readState(await opened(disk.boot(), SMALL));
+      const recovered = readState(await mustOpenStore(disk.boot(), SMALL));
       disk.crash();
-      const afterPowerLoss = readState(await opened(disk.boot(), SMALL));
+      const afterPowerLoss = readState(await mustOpenStore(disk.boot(), SMALL));
       for (const [i, value] of recovered.entries())
         expect({ endAt: faultAt, i, isKept: (afterPowerLoss[i] ?? 0) >= value }).toEqual({
           endAt: faultAt,

@@ -13,7 +13,7 @@ test('atBoundary commits deferred records to reach a boundary', async () => {
       disk,
       onSeal: () => undefined,
       onDurable: () => undefined,
-      untilRoom: (write) => write(),
+      retryUntilSpace: (write) => write(),
       confirmOwner: () => Promise.resolve(),
       onFailure: (error) => {
         throw error as Error;

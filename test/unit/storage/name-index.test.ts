@@ -1,13 +1,13 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
-import { NAME_BYTES_MAX } from '../../../src/common/domain/limits.ts';
+import { MAX_NAME_BYTES } from '../../../src/common/domain/limits.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import { keyOfName } from '../../../src/common/domain/hasher.ts';
+import { computeObjectKey } from '../../../src/common/domain/hasher.ts';
 import { NameIndex, type NamedKey } from '../../../src/storage/index/name-index.ts';
-import { ballot, bodyId, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';
+import { ballot, bodyId, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
 import { testClock, testSimDisk } from './test-disk.ts';
 
-const hashName = (name: string): ObjectKey => keyOfName(name, 48);
+const hashName = (name: string): ObjectKey => computeObjectKey(name, 48);
 /** Gives some names a key that differs from their hash. */
 const makeKey = (name: string): ObjectKey =>
   name.length % 4 === 0 ? (hashName(name).split('').reverse().join('') as ObjectKey) : hashName(name);
@@ -15,7 +15,7 @@ const makeKey = (name: string): ObjectKey =>
 /** Pairs the index with a reference Map. Removed names stay in the index until they are swept. */
 class Model {
   readonly names = new Map<string, ObjectKey>();
-  readonly index = new NameIndex({ keyOf: hashName, isLive: (key) => this.#keys.has(key) });
+  readonly index = new NameIndex({ hashName, isLive: (key) => this.#keys.has(key) });
   readonly #keys = new Set<string>();
 
   add(name: string): void {
@@ -43,18 +43,18 @@ class Model {
   }
 
   /** Returns all names in the index, including stale ones. */
-  held(): string[] {
+  listAll(): string[] {
     const names: string[] = [];
-    this.index.walk('', null, ({ name }) => {
+    this.index.scan('', null, ({ name }) => {
       names.push(name);
       return 'continue';
     });
     return names;
   }
 
-  walked(prefix: string, from: { name: string; isInclusive: boolean } | null, limit = Infinity): string[] {
+  scan(prefix: string, from: { name: string; isInclusive: boolean } | null, limit = Infinity): string[] {
     const result: NamedKey[] = [];
-    this.index.walk(prefix, from, (entry) => {
+    this.index.scan(prefix, from, (entry) => {
       if (!this.#keys.has(entry.key)) return 'continue';
       if (result.length === limit) return 'stop';
       result.push(entry);
@@ -71,7 +71,7 @@ const arbitraryName = fc.oneof(
     .array(fc.constantFrom('a', 'b', '/', '\0', 'é', '\u{ffff}', '\u{1f600}'), { minLength: 1, maxLength: 6 })
     .map((parts) => parts.join('')),
   fc.nat(300).map((n) => `${'long/'.repeat(40)}${n}`),
-  fc.nat(30).map((n) => 'x'.repeat(1 + n * Math.floor((NAME_BYTES_MAX - 1) / 30))),
+  fc.nat(30).map((n) => 'x'.repeat(1 + n * Math.floor((MAX_NAME_BYTES - 1) / 30))),
 );
 const arbitraryCursor = fc.option(fc.record({ name: arbitraryName, isInclusive: fc.boolean() }), { nil: null });
 const arbitraryStep = fc.oneof(
@@ -100,12 +100,12 @@ describe('the name index', () => {
             else model.remove([...model.names.keys()][step.nth % Math.max(1, model.names.size)] ?? '');
           });
           if (steps.length === 0) seal();
-          expect(model.walked('', null)).toEqual(model.expected('', null));
-          expect(model.walked(prefix, from)).toEqual(model.expected(prefix, from));
-          expect(model.walked(prefix, from, 3)).toEqual(model.expected(prefix, from).slice(0, 3));
+          expect(model.scan('', null)).toEqual(model.expected('', null));
+          expect(model.scan(prefix, from)).toEqual(model.expected(prefix, from));
+          expect(model.scan(prefix, from, 3)).toEqual(model.expected(prefix, from).slice(0, 3));
           model.index.sweep(1000);
-          expect(model.walked('', null)).toEqual(model.expected('', null));
-          expect(model.held()).toEqual(model.expected('', null));
+          expect(model.scan('', null)).toEqual(model.expected('', null));
+          expect(model.listAll()).toEqual(model.expected('', null));
         },
       ),
       { numRuns: 150 },
@@ -114,12 +114,12 @@ describe('the name index', () => {
 
   test('handles maximum-length names and duplicates', () => {
     const model = new Model();
-    for (let n = 0; n < 20; n++) model.add(`${'é'.repeat(NAME_BYTES_MAX / 2 - 1)}${String(n).padStart(2, '0')}`);
+    for (let n = 0; n < 20; n++) model.add(`${'é'.repeat(MAX_NAME_BYTES / 2 - 1)}${String(n).padStart(2, '0')}`);
     model.index.add('twice', makeKey('twice'));
     model.index.add('twice', makeKey('twice'));
     model.index.seal();
     model.add('twice');
-    expect(model.walked('', null)).toEqual(model.expected('', null));
+    expect(model.scan('', null)).toEqual(model.expected('', null));
   });
 
   test('omits names whose registers were removed before sealing', () => {
@@ -127,7 +127,7 @@ describe('the name index', () => {
     for (let n = 0; n < 100; n++) model.add(`name ${n}`);
     for (let n = 0; n < 50; n++) model.remove(`name ${n}`);
     model.index.seal();
-    expect(model.held()).toEqual(model.expected('', null));
+    expect(model.listAll()).toEqual(model.expected('', null));
   });
 
   test('starts a scan at any cursor, whether or not that name exists', () => {
@@ -136,7 +136,7 @@ describe('the name index', () => {
     for (let n = 0; n < 2000; n++) model.add(`name ${n}`);
     for (const name of ['', 'name', 'name 1', 'name 1000', 'name 1000 ', 'zzz', 'z'.repeat(5000)]) {
       for (const isInclusive of [true, false]) {
-        expect(model.walked('name 1', { name, isInclusive })).toEqual(model.expected('name 1', { name, isInclusive }));
+        expect(model.scan('name 1', { name, isInclusive })).toEqual(model.expected('name 1', { name, isInclusive }));
       }
     }
   });
@@ -149,8 +149,8 @@ describe('the name index', () => {
       model.remove(`name ${n}`);
       if (n % 16 === 0) model.index.sweep(80);
     }
-    expect(model.held().length).toBeLessThan(1.3 * model.names.size);
-    expect(model.walked('', null)).toEqual(model.expected('', null));
+    expect(model.listAll().length).toBeLessThan(1.3 * model.names.size);
+    expect(model.scan('', null)).toEqual(model.expected('', null));
   });
 });
 
@@ -160,7 +160,7 @@ describe('store listings', () => {
 
   test('list accepted registers in byte order with their versions, before and after a restart', async () => {
     const disk = testSimDisk('1');
-    let store = await opened(disk.boot());
+    let store = await mustOpenStore(disk.boot());
     for (const [i, name] of names.entries())
       await store.accept(keyAt(i), name, ballot(i + 10), liveRecord(ballot(i + 1), bodyId(i), i));
     await store.promise(keyAt(50), 'only promised', ballot(1), null);
@@ -168,7 +168,7 @@ describe('store listings', () => {
     for (const isRestarted of [false, true]) {
       if (isRestarted) {
         await store.close();
-        store = await opened(disk.boot());
+        store = await mustOpenStore(disk.boot());
       }
       const { entries, isLast } = store.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted);
@@ -207,7 +207,7 @@ describe('store listings', () => {
 
   test('omit removed registers and include recreated ones', async () => {
     const disk = testSimDisk('1');
-    let store = await opened(disk.boot());
+    let store = await mustOpenStore(disk.boot());
     for (const [i, name] of names.entries()) await store.accept(keyAt(i), name, ballot(1), tombstone(ballot(1)));
     await store.release([
       { key: keyAt(0), accepted: ballot(1) },
@@ -217,7 +217,7 @@ describe('store listings', () => {
     for (const isRestarted of [false, true]) {
       if (isRestarted) {
         await store.close();
-        store = await opened(disk.boot());
+        store = await mustOpenStore(disk.boot());
       }
       const { entries } = store.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted.filter((name) => name !== 'b'));
@@ -228,7 +228,7 @@ describe('store listings', () => {
   test('recover the name of a register whose record is corrupt', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
-    const store = await opened(disk.boot(), { recordCacheBytes: 0 }, { clock });
+    const store = await mustOpenStore(disk.boot(), { recordCacheBytes: 0 }, { clock });
     const makeName = (n: number): string => `name ${String(n).padStart(5, '0')}`;
     for (let n = 0; n < 5000; n++)
       void store.accept(hashName(makeName(n)), makeName(n), ballot(1), liveRecord(ballot(1), bodyId(n), 0));
@@ -236,7 +236,7 @@ describe('store listings', () => {
     for (const [path, bytes] of disk.snapshot())
       for (const n of [0, 4999]) if (bytes.includes(makeName(n))) disk.flipBit(path, bytes.indexOf(makeName(n)), 1);
     for (const name of [makeName(0), makeName(4999), null]) {
-      const result = store.nameOf(hashName(name ?? 'not here'));
+      const result = store.findName(hashName(name ?? 'not here'));
       for (let i = 0; i < 10; i++) {
         await new Promise((resolve) => setImmediate(resolve));
         clock.advance(0);
@@ -246,7 +246,7 @@ describe('store listings', () => {
   });
 
   test('free the names of a bulk removal incrementally', async () => {
-    const store = await opened(testSimDisk('1').boot());
+    const store = await mustOpenStore(testSimDisk('1').boot());
     const makeName = (n: number): string => `${n} `.padStart(6, '0').repeat(10);
     const keys = Array.from({ length: 5000 }, (_, n) => hashName(makeName(n)));
     for (const [n, key] of keys.entries()) void store.accept(key, makeName(n), ballot(1), tombstone(ballot(1)));

@@ -7,21 +7,21 @@ import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
-import { dumpOf } from './store-dump.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, opened, tombstone } from './store-fixture.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { dumpStore } from './store-dump.ts';
+import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
 import { testRandom, testSimDisk } from './test-disk.ts';
 
 const SIZE = 300;
-const OPTIONS: Partial<ObjectStoreOptions> = {
+const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  upkeep: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
-const NO_MAINTENANCE: Partial<ObjectStoreOptions> = {
-  upkeep: { checkpointBytes: Infinity, liveShareMin: -1, bytesPerSecond: Infinity },
+const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
+  maintenance: { checkpointBytes: Infinity, liveShareMin: -1, bytesPerSecond: Infinity },
 };
 
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
@@ -57,7 +57,7 @@ async function copyWithFault(disk: SimDisk, fault: keyof typeof FAULTS): Promise
   return copy;
 }
 
-async function put(store: ObjectStore, key: ObjectKey, n: number): Promise<void> {
+async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
   const record = liveRecord(ballot(n), bodyId(n), SIZE);
   const sha256 = hash('sha256', makeBody(n), 'hex');
@@ -65,7 +65,7 @@ async function put(store: ObjectStore, key: ObjectKey, n: number): Promise<void>
 }
 
 /** Like `put`, but stores the body in its own file. */
-async function putLarge(store: ObjectStore, key: ObjectKey, n: number): Promise<void> {
+async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   const writer = await store.openBody(key, bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   const sha256 = hash('sha256', makeBody(n), 'hex');
@@ -77,9 +77,9 @@ async function putLarge(store: ObjectStore, key: ObjectKey, n: number): Promise<
 }
 
 /** Flips a bit in every on-disk copy of the body, then reads it so that the store detects the corruption. */
-async function corruptBody(disk: SimDisk, store: ObjectStore, key: ObjectKey): Promise<void> {
+async function corruptBody(disk: SimDisk, store: LocalStore, key: ObjectKey): Promise<void> {
   const head = store.head(key);
-  if (head?.kind !== 'object' || head.bodyId === null || !store.holdsBody(key, head.bodyId)) return;
+  if (head?.kind !== 'object' || head.bodyId === null || !store.hasBody(key, head.bodyId)) return;
   for (const [path, content] of disk.snapshot()) {
     const offset = content.indexOf(makeBody(parseInt(head.bodyId, 16)));
     if (offset >= 0) disk.flipBit(path, offset + 17, 1);
@@ -87,7 +87,7 @@ async function corruptBody(disk: SimDisk, store: ObjectStore, key: ObjectKey): P
   expect(await store.readBody(key, head.bodyId, 0, SIZE)).toBeNull();
 }
 
-async function applyRandomChange(disk: SimDisk, store: ObjectStore, random: Random, n: number): Promise<void> {
+async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Random, n: number): Promise<void> {
   const key = makeKey(random.below(60));
   switch (random.below(12)) {
     case 0:
@@ -106,16 +106,16 @@ async function applyRandomChange(disk: SimDisk, store: ObjectStore, random: Rand
 }
 
 /** Appends `count` segments of records that leave no live data. */
-async function fill(store: ObjectStore, from: number, count: number): Promise<void> {
+async function fill(store: LocalStore, from: number, count: number): Promise<void> {
   const end = store.durablePosition() + count * 4096;
   const name = 'x'.repeat(500);
   for (let n = from; store.durablePosition() < end; n++) await store.promise(makeKey(99), name, ballot(n), null);
 }
 
-async function checkpoint(store: ObjectStore): Promise<void> {
-  const { checkpoints } = store.upkeep();
-  store.checkpointSoon();
-  while (store.upkeep().checkpoints === checkpoints) await ticks(1);
+async function checkpoint(store: LocalStore): Promise<void> {
+  const { checkpoints } = store.maintenanceStats();
+  store.requestCheckpoint();
+  while (store.maintenanceStats().checkpoints === checkpoints) await ticks(1);
   await ticks(20);
 }
 
@@ -125,7 +125,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     for (let seed = 0; seed < 4; seed++) {
       const disk = testSimDisk(`harm ${seed}`);
       const random = testRandom(`harm ${seed}`);
-      const store = await opened(disk.boot(), OPTIONS);
+      const store = await mustOpenStore(disk.boot(), OPTIONS);
       for (let n = 1; n <= 400; n++) {
         await applyRandomChange(disk, store, random, n);
         await ticks(1);
@@ -133,19 +133,19 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
         const copy = await copyWithFault(disk, fault);
         if (copy === null) continue;
         recoveries++;
-        const reopened = await opened(copy.boot(), OPTIONS);
-        expect({ seed, n, dump: await dumpOf(reopened) }).toEqual({ seed, n, dump: await dumpOf(store) });
+        const reopened = await mustOpenStore(copy.boot(), OPTIONS);
+        expect({ seed, n, dump: await dumpStore(reopened) }).toEqual({ seed, n, dump: await dumpStore(store) });
         await reopened.close();
       }
-      expect(store.upkeep().removedSegments).toBeGreaterThan(10);
-      expect(store.upkeep().compactedSegments).toBeGreaterThan(0);
+      expect(store.maintenanceStats().removedSegments).toBeGreaterThan(10);
+      expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
       await store.close();
     }
     expect(recoveries).toBeGreaterThan(30);
   });
 
   const KEY = makeKey(1);
-  test.each<readonly [string, (store: ObjectStore, disk: SimDisk) => Promise<void>, boolean]>([
+  test.each<readonly [string, (store: LocalStore, disk: SimDisk) => Promise<void>, boolean]>([
     ['was found corrupt', (store, disk) => corruptBody(disk, store, KEY), true],
     ['was replaced', (store) => put(store, KEY, 5000), false],
     ['was deleted', (store) => store.accept(KEY, `name of ${KEY}`, ballot(5000), tombstone(ballot(5000))), false],
@@ -154,7 +154,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     const disk = testSimDisk('alone');
     // Disable compaction, which would move the body.
     const options = { ...OPTIONS, ...NO_MAINTENANCE };
-    const store = await opened(disk.boot(), options);
+    const store = await mustOpenStore(disk.boot(), options);
     await store.stage(KEY, bodyId(1), makeBody(1));
     await fill(store, 10, 2);
     const record = liveRecord(ballot(2), bodyId(1), SIZE);
@@ -168,14 +168,14 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     const copy = await copyWithFault(disk, fault);
     if (copy === null) throw new Error('there is no checkpoint');
     const corruptions: string[] = [];
-    const reopened = await opened(copy.boot(), options, { onDamage: (detail) => corruptions.push(detail) });
-    expect(await dumpOf(reopened)).toEqual(await dumpOf(store));
-    expect(reopened.holdsBody(KEY, bodyId(1))).toBe(false);
+    const reopened = await mustOpenStore(copy.boot(), options, { onCorruption: (detail) => corruptions.push(detail) });
+    expect(await dumpStore(reopened)).toEqual(await dumpStore(store));
+    expect(reopened.hasBody(KEY, bodyId(1))).toBe(false);
     expect(corruptions).toEqual(isLost ? ['corrupt or missing bodies in the log: 1'] : []);
     await Promise.all([reopened.close(), store.close()]);
   });
 
-  test.each<readonly [string, Partial<ObjectStoreOptions>, (store: ObjectStore, disk: SimDisk) => Promise<void>]>([
+  test.each<readonly [string, Partial<LocalStoreOptions>, (store: LocalStore, disk: SimDisk) => Promise<void>]>([
     [
       'requested',
       NO_MAINTENANCE,
@@ -201,21 +201,21 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     'reproduces the state if nothing was written between checkpoints that were %s',
     async (_, options, runMaintenance) => {
       const disk = testSimDisk('idle');
-      const store = await opened(disk.boot(), { ...OPTIONS, ...NO_MAINTENANCE });
+      const store = await mustOpenStore(disk.boot(), { ...OPTIONS, ...NO_MAINTENANCE });
       await put(store, KEY, 1);
       await fill(store, 10, 5);
       await store.close();
-      const idle = await opened(disk.boot(), { ...OPTIONS, ...options });
+      const idle = await mustOpenStore(disk.boot(), { ...OPTIONS, ...options });
       await put(idle, KEY, 1000);
       await runMaintenance(idle, disk);
-      const { checkpoints, removedSegments } = idle.upkeep();
+      const { checkpoints, removedSegments } = idle.maintenanceStats();
       expect(removedSegments).toBeGreaterThan(3);
       await ticks(50);
-      expect(idle.upkeep().checkpoints).toBe(checkpoints);
+      expect(idle.maintenanceStats().checkpoints).toBe(checkpoints);
       const copy = await copyWithFault(disk, fault);
       if (copy === null) throw new Error('there is no checkpoint');
-      const reopened = await opened(copy.boot(), options);
-      expect(await dumpOf(reopened)).toEqual(await dumpOf(idle));
+      const reopened = await mustOpenStore(copy.boot(), options);
+      expect(await dumpStore(reopened)).toEqual(await dumpStore(idle));
       await Promise.all([reopened.close(), idle.close()]);
     },
   );

@@ -3,11 +3,11 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import type { ObjectStore, ObjectStoreOptions } from '../../../src/storage/object-store.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { CEILING_LEAD_MS } from '../../../src/storage/promise-ceiling.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { layoutOf } from '../../support/replica-ring.ts';
-import { keyAt, node, opened, tombstone } from './store-fixture.ts';
+import { createSingleRangeLayout } from '../../support/replica-ring.ts';
+import { keyAt, node, mustOpenStore, tombstone } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
 
 const KEY = keyAt(1000);
@@ -21,8 +21,8 @@ beforeEach(() => {
   disk = testSimDisk('promises');
 });
 
-const open = (options: Partial<ObjectStoreOptions> = {}): Promise<ObjectStore> =>
-  opened(disk.boot(), options, { clock });
+const open = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
+  mustOpenStore(disk.boot(), options, { clock });
 
 /** Returns a ballot timestamped `aheadMs` from now. */
 const ballotAt = (aheadMs = 0, epoch = 1): Ballot => ({
@@ -32,16 +32,17 @@ const ballotAt = (aheadMs = 0, epoch = 1): Ballot => ({
 });
 
 /** Returns a layout in which this node replicates the whole ring. */
-const singleNodeLayout = (store: ObjectStore, epoch = 1): Layout => layoutOf(epoch, [store.nodeId], [store.nodeId]);
+const singleNodeLayout = (store: LocalStore, epoch = 1): Layout =>
+  createSingleRangeLayout(epoch, [store.nodeId], [store.nodeId]);
 
-async function openReplica(options: Partial<ObjectStoreOptions> = {}): Promise<ObjectStore> {
+async function openReplica(options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> {
   const store = await open(options);
   await store.adoptLayout(singleNodeLayout(store), []);
   return store;
 }
 
 /** Makes a promise and returns whether it waited for a log write. */
-async function waitsForLog(store: ObjectStore, key: ObjectKey, ballot: Ballot): Promise<boolean> {
+async function waitsForLog(store: LocalStore, key: ObjectKey, ballot: Ballot): Promise<boolean> {
   const before = store.durablePosition();
   await store.promise(key, 'n', ballot, null);
   return store.durablePosition() > before;
@@ -64,7 +65,7 @@ describe('a promise', () => {
     expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(false);
     expect(await waitsForLog(store, KEY, ballotAt(CEILING_LEAD_MS + 1))).toBe(true);
     expect(await waitsForLog(store, KEY, ballotAt(0, 2))).toBe(true);
-    await store.adoptLayout(layoutOf(2, [node(1)], [node(1)]), []);
+    await store.adoptLayout(createSingleRangeLayout(2, [node(1)], [node(1)]), []);
     expect(await waitsForLog(store, OTHER, ballotAt(0, 2))).toBe(true);
   });
 
@@ -96,16 +97,18 @@ describe('after a crash', () => {
   });
 
   test('the floor survives a second crash, a backward clock step and a checkpoint', async () => {
-    const store = await openReplica({ upkeep: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity } });
+    const store = await openReplica({
+      maintenance: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity },
+    });
     const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
     disk.crash();
     clock.advance(-3_600_000);
     for (let start = 0; start < 2; start++) {
-      const next = await open({ upkeep: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity } });
+      const next = await open({ maintenance: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity } });
       expect(isAbove(next.promiseFloor, promised)).toBe(true);
       for (let n = 0; n < 5; n++) await next.accept(OTHER, 'm', ballotAt(n), tombstone(ballotAt(n)));
-      next.checkpointSoon();
+      next.requestCheckpoint();
       await next.flushed();
       if (start === 0) disk.crash();
       else await next.close();

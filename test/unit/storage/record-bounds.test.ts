@@ -1,34 +1,34 @@
 /** The store must reject records that it could not decode, and still decode oversized records from early releases. */
 import { expect, test } from '@jest/globals';
-import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX } from '../../../src/common/domain/limits.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES } from '../../../src/common/domain/limits.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import { readRecord, writeRecord } from '../../../src/common/encoding/record-encoding.ts';
-import { ballot, bodyId, keyAt, liveRecord, opened } from './store-fixture.ts';
+import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
 import { testSimDisk } from './test-disk.ts';
 
 const record: LiveRecord = liveRecord(ballot(1), bodyId(1), 1);
-const longType: LiveRecord = { ...record, contentType: '\u00e9'.repeat(CONTENT_TYPE_BYTES_MAX + 1) };
-const longMeta: LiveRecord = { ...record, meta: [['a', '\u00e9'.repeat(META_BYTES_MAX / 2 + 1)]] };
+const longType: LiveRecord = { ...record, contentType: '\u00e9'.repeat(MAX_CONTENT_TYPE_BYTES + 1) };
+const longMeta: LiveRecord = { ...record, meta: [['a', '\u00e9'.repeat(MAX_META_BYTES / 2 + 1)]] };
 
 test.each([
   ['Content-Type', longType],
   ['meta', longMeta],
 ])('rejects a record whose %s is too long and keeps the log readable', async (_, tooLong) => {
   const disk = testSimDisk('1');
-  const store = await opened(disk.boot());
+  const store = await mustOpenStore(disk.boot());
   await store.promise(keyAt(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: Buffer.from('x') });
   await expect(store.accept(keyAt(1), 'n', ballot(1), tooLong)).rejects.toMatchObject({
     code: 'DHT_ERR_REQUEST_INVALID',
   });
   await store.close();
-  expect((await opened(disk.boot())).head(keyAt(1))?.kind).toBe('none');
+  expect((await mustOpenStore(disk.boot())).head(keyAt(1))?.kind).toBe('none');
 });
 
 test('decodes a Content-Type from when its limit was counted in characters', () => {
   const writer = new BinaryWriter(1024);
-  const legacyRecord = { ...record, contentType: '\u00e9'.repeat(CONTENT_TYPE_BYTES_MAX) };
+  const legacyRecord = { ...record, contentType: '\u00e9'.repeat(MAX_CONTENT_TYPE_BYTES) };
   writeRecord(writer, legacyRecord);
   expect(readRecord(new BinaryReader(Buffer.from(writer.finish())))).toEqual(legacyRecord);
 });

@@ -1,8 +1,8 @@
 /** Dumps a store's observable state, for comparison across restarts. */
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import type { ObjectStore } from '../../../src/storage/object-store.ts';
-import { arc, keyAt, node } from './store-fixture.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { tokenRange, keyAt, node } from './store-fixture.ts';
 
 export interface StagedBody {
   readonly key: ObjectKey;
@@ -10,9 +10,9 @@ export interface StagedBody {
 }
 
 /** Dumps the state, omitting log positions. `staged` lists unreferenced bodies to include. */
-export async function dumpOf(store: ObjectStore, staged: readonly StagedBody[] = []): Promise<unknown> {
+export async function dumpStore(store: LocalStore, staged: readonly StagedBody[] = []): Promise<unknown> {
   const registers: unknown[] = [];
-  for (const { recordAt: _recordAt, ...entry } of store.scan(arc(0, 0), null, 1e6).entries) {
+  for (const { recordAt: _recordAt, ...entry } of store.scan(tokenRange(0, 0), null, 1e6).entries) {
     const head = store.head(entry.key);
     const loaded = head === null ? null : await store.load(entry.key, head);
     const body = entry.bodyId === null ? null : await store.readBody(entry.key, entry.bodyId, 0, 1e9);
@@ -30,9 +30,9 @@ export async function dumpOf(store: ObjectStore, staged: readonly StagedBody[] =
     watermarks: Array.from({ length: 64 }, (_, i) => store.watermark(keyAt(i * 2 ** 42))),
     layout: store.layout(),
     slot: store.slot(),
-    caught: [...store.caught()],
-    bootstrapNode: store.promisedFounder(),
-    peers: [1, 2, 3].map((n) => store.remembered(node(n))),
+    caught: [...store.caughtUpRanges()],
+    bootstrapNode: store.promisedBootstrapNode(),
+    peers: [1, 2, 3].map((n) => store.getPeerPosition(node(n))),
     nodeId: store.nodeId,
   };
 }

@@ -4,25 +4,25 @@ import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
 import {
-  alignedPosition,
+  alignPosition,
   type ObjectKey,
   type Position,
-  type RingArc,
+  type TokenRange,
 } from '../../../src/common/domain/ring-position.ts';
 import type { LiveRecord, TombstoneRecord } from '../../../src/common/domain/stored-object.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import {
-  ObjectStore,
-  type ObjectStoreDeps,
-  type ObjectStoreOptions,
+  LocalStore,
+  type LocalStoreDeps,
+  type LocalStoreOptions,
   type OpenOutcome,
-} from '../../../src/storage/object-store.ts';
+} from '../../../src/storage/local-store.ts';
 import { testClock, testRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
 export const DIRECTORY = '/data/127.0.0.1_7001';
 
-export const storeOptions: ObjectStoreOptions = {
+export const storeOptions: LocalStoreOptions = {
   directory: DIRECTORY,
   name: '127.0.0.1:7001',
   keyBits: 48,
@@ -31,12 +31,12 @@ export const storeOptions: ObjectStoreOptions = {
   bodyCacheBytes: 1024 * 1024,
   stagedBodiesMax: 1000,
   indexBytesMax: Infinity,
-  upkeep: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity },
   bodies: BODY_LIMITS,
   space: {
     sampleMs: 1000,
     ballastBytes: 0,
-    ballastPieceBytes: 1024,
+    ballastChunkBytes: 1024,
     ballastPauseMs: 10,
     ballastDelayMs: 1000,
     retryMs: 100,
@@ -46,31 +46,31 @@ export const storeOptions: ObjectStoreOptions = {
   keepsIdWithoutDisk: false,
 };
 
-export function storeDeps(disk: Disk, deps: Partial<ObjectStoreDeps> = {}): ObjectStoreDeps {
+export function storeDeps(disk: Disk, deps: Partial<LocalStoreDeps> = {}): LocalStoreDeps {
   return {
     disk,
     clock: testClock(),
     log: silentLog,
     random: testRandom('store'),
     onFailure: () => undefined,
-    onDamage: () => undefined,
+    onCorruption: () => undefined,
     ...deps,
   };
 }
 
 export function openStore(
   disk: Disk,
-  options: Partial<ObjectStoreOptions> = {},
-  deps: Partial<ObjectStoreDeps> = {},
+  options: Partial<LocalStoreOptions> = {},
+  deps: Partial<LocalStoreDeps> = {},
 ): Promise<OpenOutcome> {
-  return ObjectStore.open(storeDeps(disk, deps), { ...storeOptions, ...options });
+  return LocalStore.open(storeDeps(disk, deps), { ...storeOptions, ...options });
 }
 
-export async function opened(
+export async function mustOpenStore(
   disk: Disk,
-  options: Partial<ObjectStoreOptions> = {},
-  deps: Partial<ObjectStoreDeps> = {},
-): Promise<ObjectStore> {
+  options: Partial<LocalStoreOptions> = {},
+  deps: Partial<LocalStoreDeps> = {},
+): Promise<LocalStore> {
   const outcome = await openStore(disk, options, deps);
   if (outcome.kind !== 'opened') throw new Error(`failed to open the store: ${JSON.stringify(outcome)}`);
   return outcome.store;
@@ -83,8 +83,8 @@ export const bodyId = (n: number): BodyId => hex(n, 32) as BodyId;
 export const ballot = (hlc: number, epoch = 1, nodeNumber = 1): Ballot => ({ epoch, hlc, nodeId: node(nodeNumber) });
 /** Builds a key at a ring position. `tail` distinguishes keys at the same position. */
 export const keyAt = (position: number, tail = 0, keyBits = 48): ObjectKey =>
-  (hex(alignedPosition(position, keyBits), 12) + hex(tail, 28)) as ObjectKey;
-export const arc = (from: number, to: number): RingArc => ({ from: from as Position, to: to as Position });
+  (hex(alignPosition(position, keyBits), 12) + hex(tail, 28)) as ObjectKey;
+export const tokenRange = (from: number, to: number): TokenRange => ({ from: from as Position, to: to as Position });
 
 export function liveRecord(version: Ballot, id: BodyId, size: number): LiveRecord {
   return {

@@ -37,7 +37,7 @@ test('WatermarkMap matches a per-bucket model', () => {
       const inside = sampledBuckets
         .filter((bucket) => bucket >= query.first && bucket <= query.last)
         .map((bucket) => model.get(bucket) ?? ZERO_BALLOT);
-      expect(watermarks.highestOf(query)).toEqual(inside.sort(compareBallots).at(-1) ?? ZERO_BALLOT);
+      expect(watermarks.getMax(query)).toEqual(inside.sort(compareBallots).at(-1) ?? ZERO_BALLOT);
     }),
   );
 });

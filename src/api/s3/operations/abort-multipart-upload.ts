@@ -1,10 +1,10 @@
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { parseHttpDate } from '../../http/http-date.ts';
 import { getUploadId } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function abortMultipartUpload(request: S3Request, authz: Permit): Promise<void> {
+export async function abortMultipartUpload(request: S3Request, authz: Authorization): Promise<void> {
   const { uploads } = request.store;
   const initiated = request.header('x-amz-if-match-initiated-time');
   if (initiated !== null) {
@@ -17,5 +17,5 @@ export async function abortMultipartUpload(request: S3Request, authz: Permit): P
       throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
   }
   await request.exchange.runBulkWrite('parts', () => uploads.abort(authz, getUploadId(request)));
-  request.answer(204);
+  request.respond(204);
 }

@@ -7,10 +7,15 @@ export const getBucketAcl = createGetHandler(({ owner, acl, access }) =>
 );
 
 export const putBucketAcl: ResourceHandler = async (request, _authz, bucket) => {
-  const acl = await parseAclRequest(request, await request.body(MAX_CONFIGURATION_BODY_BYTES), bucket, bucket.owner);
+  const acl = await parseAclRequest(
+    request,
+    await request.readBody(MAX_CONFIGURATION_BODY_BYTES),
+    bucket,
+    bucket.owner,
+  );
   await request.store.buckets.update(bucket, (current) => {
     checkBucketAcl(request, current, acl);
     return { acl };
   });
-  request.answer(200);
+  request.respond(200);
 };

@@ -36,12 +36,12 @@ export const getBucketEncryption = createGetHandler(
 );
 
 export const putBucketEncryption: ResourceHandler = async (request, authz, bucket) => {
-  const rule = (await readConfiguration(request, 'ServerSideEncryptionConfiguration')).need('Rule');
+  const rule = (await readConfiguration(request, 'ServerSideEncryptionConfiguration')).requireChild('Rule');
   if (rule.child('BlockedEncryptionTypes')?.children.some(({ text }) => text !== 'NONE') === true)
     throw new S3Error('NotImplemented', 'BlockedEncryptionTypes is not supported. Use a bucket policy instead.');
-  const defaults = rule.need('ApplyServerSideEncryptionByDefault');
-  const isKms = defaults.oneOf('SSEAlgorithm', ['AES256', KMS_ALGORITHM]) === KMS_ALGORITHM;
-  const keyId = defaults.textOf('KMSMasterKeyID') ?? '';
+  const defaults = rule.requireChild('ApplyServerSideEncryptionByDefault');
+  const isKms = defaults.childEnum('SSEAlgorithm', ['AES256', KMS_ALGORITHM]) === KMS_ALGORITHM;
+  const keyId = defaults.childText('KMSMasterKeyID') ?? '';
   if (!isKms && keyId !== '')
     throw invalidArgument(
       'KMSMasterKeyID',
@@ -50,7 +50,7 @@ export const putBucketEncryption: ResourceHandler = async (request, authz, bucke
     );
   const encryption = {
     keyName: isKms ? parseKmsKeyId(keyId) : null,
-    isBucketKeyEnabled: rule.textOf('BucketKeyEnabled') === 'true',
+    isBucketKeyEnabled: rule.childText('BucketKeyEnabled') === 'true',
   };
   // Fails without a cluster secret, as every later PutObject would.
   await request.store.objects.newCipher(authz, encryption);

@@ -22,7 +22,7 @@ export const getBucketLifecycleConfiguration: ResourceHandler = (
 ) => {
   if (lifecycle.length === 0)
     throw new S3Error('NoSuchLifecycleConfiguration', 'The lifecycle configuration does not exist');
-  request.answerXml(lifecycleDocument(lifecycle), [
+  request.respondXml(lifecycleDocument(lifecycle), [
     TRANSITION_SIZE_HEADER,
     transitionMinimumSize ?? TRANSITION_SIZES[0],
   ]);
@@ -37,7 +37,7 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.exchange.requestId}-${++count}`);
   await request.store.buckets.update(bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: minimumSize }));
-  request.answer(200, [TRANSITION_SIZE_HEADER, minimumSize]);
+  request.respond(200, [TRANSITION_SIZE_HEADER, minimumSize]);
 };
 
 export const deleteBucketLifecycle = createDeleteHandler({ lifecycle: [] });
@@ -47,18 +47,18 @@ export const deleteBucketLifecycle = createDeleteHandler({ lifecycle: [] });
  * @throws S3Error MalformedXML, InvalidArgument, InvalidRequest, InvalidTag, or NotImplemented for transitions.
  */
 function parseLifecycle(root: XmlElement, newId: () => string): readonly LifecycleRule[] {
-  const rules = root.all('Rule').map((rule) => parseRule(rule, newId));
+  const rules = root.childrenNamed('Rule').map((rule) => parseRule(rule, newId));
   if (new Set(rules.map(({ id }) => id)).size < rules.length)
     throw new S3Error('InvalidArgument', 'Rule ID must be unique. Found same ID for more than one rule');
   return rules;
 }
 
 function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
-  const id = rule.textOf('ID') ?? '';
+  const id = rule.childText('ID') ?? '';
   if (id.length > MAX_ID_LENGTH)
     throw new S3Error('InvalidArgument', `ID length should not exceed allowed limit of ${MAX_ID_LENGTH}`);
-  const status = rule.oneOf('Status', ['Enabled', 'Disabled']);
-  if (rule.all('Transition').map(parseDate).length > 0)
+  const status = rule.childEnum('Status', ['Enabled', 'Disabled']);
+  if (rule.childrenNamed('Transition').map(parseDate).length > 0)
     throw new S3Error(
       'NotImplemented',
       'Transition is not supported because all storage classes use the same storage.',
@@ -66,8 +66,8 @@ function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
   const filter = parseFilter(rule);
   const expiration = parseExpiration(rule.child('Expiration'));
   const noncurrent = parseNoncurrentExpiration(rule.child('NoncurrentVersionExpiration'));
-  const abortUploadsDays = rule.child('AbortIncompleteMultipartUpload')?.integerOf('DaysAfterInitiation', 1) ?? null;
-  const keepsMarkers = rule.child('Expiration')?.textOf('ExpiredObjectDeleteMarker') === 'false';
+  const abortUploadsDays = rule.child('AbortIncompleteMultipartUpload')?.childInteger('DaysAfterInitiation', 1) ?? null;
+  const keepsMarkers = rule.child('Expiration')?.childText('ExpiredObjectDeleteMarker') === 'false';
   if (expiration === null && noncurrent === null && abortUploadsDays === null && !keepsMarkers)
     throw new S3Error('InvalidRequest', 'At least one action needs to be specified in a rule.');
   // Multipart uploads and delete markers have neither tags nor a size.
@@ -96,7 +96,7 @@ function parseFilter(rule: XmlElement): Filter {
   const filter = rule.child('Filter');
   const and = filter?.child('And') ?? null;
   const scopes = [rule, filter, and].filter((scope) => scope !== null);
-  const prefixes = scopes.flatMap((scope) => scope.textOf('Prefix') ?? []);
+  const prefixes = scopes.flatMap((scope) => scope.childText('Prefix') ?? []);
   if (filter === null && prefixes.length === 0) throw malformedXml('Rule requires Filter');
   if (and?.children.length === 0) throw malformedXml('And requires a condition');
   const prefix = prefixes.reduce((longest, other) => (other.length > longest.length ? other : longest), '');
@@ -105,7 +105,7 @@ function parseFilter(rule: XmlElement): Filter {
   const tags = [...new Map(scopes.flatMap(parseTags).map((tag) => [JSON.stringify(tag), tag])).values()];
   checkTags(tags);
   const bound = (name: string, strictest: (...values: number[]) => number): number | null => {
-    const values = scopes.flatMap((scope) => scope.integerOf(name, 0, Number.MAX_SAFE_INTEGER) ?? []);
+    const values = scopes.flatMap((scope) => scope.childInteger(name, 0, Number.MAX_SAFE_INTEGER) ?? []);
     return values.length === 0 ? null : strictest(...values);
   };
   const sizeAbove = bound('ObjectSizeGreaterThan', Math.max);
@@ -118,12 +118,12 @@ function parseFilter(rule: XmlElement): Filter {
 
 function parseExpiration(element: XmlElement | null): LifecycleRule['expiration'] {
   if (element === null) return null;
-  const days = element.integerOf('Days', 1);
+  const days = element.childInteger('Days', 1);
   const atMs = parseDate(element);
   const actions = [
     ...(days === null ? [] : [{ days }]),
     ...(atMs === null ? [] : [{ atMs }]),
-    ...(element.textOf('ExpiredObjectDeleteMarker') === 'true' ? [{ markers: true } as const] : []),
+    ...(element.childText('ExpiredObjectDeleteMarker') === 'true' ? [{ markers: true } as const] : []),
   ];
   if (actions.length > 1 || element.children.length === 0)
     throw malformedXml('Expiration requires exactly one of Days, Date and ExpiredObjectDeleteMarker');
@@ -131,13 +131,13 @@ function parseExpiration(element: XmlElement | null): LifecycleRule['expiration'
 }
 
 function parseNoncurrentExpiration(element: XmlElement | null): LifecycleRule['noncurrent'] {
-  const days = element?.integerOf('NoncurrentDays', 1) ?? null;
-  return days === null ? null : { days, kept: element?.integerOf('NewerNoncurrentVersions', 0) ?? 0 };
+  const days = element?.childInteger('NoncurrentDays', 1) ?? null;
+  return days === null ? null : { days, kept: element?.childInteger('NewerNoncurrentVersions', 0) ?? 0 };
 }
 
 /** Returns the Date child in milliseconds since 1970, or null if there is none. */
 function parseDate(element: XmlElement): number | null {
-  const date = element.textOf('Date');
+  const date = element.childText('Date');
   if (date === null) return null;
   const atMs = parseIsoDate(date);
   if (atMs === null) throw malformedXml(`the Date of ${element.name} must be in ISO 8601 format`);

@@ -15,7 +15,7 @@ export const getBucketOwnershipControls = createGetHandler(
 
 export const putBucketOwnershipControls: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'OwnershipControls');
-  const ownership = root.need('Rule').oneOf('ObjectOwnership', OBJECT_OWNERSHIPS);
+  const ownership = root.requireChild('Rule').childEnum('ObjectOwnership', OBJECT_OWNERSHIPS);
   await updateConfiguration(request, bucket, ({ acl, owner }) => {
     checkOwnership(ownership, acl, owner);
     return { ownership };

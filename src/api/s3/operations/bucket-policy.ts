@@ -3,19 +3,19 @@ import { isPublicPolicy, parsePolicy } from '../../../model/access/policy.ts';
 import type { Bucket, BucketSettings } from '../../../model/objects/bucket.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { createDeleteHandler, createGetHandler } from '../bucket-configuration.ts';
-import { resolvePrincipals } from '../known-users.ts';
+import { resolvePrincipals } from '../user-lookup.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 
 const MAX_POLICY_BYTES = 20 * 1024;
 
 export const getBucketPolicy: ResourceHandler = (request, _authz, { policy }) => {
   if (policy === null) throw new S3Error('NoSuchBucketPolicy', 'The bucket policy does not exist');
-  request.answer(200, ['content-type', 'application/json'], Buffer.from(policy));
+  request.respond(200, ['content-type', 'application/json'], Buffer.from(policy));
   return Promise.resolve();
 };
 
 export const putBucketPolicy: ResourceHandler = async (request, _authz, bucket) => {
-  const text = (await request.body(MAX_POLICY_BYTES)).toString('utf8');
+  const text = (await request.readBody(MAX_POLICY_BYTES)).toString('utf8');
   const policy = parsePolicy(text, bucket.name);
   if (typeof policy === 'string') throw new S3Error('MalformedPolicy', policy);
   const policyPrincipalIds = await resolvePrincipals(request, policy, bucket);
@@ -25,7 +25,7 @@ export const putBucketPolicy: ResourceHandler = async (request, _authz, bucket) 
     return { policy: text, policyPrincipalIds };
   };
   await request.store.buckets.update(bucket, change);
-  request.answer(204);
+  request.respond(204);
 };
 
 export const deleteBucketPolicy = createDeleteHandler({ policy: null, policyPrincipalIds: [] });

@@ -9,9 +9,9 @@ export const getBucketVersioning = createGetHandler(({ versioning }) => [
 
 export const putBucketVersioning: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'VersioningConfiguration');
-  const status = root.oneOf('Status', ['Enabled', 'Suspended']);
+  const status = root.childEnum('Status', ['Enabled', 'Suspended']);
   for (const name of ['MfaDelete', 'MFADelete'])
-    if (root.child(name) !== null && root.oneOf(name, ['Enabled', 'Disabled']) === 'Enabled')
+    if (root.child(name) !== null && root.childEnum(name, ['Enabled', 'Disabled']) === 'Enabled')
       throw new S3Error('NotImplemented', 'MFA Delete is not supported.');
   await updateConfigurationOnAllNodes(request, bucket, ({ objectLock }) => {
     if (objectLock !== null && status === 'Suspended')

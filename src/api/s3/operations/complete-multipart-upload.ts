@@ -1,18 +1,18 @@
-import type { Permit } from '../../../model/access/decision.ts';
-import { attributeOf } from '../../../model/objects/attributes.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import { getAttribute } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { PARTS_MAX, type WantedPart } from '../../../model/objects/uploads.ts';
+import { MAX_PARTS, type RequestedPart } from '../../../model/objects/multipart-uploads.ts';
 import { authorizeCompletion } from '../authorization.ts';
 import {
   checksumNodes,
-  headerChecksum,
+  parseChecksumHeader,
   parseChecksumType,
   requireAlgorithm,
-  trailingChecksum,
+  parseChecksumTrailer,
 } from '../checksum-headers.ts';
 import { parseWriteCondition } from '../conditions.ts';
-import { customerKey, encryptionHeaders } from '../encryption-headers.ts';
+import { parseCustomerKey, encryptionHeaders } from '../encryption-headers.ts';
 import { getUploadId, lacksCustomerKey } from '../multipart-request.ts';
 import { expirationHeader, versionHeader } from '../object-headers.ts';
 import { objectUrl } from '../object-url.ts';
@@ -25,35 +25,35 @@ const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
 export async function completeMultipartUpload(
   request: S3Request,
-  authz: Permit,
+  authz: Authorization,
   bucketSettings: Bucket,
 ): Promise<void> {
-  const document = await request.body(MAX_COMPLETION_BYTES, trailingChecksum(request));
+  const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
   await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, authz, bucketSettings, document));
 }
 
 async function completeFromDocument(
   request: S3Request,
-  authz: Permit,
+  authz: Authorization,
   bucketSettings: Bucket,
   document: Buffer,
 ): Promise<void> {
   const parts = parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
   const expected = {
     size: parseObjectSize(request),
-    checksum: headerChecksum(request),
+    checksum: parseChecksumHeader(request),
     checksumType: parseChecksumType(request),
-    customerKey: customerKey(request),
+    customerKey: parseCustomerKey(request),
   };
   const upload = await request.store.uploads.find(authz, getUploadId(request));
-  if (upload !== null) await authorizeCompletion(request, await request.reload(bucketSettings), upload);
+  if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucketSettings), upload);
   const completed = await request.store.uploads.complete(authz, getUploadId(request), parts, {
     ...parseWriteCondition(request, upload?.precondition),
     ...expected,
-    isAwaited: request.exchange.isAwaited,
+    isAwaited: request.exchange.isClientWaiting,
   });
   const { bucket, key } = request;
-  request.answerXml(
+  request.respondXml(
     [
       'CompleteMultipartUploadResult',
       [
@@ -66,7 +66,7 @@ async function completeFromDocument(
     ],
     [
       ...versionHeader(completed.versionId),
-      ...expirationHeader(request, bucketSettings, completed, Number(attributeOf(completed, 'size'))),
+      ...expirationHeader(request, bucketSettings, completed, Number(getAttribute(completed, 'size'))),
       ...(lacksCustomerKey(request, completed) ? [] : encryptionHeaders(completed)),
     ],
   );
@@ -81,21 +81,21 @@ function parseObjectSize(request: S3Request): number | null {
 }
 
 /** @throws S3Error MalformedXML, InvalidArgument, InvalidPartOrder */
-function parseParts(root: XmlElement): WantedPart[] {
-  const parts = root.all('Part').map(parsePart);
+function parseParts(root: XmlElement): RequestedPart[] {
+  const parts = root.childrenNamed('Part').map(parsePart);
   if (parts.length === 0) throw malformedXml('at least one Part is required');
-  if (parts.length > PARTS_MAX)
-    throw new S3Error('InvalidArgument', `A multipart upload has at most ${PARTS_MAX} parts, not ${parts.length}.`);
+  if (parts.length > MAX_PARTS)
+    throw new S3Error('InvalidArgument', `A multipart upload has at most ${MAX_PARTS} parts, not ${parts.length}.`);
   // Dropping one of two entries with the same number would silently truncate the object.
   if (parts.some(({ number }, i) => number <= (parts[i - 1]?.number ?? 0)))
     throw new S3Error('InvalidPartOrder', 'Part numbers must be unique and in ascending order.');
   return parts;
 }
 
-function parsePart(part: XmlElement): WantedPart {
-  const number = part.integerOf('PartNumber', 1);
+function parsePart(part: XmlElement): RequestedPart {
+  const number = part.childInteger('PartNumber', 1);
   if (number === null) throw malformedXml('Part requires PartNumber');
-  const etag = part.need('ETag').text.trim();
+  const etag = part.requireChild('ETag').text.trim();
   const checksums = part.children
     .filter(({ name, text }) => name.startsWith('Checksum') && text.trim() !== '')
     .map(({ name, text }) => ({ algorithm: requireAlgorithm(name.slice('Checksum'.length)), value: text.trim() }));

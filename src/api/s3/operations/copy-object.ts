@@ -1,20 +1,20 @@
 import type { LiveRecord } from '../../../common/domain/stored-object.ts';
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import {
-  amendedMeta,
-  attributeOf,
+  withAttributes,
+  getAttribute,
   isAttributeName,
   pickAttributes,
-  tagsOf,
+  getTags,
   userMeta,
   type AttributeName,
 } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { parseChecksum } from '../../../model/objects/checksums.ts';
-import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import { ifUnchanged, type FoundObject } from '../../../model/objects/objects.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { isMarker, NULL_VERSION } from '../../../model/objects/versions.ts';
+import { isDeleteMarker, NULL_VERSION } from '../../../model/objects/versions.ts';
 import { checksumNodes, parseAlgorithm } from '../checksum-headers.ts';
 import { parseWriteCondition } from '../conditions.ts';
 import { openCopySource, parseCopySource, rejectCopyPayload, sourceVersionHeader, storeCopy } from '../copy-source.ts';
@@ -48,14 +48,14 @@ const SELF_COPY_HEADERS = [
   'x-amz-tagging-directive',
 ];
 
-export async function copyObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function copyObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   await rejectCopyPayload(request);
   for (let i = 0; i < MAX_SELF_COPY_ATTEMPTS; i++) if (await tryCopy(request, authz, bucket)) return;
   throw new S3Error('SlowDown', 'The object was modified concurrently while being copied onto itself.');
 }
 
 /** Returns false, without responding, if the object changed while it was being copied onto itself. */
-async function tryCopy(request: S3Request, authz: Permit, bucket: Bucket): Promise<boolean> {
+async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket): Promise<boolean> {
   const { condition: requestedCondition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
   const current = await findCurrentIfSourceIsNull(request, authz);
   const source = await openCopySource(request);
@@ -72,9 +72,9 @@ async function tryCopy(request: S3Request, authz: Permit, bucket: Bucket): Promi
     );
   if (found.size > MAX_PUT_BYTES)
     throw new S3Error('InvalidRequest', 'The copy source is larger than 5 GiB. Use UploadPartCopy.');
-  const tags = areTagsCopied(request) ? tagsOf(found.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
+  const tags = areTagsCopied(request) ? getTags(found.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
   if (areTagsCopied(request) && tags.length > 0)
-    await request.need(
+    await request.authorize(
       versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging',
       sourceBucket,
       key,
@@ -90,25 +90,28 @@ async function tryCopy(request: S3Request, authz: Permit, bucket: Bucket): Promi
   // As on AWS, a copy always has a checksum.
   const algorithm =
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
-    parseChecksum(attributeOf(found.record, 'checksum'))?.algorithm ??
+    parseChecksum(getAttribute(found.record, 'checksum'))?.algorithm ??
     'CRC64NVME';
   // Clients copy in place to change metadata. That must not restore a body that was concurrently replaced or deleted.
   const target = current ?? found.record;
   const condition = isSelfCopy ? ifUnchanged(target, requestedCondition) : requestedCondition;
   if (condition === null)
-    throw failedWrite({ kind: 'precondition-failed', current: isMarker(target) ? null : target.version }, isIfMatch);
+    throw toS3WriteError(
+      { kind: 'precondition-failed', current: isDeleteMarker(target) ? null : target.version },
+      isIfMatch,
+    );
   const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
     body.kind === 'bytes'
       ? request.store.objects.put(authz, { ...body.write, condition, cipher, body: body.bytes, opId: null })
       : request.store.objects.putStream(authz, { ...body.write, condition, cipher, opId: null }),
   );
   if (isSelfCopy && outcome.kind === 'precondition-failed') return false;
-  if (outcome.kind !== 'stored') throw failedWrite(outcome, isIfMatch);
+  if (outcome.kind !== 'stored') throw toS3WriteError(outcome, isIfMatch);
   const root: XmlNode = [
     'CopyObjectResult',
     [['ETag', `"${etag}"`], ['LastModified', formatIsoDate(request.exchange.wallNow())], ...checksumNodes(checksum)],
   ];
-  request.answerXml(root, [
+  request.respondXml(root, [
     ...versionHeader(outcome.versionId),
     ...sourceVersionHeader(source),
     ...cipherHeaders(cipher),
@@ -121,11 +124,11 @@ async function tryCopy(request: S3Request, authz: Permit, bucket: Bucket): Promi
  * For a copy of the target's own null version, returns the current version or delete marker; otherwise null. Call it
  * before reading the source: a write that replaces the null version after that also changes the returned record.
  */
-async function findCurrentIfSourceIsNull(request: S3Request, authz: Permit): Promise<LiveRecord | null> {
+async function findCurrentIfSourceIsNull(request: S3Request, authz: Authorization): Promise<LiveRecord | null> {
   const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   if (name !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
   const current = await request.store.objects.find(authz, null);
-  if (current.kind === 'unavailable') throw s3ErrorOf(current.code, current.detail);
+  if (current.kind === 'unavailable') throw toS3Error(current.code, current.detail);
   return current.kind === 'found' ? current.record : current.marker;
 }
 
@@ -140,7 +143,10 @@ function applyMetadataDirective(
     if (value !== 'COPY' && value !== 'REPLACE') throw new S3Error('InvalidArgument', `Unknown directive "${value}".`);
   if (directive === 'REPLACE') return requestHeaders;
   const attributes = requestHeaders.meta.filter(([name]) => isAttributeName(name));
-  const meta = [...userMeta(record), ...amendedMeta({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES))];
+  const meta = [
+    ...userMeta(record),
+    ...withAttributes({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES)),
+  ];
   return { contentType: record.contentType, meta };
 }
 

@@ -1,4 +1,4 @@
-import { isOwner } from '../../../model/access/principal.ts';
+import { isAdmin } from '../../../model/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/objects/bucket.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';
@@ -10,9 +10,9 @@ const MAX_CONFIGURATION_BYTES = 64 * 1024;
 
 export async function createBucket(request: S3Request): Promise<void> {
   const { bucket, store, principal } = request;
-  const body = await request.body(MAX_CONFIGURATION_BYTES);
+  const body = await request.readBody(MAX_CONFIGURATION_BYTES);
   const configuration = body.length === 0 ? null : parseXml(body, 'CreateBucketConfiguration');
-  const location = configuration?.textOf('LocationConstraint') ?? null;
+  const location = configuration?.childText('LocationConstraint') ?? null;
   if (location !== null && location !== '' && !/^[a-z0-9-]{1,64}$/i.test(location))
     throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');
   const owner = request.user;
@@ -23,7 +23,7 @@ export async function createBucket(request: S3Request): Promise<void> {
   if (ownership === undefined)
     throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${ownershipHeader ?? ''}`);
   checkOwnership(ownership ?? null, acl, owner);
-  const hasLock = request.flag('x-amz-bucket-object-lock-enabled');
+  const hasLock = request.parseFlag('x-amz-bucket-object-lock-enabled');
   if ((request.header('x-amz-bucket-namespace') ?? 'global') !== 'global')
     throw new S3Error('NotImplemented', 'Only the global bucket namespace is supported.');
   const tags = configuration?.children.filter(({ name }) => name === 'Tags').flatMap(parseTags) ?? [];
@@ -39,7 +39,7 @@ export async function createBucket(request: S3Request): Promise<void> {
         ...(ownership !== null && { ownership }),
         ...(hasLock && { versioning: 'enabled', objectLock: { default: null } }),
       },
-      isOwner(principal),
+      isAdmin(principal),
     );
   } catch (error) {
     // As on AWS, re-creating one's own bucket succeeds only in us-east-1.
@@ -51,5 +51,5 @@ export async function createBucket(request: S3Request): Promise<void> {
     if (acl !== null || existing.acl !== null)
       throw new S3Error('BucketAlreadyExists', 'The bucket already exists with a different ACL.');
   }
-  request.answer(200, ['location', `/${bucket}`]);
+  request.respond(200, ['location', `/${bucket}`]);
 }

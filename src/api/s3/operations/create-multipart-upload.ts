@@ -1,5 +1,5 @@
-import type { Permit } from '../../../model/access/decision.ts';
-import { attributeOf, attributesMeta } from '../../../model/objects/attributes.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import { getAttribute, encodeAttributes } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { isCrc, type ChecksumAlgorithm, type ChecksumType } from '../../../model/objects/checksums.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
@@ -7,31 +7,31 @@ import { pickConditionHeaders } from '../authorization.ts';
 import { parseAlgorithm, parseChecksumType } from '../checksum-headers.ts';
 import { parsePrecondition } from '../conditions.ts';
 import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
-import { abortHeaders, parseObjectHeaders, storageClass } from '../object-headers.ts';
+import { abortHeaders, parseObjectHeaders, parseStorageClass } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function createMultipartUpload(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function createMultipartUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const headers = await parseObjectHeaders(request, authz, bucket);
   const precondition = parsePrecondition(request);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
   const type = resolveChecksumType(parseChecksumType(request), algorithm);
   const cipher = await newObjectCipher(request, authz, bucket);
   const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
-  const upload = await request.store.uploads.begin({
+  const upload = await request.store.uploads.create({
     bucket: bucket.name,
     bucketMs: bucket.createdMs,
     key: authz.key ?? '',
-    owner: attributeOf(headers, 'owner') ?? request.user,
+    owner: getAttribute(headers, 'owner') ?? request.user,
     contentType: headers.contentType,
-    meta: [...headers.meta, ...attributesMeta({ encryption })],
-    storageClass: storageClass(request),
+    meta: [...headers.meta, ...encodeAttributes({ encryption })],
+    storageClass: parseStorageClass(request),
     conditionHeaders: pickConditionHeaders(request),
     checksum: algorithm === null ? null : { algorithm, type },
     ...(precondition !== null && { precondition }),
   });
   const checksumHeaders =
     algorithm === null ? [] : ['x-amz-checksum-algorithm', algorithm, 'x-amz-checksum-type', type];
-  request.answerXml(
+  request.respondXml(
     [
       'InitiateMultipartUploadResult',
       [

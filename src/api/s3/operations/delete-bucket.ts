@@ -1,8 +1,8 @@
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function deleteBucket(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
+export async function deleteBucket(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
   await request.store.buckets.delete(bucket);
-  request.answer(204);
+  request.respond(204);
 }

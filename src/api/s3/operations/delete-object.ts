@@ -1,7 +1,7 @@
 import type { WriteCondition } from '../../../common/domain/object-operation.ts';
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { failedWrite } from '../../../model/objects/failures.ts';
+import { toS3WriteError } from '../../../model/objects/failures.ts';
 import { isLocked } from '../../../model/objects/object-lock.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
@@ -11,7 +11,7 @@ import { versionHeader } from '../object-headers.ts';
 import { parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function deleteObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function deleteObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const versionId = parseVersionId(request);
   const deleted = await deleteObjectOrVersion(request, authz, bucket, {
     versionId,
@@ -19,7 +19,7 @@ export async function deleteObject(request: S3Request, authz: Permit, bucket: Bu
   });
   const headers: string[] = [];
   if (deleted.isMarker) headers.push('x-amz-delete-marker', 'true');
-  request.answer(204, [...headers, ...versionHeader(deleted.versionId)]);
+  request.respond(204, [...headers, ...versionHeader(deleted.versionId)]);
 }
 
 export interface DeleteResult {
@@ -30,25 +30,25 @@ export interface DeleteResult {
 
 export async function deleteObjectOrVersion(
   request: S3Request,
-  authz: Permit,
+  authz: Authorization,
   bucket: Bucket,
   { versionId, condition }: { readonly versionId: string | null; readonly condition: WriteCondition },
 ): Promise<DeleteResult> {
   const { store, exchange } = request;
   if (versionId === null) {
-    const outcome = await store.objects.delete(authz, { condition, opId: null, isAwaited: exchange.isAwaited });
+    const outcome = await store.objects.delete(authz, { condition, opId: null, isAwaited: exchange.isClientWaiting });
     // A conditional delete of a missing object succeeds.
     if (outcome.kind === 'precondition-failed' && outcome.current === null) return { versionId: null, isMarker: false };
-    if (outcome.kind !== 'deleted') throw failedWrite(outcome);
+    if (outcome.kind !== 'deleted') throw toS3WriteError(outcome);
     const { marker = null } = outcome;
     return { versionId: marker, isMarker: marker !== null };
   }
-  const isBypassed = request.flag('x-amz-bypass-governance-retention');
-  if (isBypassed) await request.need('s3:BypassGovernanceRetention', bucket, authz.key, versionId);
+  const isBypassed = request.parseFlag('x-amz-bypass-governance-retention');
+  if (isBypassed) await request.authorize('s3:BypassGovernanceRetention', bucket, authz.key, versionId);
   const now = exchange.wallNow();
   const mayDelete = (record: FoundObject['record']): boolean => !isLocked(record, now, isBypassed);
   const outcome = await store.objects.deleteVersion(authz, versionId, mayDelete, condition);
-  if (outcome.kind === 'precondition-failed') throw failedWrite(outcome);
+  if (outcome.kind === 'precondition-failed') throw toS3WriteError(outcome);
   if (outcome.kind === 'locked')
     throw new S3Error('AccessDenied', 'Access Denied because object protected by object lock.');
   const reportsVersionId = bucket.versioning !== 'off' || versionId !== NULL_VERSION;

@@ -1,11 +1,11 @@
 /** DeleteObjects: deletes up to 1,000 keys or versions, each authorized separately. */
 import pMap from 'p-map';
-import { DhtError } from '../../../common/domain/error-catalogue.ts';
-import { OBJECT_NAME_BYTES_MAX } from '../../../common/domain/limits.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/name-order.ts';
 import type { Budget } from '../../../model/access/wildcard.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { s3ErrorOf } from '../../../model/objects/failures.ts';
+import { toS3Error } from '../../../model/objects/failures.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { isVersionId } from '../../../model/objects/versions.ts';
 import { parseDeleteCondition } from '../conditions.ts';
@@ -33,7 +33,7 @@ const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
 
 export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
   const bytesMax = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
-  const body = await request.body(bytesMax);
+  const body = await request.readBody(bytesMax);
   const byteCount = estimateResponseBytes(body);
   request.exchange.reserveMemory(byteCount);
   await withDocumentMemory(request, byteCount, body.length, () =>
@@ -52,14 +52,14 @@ function estimateResponseBytes(body: Buffer): number {
 async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Buffer): Promise<void> {
   const root = await parseXmlInSlices(body, 'Delete', request.exchange.clock);
   // The policy or ACL may have changed while the body arrived.
-  const bucket = await request.reload(initialBucket);
-  const objects = root.all('Object');
-  if (objects.some((object) => object.textOf('Key') === '')) throw malformedXml('Key must not be empty');
-  const isQuiet = root.textOf('Quiet') === 'true';
+  const bucket = await request.reloadBucket(initialBucket);
+  const objects = root.childrenNamed('Object');
+  if (objects.some((object) => object.childText('Key') === '')) throw malformedXml('Key must not be empty');
+  const isQuiet = root.childText('Quiet') === 'true';
   const results: XmlNode[] = [];
   const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : Infinity };
   // Versions of the same key must be deleted sequentially.
-  const byKey = Map.groupBy(objects, (object) => object.need('Key').text);
+  const byKey = Map.groupBy(objects, (object) => object.requireChild('Key').text);
   const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
   const deleteVersions = async (versions: readonly XmlElement[]): Promise<void> => {
     for (const object of versions) {
@@ -73,7 +73,7 @@ async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Bu
     }
   };
   await pMap(groups, deleteVersions, { concurrency: DELETE_CONCURRENCY });
-  request.answerXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
+  request.respondXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
 }
 
 async function deleteEntry(
@@ -82,8 +82,8 @@ async function deleteEntry(
   object: XmlElement,
   sharedBudget: Budget,
 ): Promise<XmlNode> {
-  const key = object.need('Key').text;
-  const versionId = object.textOf('VersionId');
+  const key = object.requireChild('Key').text;
+  const versionId = object.childText('VersionId');
   const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
   const action = versionId === null ? 's3:DeleteObject' : 's3:DeleteObjectVersion';
   const { audit, requestId } = request.exchange;
@@ -92,17 +92,17 @@ async function deleteEntry(
     if (versionId !== null && !isVersionId(versionId))
       throw new S3Error('NoSuchVersion', 'Invalid version id specified');
     await request.exchange.recheckAccess();
-    const bucket = await request.reload(initialBucket);
-    const { store, principal, valuesOf: conditionValues } = request;
-    const authz = await store.gatekeeper.permit(
-      { principal, action, valuesOf: conditionValues, versionId, sharedBudget },
+    const bucket = await request.reloadBucket(initialBucket);
+    const { store, principal, conditionValues } = request;
+    const authz = await store.authorizer.authorize(
+      { principal, action, conditionValues, versionId, sharedBudget },
       bucket,
       // A bucket can hold longer keys that /v1 wrote before the bucket was created. Their versions must be deletable.
-      versionId === null ? parseKey(key) : parseKey(key, OBJECT_NAME_BYTES_MAX - `${bucket.name}/`.length),
+      versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
     );
     if (authz === null) throw accessDenied();
     isAuthorized = true;
-    const condition = parseDeleteCondition((header) => object.textOf(CONDITION_ELEMENTS[header] ?? ''));
+    const condition = parseDeleteCondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
     const deleted = await deleteObjectOrVersion(request, authz, bucket, { versionId, condition });
     const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
     const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };
@@ -115,7 +115,7 @@ async function deleteEntry(
       : [];
     return ['Deleted', [['Key', key], version, ...marker]];
   } catch (error) {
-    const failure = error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+    const failure = error instanceof DhtError ? toS3Error(error.code, error.message) : error;
     const { status, code } = failure instanceof S3Error ? failure : { status: 500, code: 'InternalError' };
     audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
     if (!(failure instanceof S3Error)) throw error;

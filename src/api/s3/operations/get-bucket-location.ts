@@ -4,6 +4,6 @@ import type { ResourceHandler } from '../s3-request.ts';
 const DEFAULT_REGION = 'us-east-1';
 
 export const getBucketLocation: ResourceHandler = (request, _authz, { location }) => {
-  request.answerXml(['LocationConstraint', location ?? (request.region === DEFAULT_REGION ? '' : request.region)]);
+  request.respondXml(['LocationConstraint', location ?? (request.region === DEFAULT_REGION ? '' : request.region)]);
   return Promise.resolve();
 };

@@ -1,12 +1,12 @@
-import type { Permit } from '../../../model/access/decision.ts';
-import { attributeOf, etagOf, modifiedMs } from '../../../model/objects/attributes.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import { getAttribute, getEtag, modifiedMs } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { parseChecksum, type Checksum } from '../../../model/objects/checksums.ts';
-import { failedWrite } from '../../../model/objects/failures.ts';
+import { toS3WriteError } from '../../../model/objects/failures.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { versionIdOf } from '../../../model/objects/versions.ts';
-import { httpDate } from '../../http/http-date.ts';
+import { getVersionId } from '../../../model/objects/versions.ts';
+import { formatHttpDate } from '../../http/http-date.ts';
 import { evaluateReadConditions } from '../conditions.ts';
 import { checkCustomerKey } from '../encryption-headers.ts';
 import { versionHeader } from '../object-headers.ts';
@@ -16,22 +16,22 @@ import type { XmlNode } from '../xml.ts';
 
 const ATTRIBUTES = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
 
-export async function getObjectAttributes(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function getObjectAttributes(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const requested = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
   const invalidName = requested.find((name) => !ATTRIBUTES.includes(name));
   if (invalidName !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
   const { record, size } = await findVersion(request, authz);
   await checkCustomerKey(request, authz, record);
   const result = evaluateReadConditions(request, record);
-  if (result === 'not-modified') return request.answer(304);
-  if (result === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
-  const checksum = parseChecksum(attributeOf(record, 'checksum'));
+  if (result === 'not-modified') return request.respond(304);
+  if (result === 'failed') throw toS3WriteError({ kind: 'precondition-failed', current: record.version });
+  const checksum = parseChecksum(getAttribute(record, 'checksum'));
   const has = (name: string): boolean => requested.includes(name);
-  request.answerXml(
+  request.respondXml(
     [
       'GetObjectAttributesResponse',
       [
-        has('ETag') ? ['ETag', etagOf(record)] : null,
+        has('ETag') ? ['ETag', getEtag(record)] : null,
         has('Checksum') && checksum !== null
           ? [
               'Checksum',
@@ -43,14 +43,14 @@ export async function getObjectAttributes(request: S3Request, authz: Permit, buc
             ]
           : null,
         has('ObjectParts') ? await partsNode(request, record, checksum) : null,
-        has('StorageClass') ? ['StorageClass', attributeOf(record, 'storage-class') ?? 'STANDARD'] : null,
+        has('StorageClass') ? ['StorageClass', getAttribute(record, 'storage-class') ?? 'STANDARD'] : null,
         has('ObjectSize') ? ['ObjectSize', size] : null,
       ],
     ],
     [
       'last-modified',
-      httpDate(modifiedMs(record)),
-      ...versionHeader(bucket.versioning === 'off' ? null : versionIdOf(record)),
+      formatHttpDate(modifiedMs(record)),
+      ...versionHeader(bucket.versioning === 'off' ? null : getVersionId(record)),
     ],
   );
 }
@@ -61,8 +61,8 @@ async function partsNode(
   record: FoundObject['record'],
   checksum: Checksum | null,
 ): Promise<XmlNode> {
-  const id = attributeOf(record, 'parts');
-  const manifest = id === null || !etagOf(record).includes('-') ? null : await request.store.parts.read(id);
+  const id = getAttribute(record, 'parts');
+  const manifest = id === null || !getEtag(record).includes('-') ? null : await request.store.manifests.read(id);
   if (manifest === null) return null;
   const integerHeader = (name: string): number | null => parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
   const marker = integerHeader('x-amz-part-number-marker') ?? 0;

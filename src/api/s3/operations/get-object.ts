@@ -1,46 +1,50 @@
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
-import type { Permit } from '../../../model/access/decision.ts';
-import { attributeOf } from '../../../model/objects/attributes.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import { getAttribute } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { checksumText, parseChecksum } from '../../../model/objects/checksums.ts';
-import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import { encodeChecksum, parseChecksum } from '../../../model/objects/checksums.ts';
+import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { PARTS_MAX } from '../../../model/objects/uploads.ts';
+import { MAX_PARTS } from '../../../model/objects/multipart-uploads.ts';
 import { PUBLISHED_HEADER_LIST } from '../../http/browser-headers.ts';
-import { answerPieces } from '../../v1/objects/answer-pieces.ts';
-import { byteRange } from '../../v1/objects/byte-range.ts';
+import { streamObject } from '../../v1/objects/stream-object.ts';
+import { resolveByteRange } from '../../v1/objects/byte-range.ts';
 import { evaluateReadConditions, isRangeApplicable } from '../conditions.ts';
-import { customerKey, rejectSseOnRead } from '../encryption-headers.ts';
+import { parseCustomerKey, rejectSseOnRead } from '../encryption-headers.ts';
 import { checksumHeaders, notModifiedHeaders, objectResponseHeaders } from '../object-headers.ts';
 import { notFoundError, parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
 /** Also serves HeadObject. */
-export async function getObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function getObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { store, exchange } = request;
   const isHead = request.req.method === 'HEAD';
   const versionId = parseVersionId(request);
   rejectSseOnRead(request);
   checkReadInputs(request);
-  const readOptions = { consistency: 'linearizable', wantBody: !isHead, customerKey: customerKey(request) } as const;
+  const readOptions = {
+    consistency: 'linearizable',
+    wantBody: !isHead,
+    customerKey: parseCustomerKey(request),
+  } as const;
   const found = await store.objects.get(authz, readOptions, versionId);
   if (found.kind === 'unavailable') {
     // An invalid part number takes precedence over a missing SSE-C key.
     const metadata = request.query.has('partNumber') ? await store.objects.find(authz, versionId) : null;
     if (metadata?.kind === 'found') await selectPart(request, metadata);
-    throw s3ErrorOf(found.code, found.detail);
+    throw toS3Error(found.code, found.detail);
   }
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   const { record, size } = found;
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
     exchange.browserHeaders = PUBLISHED_HEADER_LIST;
   const result = evaluateReadConditions(request, record);
-  if (result === 'not-modified') return request.answer(304, notModifiedHeaders(request, bucket, record));
-  if (result === 'failed') throw failedWrite({ kind: 'precondition-failed', current: record.version });
+  if (result === 'not-modified') return request.respond(304, notModifiedHeaders(request, bucket, record));
+  if (result === 'failed') throw toS3WriteError({ kind: 'precondition-failed', current: record.version });
   const part = await selectPart(request, found);
   const rangeHeader = isRangeApplicable(request, record) ? request.header('range') : null;
-  const selection = part ?? byteRange(rangeHeader ?? undefined, size);
+  const selection = part ?? resolveByteRange(rangeHeader ?? undefined, size);
   if (selection.kind === 'unsatisfiable')
     throw new S3Error('InvalidRange', 'The requested range is not satisfiable', {
       details: { ActualObjectSize: String(size), RangeRequested: request.header('range') ?? '' },
@@ -49,13 +53,13 @@ export async function getObject(request: S3Request, authz: Permit, bucket: Bucke
   const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
   const isPartial = selection.kind === 'part' && range.length > 0;
   const headers = [
-    ...request.common(),
+    ...request.commonHeaders(),
     ...objectResponseHeaders(request, bucket, record),
     ...(part !== null
       ? checksumHeaders(request, part.checksum)
       : isPartial
         ? []
-        : checksumHeaders(request, attributeOf(record, 'checksum'))),
+        : checksumHeaders(request, getAttribute(record, 'checksum'))),
     'content-length',
     String(range.length),
   ];
@@ -70,7 +74,7 @@ function checkReadInputs(request: S3Request): void {
   // Otherwise anyone could craft a URL that serves a public image as an executable.
   if (principal.kind === 'anonymous' && query.keys().some((name) => name.startsWith('response-')))
     throw new S3Error('InvalidRequest', 'Request specific response headers cannot be used for anonymous GET requests.');
-  if (request.number('partNumber', 0, 1, PARTS_MAX) > 0 && request.header('range') !== null)
+  if (request.parseIntegerParameter('partNumber', 0, 1, MAX_PARTS) > 0 && request.header('range') !== null)
     throw new S3Error('InvalidRequest', 'Cannot specify both Range header and partNumber query parameter.');
 }
 
@@ -90,23 +94,23 @@ interface PartSelection {
 async function selectPart({ query, store }: S3Request, { record, size }: FoundObject): Promise<PartSelection | null> {
   const text = query.get('partNumber');
   if (text === undefined) return null;
-  const id = attributeOf(record, 'parts');
-  const manifest = id === null ? null : await store.parts.read(id);
+  const id = getAttribute(record, 'parts');
+  const manifest = id === null ? null : await store.manifests.read(id);
   const number = Number(text);
   const invalidPart = new S3Error('InvalidPart', 'The requested part number is not satisfiable');
-  if (manifest === null || !attributeOf(record, 'etag')?.includes('-')) {
+  if (manifest === null || !getAttribute(record, 'etag')?.includes('-')) {
     if (number !== 1) throw invalidPart;
-    return { kind: 'part', range: { offset: 0, length: size }, count: 0, checksum: attributeOf(record, 'checksum') };
+    return { kind: 'part', range: { offset: 0, length: size }, count: 0, checksum: getAttribute(record, 'checksum') };
   }
   // Uploaded part numbers may have gaps, but clients download parts 1 to x-amz-mp-parts-count.
   const part = manifest.parts[number - 1];
   if (part === undefined) throw invalidPart;
   const offset = manifest.parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
-  const objectChecksum = parseChecksum(attributeOf(record, 'checksum'));
+  const objectChecksum = parseChecksum(getAttribute(record, 'checksum'));
   const checksum =
     objectChecksum === null || part.checksum === null
       ? null
-      : checksumText({ ...objectChecksum, value: part.checksum });
+      : encodeChecksum({ ...objectChecksum, value: part.checksum });
   return { kind: 'part', range: { offset, length: part.size }, count: manifest.parts.length, checksum };
 }
 
@@ -117,10 +121,10 @@ async function sendBody(
   status: number,
   headers: string[],
 ): Promise<void> {
-  if (req.method === 'HEAD') return exchange.answer(status, headers, null);
+  if (req.method === 'HEAD') return exchange.respond(status, headers, null);
   if (found.body !== null) {
-    exchange.sent(range.length);
-    return exchange.answer(status, headers, found.body.subarray(range.offset, range.offset + range.length));
+    exchange.recordSent(range.length);
+    return exchange.respond(status, headers, found.body.subarray(range.offset, range.offset + range.length));
   }
-  await answerPieces(exchange, found, range, status, headers);
+  await streamObject(exchange, found, range, status, headers);
 }

@@ -1,6 +1,6 @@
 import type { S3Request } from '../s3-request.ts';
 
 export function headBucket(request: S3Request): Promise<void> {
-  request.answer(200, ['x-amz-bucket-region', request.region]);
+  request.respond(200, ['x-amz-bucket-region', request.region]);
   return Promise.resolve();
 }

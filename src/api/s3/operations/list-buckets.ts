@@ -6,14 +6,14 @@ import type { XmlNode } from '../xml.ts';
 
 export async function listBuckets(request: S3Request): Promise<void> {
   const { store, principal, query } = request;
-  const limit = request.number('max-buckets', 10_000, 1, 10_000);
+  const limit = request.parseIntegerParameter('max-buckets', 10_000, 1, 10_000);
   const prefix = query.get('prefix') ?? '';
   const token = query.get('continuation-token') ?? '';
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
   const page: ReturnType<typeof summarize>[] = [];
   let next: string | null = null;
-  const buckets = await store.buckets.allOf(principal, summarize, request.exchange.isAwaited);
+  const buckets = await store.buckets.listFor(principal, summarize, request.exchange.isClientWaiting);
   await request.exchange.recheckAccess();
   for (const bucket of buckets) {
     if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= token) continue;
@@ -23,7 +23,7 @@ export async function listBuckets(request: S3Request): Promise<void> {
     }
     page.push(bucket);
   }
-  request.answerXml([
+  request.respondXml([
     'ListAllMyBucketsResult',
     [
       ownerNode(request.user),

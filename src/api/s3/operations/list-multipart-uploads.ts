@@ -1,8 +1,8 @@
-import { LIST_PAGE_MAX } from '../../../common/domain/limits.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/name-order.ts';
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import type { Upload } from '../../../model/objects/uploads.ts';
+import type { Upload } from '../../../model/objects/multipart-uploads.ts';
 import { ownerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import { createKeyEncoder } from '../listing-request.ts';
@@ -10,13 +10,13 @@ import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
 /** Lists in-progress multipart uploads, ordered by key and initiation time. */
-export async function listMultipartUploads(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
+export async function listMultipartUploads(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
   const { query, store } = request;
   const prefix = query.get('prefix') ?? '';
   const delimiter = query.get('delimiter') ?? '';
   const keyMarker = query.get('key-marker') ?? '';
   const idMarker = query.get('upload-id-marker') ?? '';
-  const limit = Math.min(request.number('max-uploads', 1000, 0, 2 ** 31 - 1), 1000);
+  const limit = Math.min(request.parseIntegerParameter('max-uploads', 1000, 0, 2 ** 31 - 1), 1000);
   const encode = createKeyEncoder(request);
   const uploads: Upload[] = [];
   const commonPrefixes: string[] = [];
@@ -24,8 +24,8 @@ export async function listMultipartUploads(request: S3Request, _authz: Permit, b
   let heldBytes = 0;
   // With their metadata, the uploads of one batch can take as much memory as a page of objects.
   const runBatch = (read: () => Promise<Upload[]>): Promise<Upload[]> =>
-    request.exchange.runListing(LIST_PAGE_MAX, async () => (await read()).map(stripHeaders));
-  for await (const upload of store.uploads.all(bucket.name, prefix, keyMarker, runBatch)) {
+    request.exchange.runListing(MAX_LIST_PAGE_SIZE, async () => (await read()).map(stripHeaders));
+  for await (const upload of store.uploads.list(bucket.name, prefix, keyMarker, runBatch)) {
     if ((upload.bucketMs ?? bucket.createdMs) !== bucket.createdMs) continue;
     const order = compareNames(upload.key, keyMarker);
     if (keyMarker !== '' && (order < 0 || (order === 0 && (idMarker === '' || upload.id <= idMarker)))) continue;
@@ -47,7 +47,7 @@ export async function listMultipartUploads(request: S3Request, _authz: Permit, b
   const last = uploads.at(-1);
   const lastPrefix = commonPrefixes.at(-1);
   const isPrefixLast = lastPrefix !== undefined && (last === undefined || compareNames(lastPrefix, last.key) > 0);
-  request.answerXml([
+  request.respondXml([
     'ListMultipartUploadsResult',
     [
       ['Bucket', bucket.name],

@@ -1,4 +1,4 @@
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import { modifiedMs } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { listVersions, listWithoutUserMeta } from '../../../model/objects/listing.ts';
@@ -9,7 +9,7 @@ import { objectNodes, objectOwnerNode, pageNodes, parseListing } from '../listin
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listObjectVersions(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
+export async function listObjectVersions(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
   const { store, query } = request;
   const listing = parseListing(request);
   const { prefix, delimiter, limit, encode } = listing;
@@ -43,5 +43,5 @@ export async function listObjectVersions(request: S3Request, _authz: Permit, buc
       objectOwnerNode(record, bucket),
     ],
   ]);
-  request.answerXml(['ListVersionsResult', pageNodes(bucket, listing, page, extraNodes, versions)]);
+  request.respondXml(['ListVersionsResult', pageNodes(bucket, listing, page, extraNodes, versions)]);
 }

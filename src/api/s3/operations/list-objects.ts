@@ -1,12 +1,12 @@
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { listKeys, resolveMarker, type KeysPage, type ListPlace } from '../../../model/objects/listing.ts';
+import { listKeys, resolveMarker, type KeysPage, type ListPosition } from '../../../model/objects/listing.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { objectNodes, objectOwnerNode, pageNodes, parseListing, type ListingRequest } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listObjects(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
+export async function listObjects(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
   const listing = parseListing(request);
   const { prefix, encode } = listing;
   const marker = request.query.get('marker') ?? '';
@@ -22,7 +22,7 @@ export async function listObjects(request: S3Request, _authz: Permit, bucket: Bu
   });
 }
 
-export async function listObjectsV2(request: S3Request, _authz: Permit, bucket: Bucket): Promise<void> {
+export async function listObjectsV2(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
   const { query } = request;
   const listing = parseListing(request);
   const { prefix, encode } = listing;
@@ -37,7 +37,7 @@ export async function listObjectsV2(request: S3Request, _authz: Permit, bucket: 
         : startAfter === ''
           ? null
           : resolveMarker(startAfter, listing),
-    hasOwner: request.flag('?fetch-owner'),
+    hasOwner: request.parseFlag('?fetch-owner'),
     extraNodes: ({ next, objects, commonPrefixes }) => [
       ['Prefix', encode(prefix)],
       startAfter === '' ? null : ['StartAfter', encode(startAfter)],
@@ -49,7 +49,7 @@ export async function listObjectsV2(request: S3Request, _authz: Permit, bucket: 
 }
 
 interface KeyListingOptions {
-  readonly after: ListPlace | null;
+  readonly after: ListPosition | null;
   readonly hasOwner: boolean;
   /** Returns the response elements that differ between V1 and V2. */
   readonly extraNodes: (page: KeysPage) => readonly XmlNode[];
@@ -71,14 +71,14 @@ async function respondWithKeys(
     'Contents',
     [['Key', encode(key)], ...objectNodes(record), hasOwner ? objectOwnerNode(record, bucket) : null],
   ]);
-  request.answerXml(['ListBucketResult', pageNodes(bucket, listing, page, extraNodes(page), contents)]);
+  request.respondXml(['ListBucketResult', pageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }
 
-function encodeToken({ kind, text }: ListPlace): string {
+function encodeToken({ kind, text }: ListPosition): string {
   return Buffer.from(`${kind === 'key' ? 'k' : 'g'}${text}`).toString('base64url');
 }
 
-function parseToken(token: string): ListPlace {
+function parseToken(token: string): ListPosition {
   const text = Buffer.from(token, 'base64url').toString('utf8');
   const kind = text.startsWith('k') ? 'key' : text.startsWith('g') ? 'group' : null;
   if (kind === null) throw new S3Error('InvalidArgument', 'The continuation token provided is incorrect');

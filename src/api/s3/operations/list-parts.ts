@@ -1,29 +1,29 @@
-import { LIST_PAGE_MAX } from '../../../common/domain/limits.ts';
-import type { Permit } from '../../../model/access/decision.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { PARTS_MAX, verifyCustomerKey } from '../../../model/objects/uploads.ts';
+import { MAX_PARTS, verifyCustomerKey } from '../../../model/objects/multipart-uploads.ts';
 import { ownerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
-import { customerKey } from '../encryption-headers.ts';
+import { parseCustomerKey } from '../encryption-headers.ts';
 import { getUploadId, lacksCustomerKey } from '../multipart-request.ts';
 import { abortHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listParts(request: S3Request, authz: Permit, bucketSettings: Bucket): Promise<void> {
+export async function listParts(request: S3Request, authz: Authorization, bucketSettings: Bucket): Promise<void> {
   const { store, bucket, key } = request;
   const upload = await store.uploads.get(authz, getUploadId(request));
-  const marker = request.number('part-number-marker', 0, 0, 2 ** 31 - 1);
-  const limit = Math.min(request.number('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
+  const marker = request.parseIntegerParameter('part-number-marker', 0, 0, 2 ** 31 - 1);
+  const limit = Math.min(request.parseIntegerParameter('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
   // A whole page of parts is read, whatever the limit.
-  const { parts, isTruncated: isTruncated } = await request.exchange.runListing(LIST_PAGE_MAX, () =>
-    store.uploads.listParts(upload.id, Math.min(marker, PARTS_MAX), limit),
+  const { parts, isTruncated: isTruncated } = await request.exchange.runListing(MAX_LIST_PAGE_SIZE, () =>
+    store.uploads.listParts(upload.id, Math.min(marker, MAX_PARTS), limit),
   );
   // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
   const hidesChecksums = lacksCustomerKey(request, upload);
-  if (!hidesChecksums) verifyCustomerKey(upload, customerKey(request));
+  if (!hidesChecksums) verifyCustomerKey(upload, parseCustomerKey(request));
   const next = parts.at(-1)?.number;
-  request.answerXml(
+  request.respondXml(
     [
       'ListPartsResult',
       [

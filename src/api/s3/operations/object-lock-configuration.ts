@@ -32,8 +32,8 @@ export const getObjectLockConfiguration = createGetHandler(
 
 export const putObjectLockConfiguration: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'ObjectLockConfiguration');
-  root.oneOf('ObjectLockEnabled', ['Enabled']);
-  const rule = root.child('Rule')?.need('DefaultRetention') ?? null;
+  root.childEnum('ObjectLockEnabled', ['Enabled']);
+  const rule = root.child('Rule')?.requireChild('DefaultRetention') ?? null;
   const objectLock: ObjectLock = { default: rule === null ? null : parseRetentionRule(rule) };
   await updateConfigurationOnAllNodes(request, bucket, ({ versioning }) => {
     if (versioning !== 'enabled')
@@ -43,9 +43,9 @@ export const putObjectLockConfiguration: ResourceHandler = async (request, _auth
 };
 
 function parseRetentionRule(rule: XmlElement): NonNullable<ObjectLock['default']> {
-  const mode = rule.oneOf('Mode', ['GOVERNANCE', 'COMPLIANCE']);
-  const days = rule.textOf('Days');
-  const years = rule.textOf('Years');
+  const mode = rule.childEnum('Mode', ['GOVERNANCE', 'COMPLIANCE']);
+  const days = rule.childText('Days');
+  const years = rule.childText('Years');
   if ((days === null) === (years === null))
     throw malformedXml('DefaultRetention requires exactly one of Days and Years');
   const count = Number(days ?? years);

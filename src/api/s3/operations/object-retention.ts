@@ -1,7 +1,7 @@
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import type { Attributes } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { retentionOf } from '../../../model/objects/object-lock.ts';
+import { getRetention } from '../../../model/objects/object-lock.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { formatIsoDate } from '../dates.ts';
 import { retentionAttributes } from '../object-headers.ts';
@@ -15,12 +15,12 @@ import {
 } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function getObjectRetention(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function getObjectRetention(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   requireObjectLock(bucket);
-  const retention = retentionOf((await findVersion(request, authz)).record);
+  const retention = getRetention((await findVersion(request, authz)).record);
   if (retention === null)
     throw new S3Error('NoSuchObjectLockConfiguration', 'The specified object does not have a ObjectLock configuration');
-  request.answerXml([
+  request.respondXml([
     'Retention',
     [
       ['Mode', retention.mode],
@@ -29,26 +29,26 @@ export async function getObjectRetention(request: S3Request, authz: Permit, buck
   ]);
 }
 
-export async function putObjectRetention(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function putObjectRetention(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const root = await readSubresource(request, 'Retention');
   requireObjectLock(bucket);
   const now = request.exchange.wallNow();
-  const mode = root.textOf('Mode');
-  const until = root.textOf('RetainUntilDate');
+  const mode = root.childText('Mode');
+  const until = root.childText('RetainUntilDate');
   const isEmpty = mode === null && until === null;
-  if (!isEmpty) root.oneOf('Mode', ['GOVERNANCE', 'COMPLIANCE']);
+  if (!isEmpty) root.childEnum('Mode', ['GOVERNANCE', 'COMPLIANCE']);
   const requested: Attributes = isEmpty
     ? { 'retention-mode': null, 'retain-until': null }
     : retentionAttributes(mode ?? '', until ?? '', now);
-  const isBypassed = request.flag('x-amz-bypass-governance-retention');
+  const isBypassed = request.parseFlag('x-amz-bypass-governance-retention');
   const withRetention = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')
     .withHeader('x-amz-object-lock-retain-until-date', until ?? '');
   const finalAuthz = await reauthorize(withRetention, authz, bucket);
   if (isBypassed)
-    await withRetention.need('s3:BypassGovernanceRetention', bucket, request.key, parseVersionId(request));
+    await withRetention.authorize('s3:BypassGovernanceRetention', bucket, request.key, parseVersionId(request));
   await updateAttributes(request, finalAuthz, bucket, (record) => {
-    const existing = retentionOf(record);
+    const existing = getRetention(record);
     const isExtension =
       existing !== null && mode === existing.mode && Number(requested['retain-until'] ?? 0) >= existing.untilMs;
     const isExpired = existing === null || existing.untilMs <= now;

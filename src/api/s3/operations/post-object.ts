@@ -5,21 +5,21 @@
  */
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
-import { DhtError } from '../../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { BodySource } from '../../../common/domain/object-operation.ts';
-import { nameOf } from '../../../model/access/principal.ts';
-import { attributesMeta } from '../../../model/objects/attributes.ts';
+import { getPrincipalName } from '../../../model/access/principal.ts';
+import { encodeAttributes } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { checksumText, startChecksum, type RunningChecksum } from '../../../model/objects/checksums.ts';
-import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import { encodeChecksum, startChecksum, type RunningChecksum } from '../../../model/objects/checksums.ts';
+import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { recheckKey, type Identity } from '../../http/access.ts';
+import { recheckKey, type RequestIdentity } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
-import { asHeaders } from '../../http/header-values.ts';
-import { formSignature } from '../../http/signature.ts';
+import { toHeaders } from '../../http/header-values.ts';
+import { parseFormSignature } from '../../http/signature.ts';
 import type { FormPart } from '../../v1/objects/form-reader.ts';
 import { RequestBody } from '../../v1/objects/request-body.ts';
-import { checksumHeaderName, expectedChecksum, type ExpectedChecksum } from '../checksum-headers.ts';
+import { checksumHeaderName, parseExpectedChecksum, type ExpectedChecksum } from '../checksum-headers.ts';
 import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
 import { parseObjectHeaders, versionHeader } from '../object-headers.ts';
 import { objectUrl } from '../object-url.ts';
@@ -29,7 +29,7 @@ import { checkPostPolicy, lengthRange, parsePostPolicy } from '../post-policy.ts
 import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
 import { parseContentMd5 } from '../upload-body.ts';
-import { parseXml, XML_TYPE, xmlText } from '../xml.ts';
+import { parseXml, XML_TYPE, serializeXml } from '../xml.ts';
 import { MAX_PUT_BYTES } from './put-object.ts';
 
 const HEADER_FIELD = /^(?:x-amz-|content-|if-|cache-control$|expires$)/;
@@ -47,7 +47,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     bytesMax: 2 * MAX_PUT_BYTES,
     onBytes: (bytes) => {
       sha256?.update(bytes);
-      exchange.received(bytes.length);
+      exchange.recordReceived(bytes.length);
     },
   });
   const matchesSignedHash = async (): Promise<boolean> => {
@@ -58,10 +58,10 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   try {
     const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
     // The policy or ACL may have changed while the fields arrived.
-    await storeFile(request, await request.reload(bucket), inputs, form, matchesSignedHash);
+    await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
-    if (body.failure === 'aborted') return exchange.metrics.aborted('upload');
-    throw error instanceof DhtError ? s3ErrorOf(error.code, error.message) : error;
+    if (body.failure === 'aborted') return exchange.metrics.recordAbort('upload');
+    throw error instanceof DhtError ? toS3Error(error.code, error.message) : error;
   } finally {
     body.release();
   }
@@ -78,7 +78,7 @@ async function storeFile(
   if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
   exchange.audit?.set({ key: fields.get('key') });
   const identity = await authenticate(request, fields);
-  exchange.audit?.set({ user: nameOf(identity.principal) });
+  exchange.audit?.set({ user: getPrincipalName(identity.principal) });
   const key = parseKey(fields.get('key') ?? '');
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
@@ -88,14 +88,14 @@ async function storeFile(
   const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
   const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
-  const authz = await upload.need('s3:PutObject', bucket, key);
+  const authz = await upload.authorize('s3:PutObject', bucket, key);
   const metadata = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
   const cipher = await newObjectCipher(upload, authz, bucket);
   const source = new VerifiedFile(file, {
     ...sizes,
     md5: parseContentMd5(upload),
-    checksum: expectedChecksum(upload, null),
+    checksum: parseExpectedChecksum(upload, null),
     matchesSignedHash,
   });
   const outcome = await store.objects.putStream(authz, {
@@ -104,12 +104,12 @@ async function storeFile(
     cipher,
     expectedSize: null,
     verify: () => (source.error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: source.error.message }),
-    metaOfBody: () => attributesMeta({ etag: source.etag, checksum: source.storedChecksum() }),
+    deriveMeta: () => encodeAttributes({ etag: source.etag, checksum: source.storedChecksum() }),
     condition: { kind: 'none' },
     opId: null,
-    isAwaited: exchange.isAwaited,
+    isAwaited: exchange.isClientWaiting,
   });
-  if (outcome.kind !== 'stored') throw source.error ?? failedWrite(outcome);
+  if (outcome.kind !== 'stored') throw source.error ?? toS3WriteError(outcome);
   const responseHeaders = [...versionHeader(outcome.versionId), ...cipherHeaders(cipher), ...source.checksumHeaders()];
   respond(request, fields, key, `"${source.etag}"`, responseHeaders);
 }
@@ -128,12 +128,12 @@ function fieldsAsHeaders(fields: Fields): IncomingHttpHeaders {
     checkTags(tags);
     add(TAGS_HEADER, encodeTagQuery(tags));
   }
-  return asHeaders([...headers]);
+  return toHeaders([...headers]);
 }
 
 /** Returns the signer of the form's policy, or the request's own identity if the form is unsigned. */
-async function authenticate({ identity, service, req, exchange }: S3Request, fields: Fields): Promise<Identity> {
-  const signature = formSignature((name) => fields.get(name) ?? null);
+async function authenticate({ identity, service, req, exchange }: S3Request, fields: Fields): Promise<RequestIdentity> {
+  const signature = parseFormSignature((name) => fields.get(name) ?? null);
   if (signature === null) return identity;
   if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
   if (identity.payload !== null)
@@ -158,14 +158,14 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
     const url = new URL(redirect);
     const query = new URLSearchParams({ bucket, key, etag }).toString();
     url.search = url.search === '' ? query : `${url.search.slice(1)}&${query}`;
-    return request.answer(303, ['location', url.href, 'etag', etag, ...headers]);
+    return request.respond(303, ['location', url.href, 'etag', etag, ...headers]);
   }
   const location = objectUrl(request, key);
   const responseHeaders = ['location', location, 'etag', etag, ...headers];
   const status = fields.get('success_action_status');
-  if (status !== '201') return request.answer(status === '200' ? 200 : 204, responseHeaders);
+  if (status !== '201') return request.respond(status === '200' ? 200 : 204, responseHeaders);
   const elements = Object.entries({ Location: location, Bucket: bucket, Key: key, ETag: etag });
-  request.answer(201, ['content-type', XML_TYPE, ...responseHeaders], xmlText(['PostResponse', elements]));
+  request.respond(201, ['content-type', XML_TYPE, ...responseHeaders], serializeXml(['PostResponse', elements]));
 }
 
 interface Expectations {
@@ -212,7 +212,7 @@ class VerifiedFile implements BodySource {
 
   storedChecksum(): string | null {
     const { checksum } = this.#expected;
-    return checksum && checksumText({ algorithm: checksum.algorithm, type: 'FULL_OBJECT', value: this.#checksum });
+    return checksum && encodeChecksum({ algorithm: checksum.algorithm, type: 'FULL_OBJECT', value: this.#checksum });
   }
 
   checksumHeaders(): readonly string[] {

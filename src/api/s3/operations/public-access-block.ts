@@ -28,7 +28,7 @@ export const getPublicAccessBlock = createGetHandler(
 export const putPublicAccessBlock: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'PublicAccessBlockConfiguration');
   const [blockPublicAcls = false, ignorePublicAcls = false, blockPublicPolicy = false, restrictPublicBuckets = false] =
-    BLOCK_SETTINGS.map(([name]) => root.textOf(name)?.toLowerCase() === 'true');
+    BLOCK_SETTINGS.map(([name]) => root.childText(name)?.toLowerCase() === 'true');
   const publicAccessBlock = { blockPublicAcls, ignorePublicAcls, blockPublicPolicy, restrictPublicBuckets };
   await updateConfiguration(request, bucket, () => ({ publicAccessBlock }));
 };

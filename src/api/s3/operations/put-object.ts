@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto';
-import type { Permit } from '../../../model/access/decision.ts';
-import { attributesMeta } from '../../../model/objects/attributes.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import { encodeAttributes } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { parseChecksum } from '../../../model/objects/checksums.ts';
-import { failedWrite, s3ErrorOf } from '../../../model/objects/failures.ts';
+import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
 import { checksumHeaderName } from '../checksum-headers.ts';
 import { parseWriteCondition } from '../conditions.ts';
@@ -15,15 +15,15 @@ import { UploadBody } from '../upload-body.ts';
 /** The S3 limit for a single PUT. Larger objects require a multipart upload. */
 export const MAX_PUT_BYTES = 5 * 2 ** 30;
 
-export async function putObject(request: S3Request, authz: Permit, bucket: Bucket): Promise<void> {
+export async function putObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { condition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
   const headers = await parseObjectHeaders(request, authz, bucket);
   const cipher = await newObjectCipher(request, authz, bucket);
   const body = UploadBody.forObject(request, MAX_PUT_BYTES);
   const outcome = await storeBody(request, authz, body, { ...headers, condition, cipher });
   if (outcome === null) return;
-  if (outcome.kind !== 'stored') throw body.error ?? failedWrite(outcome, isIfMatch);
-  request.answer(200, [
+  if (outcome.kind !== 'stored') throw body.error ?? toS3WriteError(outcome, isIfMatch);
+  request.respond(200, [
     ...storedBodyHeaders(body),
     ...versionHeader(outcome.versionId),
     ...cipherHeaders(cipher),
@@ -45,23 +45,23 @@ type PutOptions = Parameters<S3Request['store']['objects']['put']>[1];
 /** Stores the request body. Returns null, having stored nothing, if the client disconnected. */
 async function storeBody(
   request: S3Request,
-  authz: Permit,
+  authz: Authorization,
   body: UploadBody,
   write: Pick<PutOptions, 'contentType' | 'meta' | 'condition' | 'cipher'>,
 ): Promise<ObjectPutOutcome | null> {
   const { exchange, store } = request;
-  const { isAwaited } = exchange;
-  const fields = { ...write, opId: null, isAwaited };
+  const { isClientWaiting } = exchange;
+  const fields = { ...write, opId: null, isAwaited: isClientWaiting };
   if (body.isSmall) {
     const bytes = await body.collect();
     if (bytes === null) {
-      exchange.metrics.aborted('upload');
+      exchange.metrics.recordAbort('upload');
       return null;
     }
     const sha256 = sha256Hex(bytes);
     const rejection = body.verify(() => sha256);
-    if (rejection !== null) throw body.error ?? s3ErrorOf(rejection.code, rejection.detail);
-    const meta = [...write.meta, ...attributesMeta(body.attributes())];
+    if (rejection !== null) throw body.error ?? toS3Error(rejection.code, rejection.detail);
+    const meta = [...write.meta, ...encodeAttributes(body.attributes())];
     return await store.objects.put(authz, { ...fields, meta, body: bytes, sha256 });
   }
   try {
@@ -70,7 +70,7 @@ async function storeBody(
       source: body,
       expectedSize: null,
       verify: body.verify,
-      metaOfBody: () => attributesMeta(body.attributes()),
+      deriveMeta: () => encodeAttributes(body.attributes()),
     });
   } finally {
     body.release();

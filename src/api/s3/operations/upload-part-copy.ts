@@ -1,6 +1,6 @@
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import { parseChecksum } from '../../../model/objects/checksums.ts';
-import { failedWrite } from '../../../model/objects/failures.ts';
+import { toS3WriteError } from '../../../model/objects/failures.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { openCopySource, rejectCopyPayload, sourceVersionHeader, storeCopy } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
@@ -8,7 +8,7 @@ import { cipherHeaders } from '../encryption-headers.ts';
 import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 
-export async function uploadPartCopy(request: S3Request, authz: Permit): Promise<void> {
+export async function uploadPartCopy(request: S3Request, authz: Authorization): Promise<void> {
   const number = parsePartNumber(request);
   const { uploads } = request.store;
   const upload = await uploads.get(authz, getUploadId(request));
@@ -32,9 +32,9 @@ export async function uploadPartCopy(request: S3Request, authz: Permit): Promise
       ),
     range,
   );
-  if (outcome.kind !== 'stored') throw failedWrite(outcome);
+  if (outcome.kind !== 'stored') throw toS3WriteError(outcome);
   const partChecksum = parseChecksum(checksum);
-  request.answerXml(
+  request.respondXml(
     [
       'CopyPartResult',
       [

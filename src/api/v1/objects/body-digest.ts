@@ -7,28 +7,28 @@
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 
-export interface AnnouncedDigest {
+export interface DeclaredDigest {
   readonly header: string;
   readonly algorithm: 'md5' | 'sha256' | 'sha512';
   readonly base64: string;
 }
 
-const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: AnnouncedDigest['algorithm']; readonly bytes: number }> =
+const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: DeclaredDigest['algorithm']; readonly bytes: number }> =
   new Map([
     ['md5', { algorithm: 'md5', bytes: 16 }],
     ['sha-256', { algorithm: 'sha256', bytes: 32 }],
     ['sha-512', { algorithm: 'sha512', bytes: 64 }],
   ]);
 
-const NONE: readonly AnnouncedDigest[] = [];
+const NONE: readonly DeclaredDigest[] = [];
 
 /** Returns the digests to verify, or an error message if a header is malformed. */
-export function announcedDigests(headers: IncomingHttpHeaders): readonly AnnouncedDigest[] | string {
+export function parseDigestHeaders(headers: IncomingHttpHeaders): readonly DeclaredDigest[] | string {
   const md5 = headers['content-md5'];
   const content = headers['content-digest'];
   const repr = headers['repr-digest'];
   if (md5 === undefined && content === undefined && repr === undefined) return NONE;
-  const digests: AnnouncedDigest[] = [];
+  const digests: DeclaredDigest[] = [];
   if (md5 !== undefined) {
     const base64 = normalizeBase64(String(md5).trim(), 16);
     if (base64 === null) return 'Content-MD5 must be 16 bytes in base64.';
@@ -59,7 +59,7 @@ function normalizeBase64(text: string, byteCount: number): string | null {
 }
 
 /** Returns an error message for the first digest that does not match, or null. */
-export function digestMismatch(body: Buffer, digests: readonly AnnouncedDigest[]): string | null {
+export function findDigestMismatch(body: Buffer, digests: readonly DeclaredDigest[]): string | null {
   for (const { header, algorithm, base64 } of digests) {
     const actual = hash(algorithm, body, 'base64');
     if (actual !== base64)
@@ -70,9 +70,9 @@ export function digestMismatch(body: Buffer, digests: readonly AnnouncedDigest[]
 
 /** Verifies the digests of a streamed body. */
 export class DigestCheck {
-  readonly #digests: readonly (AnnouncedDigest & { readonly hash: Hash })[];
+  readonly #digests: readonly (DeclaredDigest & { readonly hash: Hash })[];
 
-  constructor(digests: readonly AnnouncedDigest[]) {
+  constructor(digests: readonly DeclaredDigest[]) {
     this.#digests = digests.map((digest) => ({ ...digest, hash: createHash(digest.algorithm) }));
   }
 
@@ -81,7 +81,7 @@ export class DigestCheck {
   }
 
   /** Returns an error message for the first digest that does not match, or null. Call it once, after the last chunk. */
-  mismatch(): string | null {
+  findMismatch(): string | null {
     for (const { header, algorithm, base64, hash: runningHash } of this.#digests) {
       const actual = runningHash.digest('base64');
       if (actual !== base64) return `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual}.`;

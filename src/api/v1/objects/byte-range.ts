@@ -4,16 +4,16 @@
  */
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
 
-export type RangeChoice =
+export type RangeSelection =
   | { readonly kind: 'whole' }
   | { readonly kind: 'part'; readonly range: ByteRange }
   | { readonly kind: 'unsatisfiable' };
 
-const WHOLE: RangeChoice = { kind: 'whole' };
+const WHOLE: RangeSelection = { kind: 'whole' };
 const SINGLE_RANGE = /^bytes=[ \t]*(?:(\d+)-(\d*)|-(\d+))[ \t]*$/i;
 
 /** Resolves a Range header against an object of `size` bytes. */
-export function byteRange(header: string | undefined, size: number): RangeChoice {
+export function resolveByteRange(header: string | undefined, size: number): RangeSelection {
   const match = header === undefined ? null : SINGLE_RANGE.exec(header);
   if (match === null) return WHOLE;
   const [, first = '', last = '', suffix = ''] = match;

@@ -1,5 +1,5 @@
 /**
- * A streaming multipart form reader. busboy splits the form, and form-heads.ts parses the part headers. busboy receives
+ * A streaming multipart form reader. busboy splits the form, and part-headers.ts parses the part headers. busboy receives
  * more input only after its output has been consumed, so it buffers at most one chunk and needs no backpressure.
  *
  * Invariant: a part ends only at a boundary. A truncated part fails instead of ending early. Source: [RFC 7578]
@@ -8,15 +8,15 @@
 import busboy from 'busboy';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
-import { DhtError } from '../../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { BodySource } from '../../../common/domain/object-operation.ts';
 import { compactBuffer } from '../../http/chunk-queue.ts';
-import { FormHeads, wrongForm, type PartHead } from './form-heads.ts';
+import { PartHeaderExtractor, malformedFormError, type PartHeaders } from './part-headers.ts';
 
 /** Bounds the response, which may have an entry for each file and field. */
-export const FORM_PARTS_MAX = 10_000;
+export const MAX_FORM_PARTS = 10_000;
 /** Bounds everything but file data: part headers, fields, preamble and epilogue. */
-export const FORM_OVERHEAD_BYTES_MAX = 16 * 1024 * 1024;
+export const MAX_FORM_OVERHEAD_BYTES = 16 * 1024 * 1024;
 /** Input is batched up to this size, so that many tiny chunks cost no more than one large chunk. */
 const FILL_BYTES = 4096;
 
@@ -31,10 +31,10 @@ export class FormPart implements BodySource {
   readonly #bytesMax: number;
   #lastRead: Promise<unknown> = Promise.resolve();
   #byteCount = 0;
-  readonly head: PartHead;
+  readonly headers: PartHeaders;
 
-  constructor(headers: PartHead, bytesMax: number, readChunk: () => Promise<Buffer | null>) {
-    this.head = headers;
+  constructor(headers: PartHeaders, bytesMax: number, readChunk: () => Promise<Buffer | null>) {
+    this.headers = headers;
     this.#bytesMax = bytesMax;
     this.#readChunk = readChunk;
   }
@@ -73,7 +73,7 @@ export class FormPart implements BodySource {
 export class FormReader {
   readonly #body: BodySource;
   readonly #fileBytesMax: number;
-  readonly #headerExtractor: FormHeads;
+  readonly #headerExtractor: PartHeaderExtractor;
   readonly #splitter: busboy.Busboy;
   /** The streams of the current part and of any later parts that arrived in the same chunk. */
   readonly #partStreams: Readable[] = [];
@@ -83,7 +83,7 @@ export class FormReader {
 
   private constructor(body: BodySource, boundary: string, fileBytesMax: number) {
     this.#body = body;
-    this.#headerExtractor = new FormHeads(boundary);
+    this.#headerExtractor = new PartHeaderExtractor(boundary);
     this.#fileBytesMax = fileBytesMax;
     this.#splitter = busboy({
       headers: { 'content-type': `multipart/form-data; boundary="${boundary}"` },
@@ -109,13 +109,13 @@ export class FormReader {
       await this.#current.skip();
       this.#partStreams.shift();
     }
-    while (!this.#headerExtractor.hasNext && !this.#headerExtractor.isOver) await this.#fill();
+    while (!this.#headerExtractor.hasNext && !this.#headerExtractor.isFinished) await this.#fill();
     if (!this.#headerExtractor.hasNext) {
       while (await this.#read());
       return null;
     }
     const partNumber = ++this.#partCount;
-    if (partNumber > FORM_PARTS_MAX) throw tooLargeError(`${FORM_PARTS_MAX} files and fields`);
+    if (partNumber > MAX_FORM_PARTS) throw tooLargeError(`${MAX_FORM_PARTS} files and fields`);
     const headers = this.#headerExtractor.next();
     this.#current = new FormPart(headers, this.#fileBytesMax, async () => {
       const chunk = await this.#readChunk(partNumber);
@@ -136,7 +136,7 @@ export class FormReader {
   }
 
   async #fill(): Promise<void> {
-    if (!(await this.#read())) throw wrongForm('missing closing boundary');
+    if (!(await this.#read())) throw malformedFormError('missing closing boundary');
   }
 
   /** Feeds more input to busboy. Returns false at the end of the body. */
@@ -151,9 +151,9 @@ export class FormReader {
       byteCount += chunk.length;
     }
     this.#overheadBytes += byteCount;
-    if (this.#overheadBytes > FORM_OVERHEAD_BYTES_MAX)
-      throw tooLargeError(`${FORM_OVERHEAD_BYTES_MAX} bytes of non-file data`);
-    const bytes = this.#headerExtractor.replaceIn(Buffer.concat(chunks));
+    if (this.#overheadBytes > MAX_FORM_OVERHEAD_BYTES)
+      throw tooLargeError(`${MAX_FORM_OVERHEAD_BYTES} bytes of non-file data`);
+    const bytes = this.#headerExtractor.rewrite(Buffer.concat(chunks));
     if (bytes.length > 0) this.#splitter.write(bytes);
     return hasBacklog || byteCount > 0;
   }

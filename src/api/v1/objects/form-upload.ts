@@ -7,19 +7,19 @@
  * bounded regardless of the size of the form.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { DhtError, ERRORS } from '../../../common/domain/error-catalogue.ts';
-import { CONTENT_TYPE_BYTES_MAX, OBJECT_NAME_BYTES_MAX } from '../../../common/domain/limits.ts';
-import type { Receipt } from '../../../common/domain/object-operation.ts';
-import type { Permit } from '../../../model/access/decision.ts';
-import type { ObjectStore } from '../../../model/objects/object-store.ts';
+import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
+import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import type { ObjectModel } from '../../../model/objects/object-model.ts';
 import { describeName } from '../../http/api-operations.ts';
-import { announcesBody } from '../../http/body-collector.ts';
-import { writeProblem, type Exchange } from '../../http/exchange.ts';
+import { hasRequestBody } from '../../http/body-collector.ts';
+import { toWriteProblem, type Exchange } from '../../http/exchange.ts';
 import { FormReader, type FormPart } from './form-reader.ts';
-import { objectName, parseQueryText } from './object-name.ts';
-import { problemMembers, type Problem } from '../../http/problem.ts';
+import { validateObjectName, parseQueryText } from './object-name.ts';
+import { toProblemJson, type Problem } from '../../http/problem.ts';
 import { RequestBody } from './request-body.ts';
-import { rawQueryValue, strangeParameter } from '../../http/request-target.ts';
+import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
 /** Far more than 10,000 typical results need. */
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
@@ -41,7 +41,7 @@ const SINGLE_OBJECT_HEADERS = [
 ];
 /** The result of a part that was not stored. */
 type PartProblem = { readonly name: string | null } & Pick<Problem, 'code' | 'detail' | 'outcome'>;
-type PartResult = Receipt | PartProblem;
+type PartResult = WriteReceipt | PartProblem;
 
 /** Per-file audit fields that the result does not include. */
 interface FileProgress {
@@ -54,44 +54,44 @@ const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
 const CONTENT_TYPE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
 /** Resolves to null if the caller may not write the object. */
-type AuthorizeWrite = (name: string) => Promise<Permit | null>;
+type AuthorizeWrite = (name: string) => Promise<Authorization | null>;
 
 export async function uploadForm(
   exchange: Exchange,
-  store: ObjectStore,
+  store: ObjectModel,
   authorizeWrite: AuthorizeWrite,
   query: string,
   fileBytesMax: number,
 ): Promise<void> {
   const { req, res } = exchange;
-  const queryError = strangeParameter(query, ['prefix']);
-  if (queryError !== null) return exchange.refuse('DHT_ERR_REQUEST_INVALID', queryError);
-  const prefix = parseQueryText(rawQueryValue(query, 'prefix') ?? '', OBJECT_NAME_BYTES_MAX);
+  const queryError = checkUnknownParameters(query, ['prefix']);
+  if (queryError !== null) return exchange.reject('DHT_ERR_REQUEST_INVALID', queryError);
+  const prefix = parseQueryText(getRawQueryValue(query, 'prefix') ?? '', MAX_OBJECT_NAME_BYTES);
   if (prefix === null)
-    return exchange.refuse(
+    return exchange.reject(
       'DHT_ERR_REQUEST_INVALID',
-      `prefix must be at most ${OBJECT_NAME_BYTES_MAX} bytes of UTF-8 without NUL.`,
+      `prefix must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`,
     );
   const unsupported = findUnsupportedHeader(req.headers);
   if (unsupported !== null)
-    return exchange.refuse(
+    return exchange.reject(
       'DHT_ERR_REQUEST_INVALID',
       `${unsupported} is not supported for form uploads. PUT each file separately.`,
     );
-  if (!announcesBody(req)) return exchange.refuse('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
+  if (!hasRequestBody(req)) return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
   const body = new RequestBody(req, res, {
     bytesMax: Number.MAX_SAFE_INTEGER,
-    onBytes: (bytes) => exchange.received(bytes.length),
+    onBytes: (bytes) => exchange.recordReceived(bytes.length),
   });
   const form = FormReader.create(req.headers, body, fileBytesMax);
   if (form === null)
-    return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
+    return exchange.reject('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
   const results: PartResult[] = [];
   const names = new Set<string>();
   let responseBytes = 0;
   try {
     for (let part = await form.next(); part !== null; part = await form.next()) {
-      const { fileName } = part.head;
+      const { fileName } = part.headers;
       const progress: FileProgress = { isAuthorized: false };
       const result =
         fileName === null
@@ -110,24 +110,24 @@ export async function uploadForm(
       exchange.reserveMemory(MEMORY_PER_RESPONSE_BYTE * responseBytes);
     }
   } catch (error) {
-    if (body.failure !== null) return exchange.metrics.aborted('upload');
+    if (body.failure !== null) return exchange.metrics.recordAbort('upload');
     if (!(error instanceof DhtError)) throw error;
-    return exchange.problem(error.code, error.message, { parts: results });
+    return exchange.sendProblem(error.code, error.message, { parts: results });
   } finally {
     body.release();
   }
   if (names.size === 0)
-    return exchange.problem('DHT_ERR_REQUEST_INVALID', 'The form contains no files.', { parts: results });
+    return exchange.sendProblem('DHT_ERR_REQUEST_INVALID', 'The form contains no files.', { parts: results });
   const problems = results.filter((result) => 'code' in result);
   const [firstFailure, ...otherFailures] = problems.filter(({ name }) => name !== null);
-  if (firstFailure === undefined) return exchange.answerJson(results, problems.length === 0 ? 200 : 207);
+  if (firstFailure === undefined) return exchange.respondJson(results, problems.length === 0 ? 200 : 207);
   const storedCount = results.length - problems.length;
   const summary =
     storedCount === 0
       ? ''
       : `Only ${storedCount} of ${storedCount + 1 + otherFailures.length} files were stored (see "parts"). First ` +
         'error: ';
-  exchange.problem(firstFailure.code, summary + firstFailure.detail, { parts: results });
+  exchange.sendProblem(firstFailure.code, summary + firstFailure.detail, { parts: results });
 }
 
 function auditFile({ audit, requestId }: Exchange, name: string, progress: FileProgress, result: PartResult): void {
@@ -144,7 +144,7 @@ const createPartProblem = (
   exchange: Exchange,
   name: string | null,
   fields: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
-): PartProblem => ({ name, ...problemMembers({ outcome: 'not-applied', requestId: exchange.requestId, ...fields }) });
+): PartProblem => ({ name, ...toProblemJson({ outcome: 'not-applied', requestId: exchange.requestId, ...fields }) });
 
 /** Skips a non-file field and returns a problem for it. Returns null if it is empty, as an unused file input is. */
 async function skipField(exchange: Exchange, part: FormPart): Promise<PartProblem | null> {
@@ -153,7 +153,7 @@ async function skipField(exchange: Exchange, part: FormPart): Promise<PartProble
   return createPartProblem(exchange, null, {
     code: 'DHT_ERR_NAME_EMPTY',
     detail:
-      `The field ${JSON.stringify(part.head.field.slice(0, MAX_ECHOED_LENGTH))} has no file name. Only files are ` +
+      `The field ${JSON.stringify(part.headers.field.slice(0, MAX_ECHOED_LENGTH))} has no file name. Only files are ` +
       'stored.',
   });
 }
@@ -161,7 +161,7 @@ async function skipField(exchange: Exchange, part: FormPart): Promise<PartProble
 /** Stores one file and returns its result. Never rejects. */
 async function storeFile(
   exchange: Exchange,
-  store: ObjectStore,
+  store: ObjectModel,
   authorizeWrite: AuthorizeWrite,
   file: FormPart,
   fullName: string,
@@ -169,9 +169,9 @@ async function storeFile(
 ): Promise<PartResult> {
   const problem = (fields: Parameters<typeof createPartProblem>[2]): PartProblem =>
     createPartProblem(exchange, fullName, fields);
-  const name = objectName(fullName);
+  const name = validateObjectName(fullName);
   if (name.kind === 'rejected') return problem(name);
-  const { contentType, encoding } = file.head;
+  const { contentType, encoding } = file.headers;
   if (!PLAIN_ENCODINGS.includes(encoding))
     return problem({
       code: 'DHT_ERR_REQUEST_INVALID',
@@ -179,10 +179,10 @@ async function storeFile(
     });
   if (!CONTENT_TYPE.test(contentType))
     return problem({ code: 'DHT_ERR_REQUEST_INVALID', detail: "The part's Content-Type has a control character." });
-  if (Buffer.byteLength(contentType) > CONTENT_TYPE_BYTES_MAX)
+  if (Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES)
     return problem({
       code: 'DHT_ERR_REQUEST_INVALID',
-      detail: `The part's Content-Type exceeds ${CONTENT_TYPE_BYTES_MAX} bytes.`,
+      detail: `The part's Content-Type exceeds ${MAX_CONTENT_TYPE_BYTES} bytes.`,
     });
   try {
     const permit = await authorizeWrite(name.name);
@@ -197,13 +197,13 @@ async function storeFile(
       meta: [],
       condition: { kind: 'none' },
       opId: null,
-      isAwaited: exchange.isAwaited,
+      isAwaited: exchange.isClientWaiting,
     });
     if (outcome.kind === 'stored') {
       progress.createdVersionId = outcome.versionId;
       return outcome.receipt;
     }
-    return problem(file.isTooLarge ? TOO_LARGE : writeProblem(outcome));
+    return problem(file.isTooLarge ? TOO_LARGE : toWriteProblem(outcome));
   } catch (error) {
     if (file.isTooLarge) return problem(TOO_LARGE);
     if (error instanceof DhtError) return problem({ code: error.code, detail: error.message });

@@ -1,23 +1,23 @@
 /** GET /v1/objects returns one page of a cluster-wide object listing as JSON. */
 import { assertNever } from '../../../common/domain/assert.ts';
-import { LIST_PAGE_MAX, OBJECT_NAME_BYTES_MAX } from '../../../common/domain/limits.ts';
-import { cursorText, parseCursor } from '../../../common/domain/list-cursor.ts';
+import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
+import { encodeCursor, parseCursor } from '../../../common/domain/list-cursor.ts';
 import type { ListOutcome, ListRequest } from '../../../common/domain/object-operation.ts';
-import { placeOf, type Asked } from '../../../model/objects/gatekeeper.ts';
-import type { ObjectStore } from '../../../model/objects/object-store.ts';
+import { getBucketPrefix, type AccessQuery } from '../../../model/objects/authorizer.ts';
+import type { ObjectModel } from '../../../model/objects/object-model.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { parseQueryText } from './object-name.ts';
-import { rawQueryValue, strangeParameter } from '../../http/request-target.ts';
+import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
 /** Large enough for an object key plus overhead, in any encoding. */
-const MAX_CURSOR_BYTES = 4 * OBJECT_NAME_BYTES_MAX;
+const MAX_CURSOR_BYTES = 4 * MAX_OBJECT_NAME_BYTES;
 /** Other parameters are rejected. Ignoring a misspelled "prefix" would return all objects as if they matched. */
 const PARAMETERS = ['prefix', 'delimiter', 'limit', 'cursor'];
 
 export async function listObjects(
   exchange: Exchange,
-  store: ObjectStore,
-  caller: Omit<Asked, 'action'>,
+  store: ObjectModel,
+  caller: Omit<AccessQuery, 'action'>,
   request: ListRequest,
 ): Promise<void> {
   const outcome = await exchange.runListing(request.limit, async () => {
@@ -28,10 +28,10 @@ export async function listObjects(
     case 'page': {
       const { objects, commonPrefixes, cursor } = outcome;
       const entries = objects.map(({ name, size, etag, modified }) => ({ name, size, etag, modified }));
-      return exchange.answerJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
+      return exchange.respondJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
     }
     case 'failed':
-      return exchange.problem(outcome.code, outcome.detail);
+      return exchange.sendProblem(outcome.code, outcome.detail);
     default:
       return assertNever(outcome);
   }
@@ -41,8 +41,8 @@ type Page = Extract<ListOutcome, { kind: 'page' }>;
 
 /** Removes the entries of buckets that the caller may not list from a page that spans several buckets. */
 async function filterUnauthorized(
-  store: ObjectStore,
-  caller: Omit<Asked, 'action'>,
+  store: ObjectModel,
+  caller: Omit<AccessQuery, 'action'>,
   { prefix }: ListRequest,
   page: Page,
 ): Promise<Page> {
@@ -50,30 +50,33 @@ async function filterUnauthorized(
   // The cursor also reveals an object key, possibly one that is not on the page.
   const end = page.cursor === null ? null : parseCursor(page.cursor);
   const names = [...page.objects.map(({ name }) => name), ...page.commonPrefixes, ...(end === null ? [] : [end.text])];
-  const hiddenBuckets = await store.gatekeeper.unlisted(caller, names);
-  const isVisible = (name: string): boolean => !hiddenBuckets.has(placeOf(name));
+  const hiddenBuckets = await store.authorizer.findUnlistable(caller, names);
+  const isVisible = (name: string): boolean => !hiddenBuckets.has(getBucketPrefix(name));
   return {
     ...page,
     objects: page.objects.filter(({ name }) => isVisible(name)),
     commonPrefixes: page.commonPrefixes.filter(isVisible),
-    cursor: end === null || isVisible(end.text) ? page.cursor : cursorText({ kind: 'prefix', text: placeOf(end.text) }),
+    cursor:
+      end === null || isVisible(end.text)
+        ? page.cursor
+        : encodeCursor({ kind: 'prefix', text: getBucketPrefix(end.text) }),
   };
 }
 
 /** Returns the listing request, or an error message if a parameter is invalid. */
 export function parseListing(query: string): ListRequest | string {
-  const queryError = strangeParameter(query, PARAMETERS);
+  const queryError = checkUnknownParameters(query, PARAMETERS);
   if (queryError !== null) return queryError;
   const parseParameter = (name: string, bytesMax: number): string | null =>
-    parseQueryText(rawQueryValue(query, name) ?? '', bytesMax);
-  const prefix = parseParameter('prefix', OBJECT_NAME_BYTES_MAX);
-  if (prefix === null) return `prefix must be at most ${OBJECT_NAME_BYTES_MAX} bytes of UTF-8 without NUL.`;
-  const delimiter = parseParameter('delimiter', OBJECT_NAME_BYTES_MAX);
-  if (delimiter === null) return `delimiter must be at most ${OBJECT_NAME_BYTES_MAX} bytes of UTF-8 without NUL.`;
+    parseQueryText(getRawQueryValue(query, name) ?? '', bytesMax);
+  const prefix = parseParameter('prefix', MAX_OBJECT_NAME_BYTES);
+  if (prefix === null) return `prefix must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`;
+  const delimiter = parseParameter('delimiter', MAX_OBJECT_NAME_BYTES);
+  if (delimiter === null) return `delimiter must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`;
   const cursor = parseParameter('cursor', MAX_CURSOR_BYTES);
   if (cursor === null) return 'Invalid cursor.';
-  const limitText = rawQueryValue(query, 'limit') ?? String(LIST_PAGE_MAX);
+  const limitText = getRawQueryValue(query, 'limit') ?? String(MAX_LIST_PAGE_SIZE);
   const limit = /^\d{1,6}$/.test(limitText) ? Number(limitText) : 0;
-  if (limit < 1 || limit > LIST_PAGE_MAX) return `limit must be an integer from 1 to ${LIST_PAGE_MAX}.`;
+  if (limit < 1 || limit > MAX_LIST_PAGE_SIZE) return `limit must be an integer from 1 to ${MAX_LIST_PAGE_SIZE}.`;
   return { prefix, delimiter: delimiter === '' ? null : delimiter, limit, cursor: cursor === '' ? null : cursor };
 }

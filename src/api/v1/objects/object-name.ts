@@ -6,8 +6,8 @@
  * and ".." segments are rejected in any encoding, because many clients silently normalize such paths. Cost: a plain
  * ASCII name is not copied. Source: [RFC 3986] "Percent-Encoding", "Remove Dot Segments".
  */
-import type { ErrorCode } from '../../../common/domain/error-catalogue.ts';
-import { OBJECT_NAME_BYTES_MAX } from '../../../common/domain/limits.ts';
+import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
+import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { hasDotSegment } from '../../../common/domain/url-path.ts';
 
 export type NameOutcome =
@@ -23,8 +23,8 @@ const reject = (code: ErrorCode, detail: string): NameOutcome => ({ kind: 'rejec
 export function parseObjectName(encoded: string): NameOutcome {
   if (encoded.length === 0) return reject('DHT_ERR_NAME_EMPTY', 'The object name is empty.');
   // A byte takes at most three characters, so longer input can be rejected without decoding it.
-  if (encoded.length > 3 * OBJECT_NAME_BYTES_MAX)
-    return reject('DHT_ERR_NAME_TOO_LONG', `The object name exceeds ${OBJECT_NAME_BYTES_MAX} bytes.`);
+  if (encoded.length > 3 * MAX_OBJECT_NAME_BYTES)
+    return reject('DHT_ERR_NAME_TOO_LONG', `The object name exceeds ${MAX_OBJECT_NAME_BYTES} bytes.`);
   let name = encoded;
   let byteCount = encoded.length;
   if (!PLAIN.test(encoded)) {
@@ -42,7 +42,7 @@ export function parseObjectName(encoded: string): NameOutcome {
 }
 
 /** Validates a name that is already decoded, such as a file name from a form. */
-export function objectName(text: string): NameOutcome {
+export function validateObjectName(text: string): NameOutcome {
   if (text === '') return reject('DHT_ERR_NAME_EMPTY', 'The object name is empty.');
   if (text.includes('\0')) return reject('DHT_ERR_NAME_INVALID', 'The object name contains a NUL byte.');
   // The decoder substitutes U+FFFD for invalid UTF-8.
@@ -69,8 +69,8 @@ export function parseQueryText(encoded: string, bytesMax: number): string | null
 }
 
 function checkName(name: string, byteCount: number): NameOutcome {
-  if (byteCount > OBJECT_NAME_BYTES_MAX)
-    return reject('DHT_ERR_NAME_TOO_LONG', `The object name has ${byteCount} bytes (limit ${OBJECT_NAME_BYTES_MAX}).`);
+  if (byteCount > MAX_OBJECT_NAME_BYTES)
+    return reject('DHT_ERR_NAME_TOO_LONG', `The object name has ${byteCount} bytes (limit ${MAX_OBJECT_NAME_BYTES}).`);
   if (hasDotSegment(name)) return reject('DHT_ERR_NAME_DOT_SEGMENT', 'The object name contains a "." or ".." segment.');
   return { kind: 'name', name };
 }

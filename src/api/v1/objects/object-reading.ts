@@ -5,42 +5,42 @@
  */
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
-import type { Permit } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
 import { userMeta } from '../../../model/objects/attributes.ts';
-import type { ObjectStore } from '../../../model/objects/object-store.ts';
+import type { ObjectModel } from '../../../model/objects/object-model.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
-import { answerPieces } from './answer-pieces.ts';
-import { byteRange, type RangeChoice } from './byte-range.ts';
-import { entityTag, mismatchDetail } from '../../http/entity-tag.ts';
+import { streamObject } from './stream-object.ts';
+import { resolveByteRange, type RangeSelection } from './byte-range.ts';
+import { formatEntityTag, describeEtagMismatch } from '../../http/entity-tag.ts';
 import type { Exchange } from '../../http/exchange.ts';
-import { isRangeWanted, lastModified, readVerdict } from './read-conditions.ts';
-import { rawQueryValue, strangeParameter } from '../../http/request-target.ts';
+import { matchesIfRange, formatLastModified, evaluatePreconditions } from './read-conditions.ts';
+import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
-const WHOLE: RangeChoice = { kind: 'whole' };
+const WHOLE: RangeSelection = { kind: 'whole' };
 
 export async function readObject(
   exchange: Exchange,
-  store: ObjectStore,
-  permit: Permit,
+  store: ObjectModel,
+  permit: Authorization,
   query: string,
   method: 'GET' | 'HEAD',
 ): Promise<void> {
-  const consistency = rawQueryValue(query, 'consistency') ?? 'linearizable';
+  const consistency = getRawQueryValue(query, 'consistency') ?? 'linearizable';
   if (consistency !== 'linearizable' && consistency !== 'one')
-    return exchange.refuse('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
+    return exchange.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
   const outcome = await store.objects.get(permit, { consistency, wantBody: method === 'GET' });
   switch (outcome.kind) {
     case 'found':
       return await sendObject(exchange, outcome, method);
     case 'absent':
-      return exchange.problem(
+      return exchange.sendProblem(
         'DHT_ERR_NOT_FOUND',
-        strangeParameter(query, ['consistency']) === null
+        checkUnknownParameters(query, ['consistency']) === null
           ? 'The object does not exist.'
           : 'The object does not exist. If its name contains "?", encode it as %3F.',
       );
     case 'unavailable':
-      return exchange.problem(outcome.code, outcome.detail);
+      return exchange.sendProblem(outcome.code, outcome.detail);
     default:
       return assertNever(outcome);
   }
@@ -50,34 +50,35 @@ async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET'
   const { headers } = exchange.req;
   const { size } = object;
   const { version } = object.record;
-  const precondition = readVerdict(headers, version, exchange.wallNow());
+  const precondition = evaluatePreconditions(headers, version, exchange.wallNow());
   switch (precondition.kind) {
     case 'proceed':
       break;
     case 'not-modified':
-      return exchange.answer(304, buildValidatorHeaders(exchange, object), null);
+      return exchange.respond(304, buildValidatorHeaders(exchange, object), null);
     case 'failed':
-      return exchange.problem('DHT_ERR_PRECONDITION_FAILED', mismatchDetail(version, headers['if-match']), {
-        currentEtag: entityTag(version),
+      return exchange.sendProblem('DHT_ERR_PRECONDITION_FAILED', describeEtagMismatch(version, headers['if-match']), {
+        currentEtag: formatEntityTag(version),
       });
     case 'invalid':
-      return exchange.refuse('DHT_ERR_REQUEST_INVALID', precondition.detail);
+      return exchange.reject('DHT_ERR_REQUEST_INVALID', precondition.detail);
     default:
       return assertNever(precondition);
   }
   // Range applies only to GET.
-  const selection = method === 'GET' && isRangeWanted(headers, version) ? byteRange(headers.range, size) : WHOLE;
+  const selection =
+    method === 'GET' && matchesIfRange(headers, version) ? resolveByteRange(headers.range, size) : WHOLE;
   if (selection.kind === 'unsatisfiable')
-    return exchange.problem('DHT_ERR_RANGE_NOT_SATISFIABLE', `The object has ${size} bytes.`, {
+    return exchange.sendProblem('DHT_ERR_RANGE_NOT_SATISFIABLE', `The object has ${size} bytes.`, {
       headers: [['content-range', `bytes */${size}`]],
     });
   const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
   const status = selection.kind === 'part' ? 206 : 200;
   const responseHeaders = buildObjectHeaders(exchange, object, range, selection);
-  if (method === 'HEAD') return exchange.answer(status, responseHeaders, null);
-  if (object.body === null) return await answerPieces(exchange, object, range, status, responseHeaders);
-  exchange.sent(range.length);
-  exchange.answer(
+  if (method === 'HEAD') return exchange.respond(status, responseHeaders, null);
+  if (object.body === null) return await streamObject(exchange, object, range, status, responseHeaders);
+  exchange.recordSent(range.length);
+  exchange.respond(
     status,
     responseHeaders,
     selection.kind === 'part' ? object.body.subarray(range.offset, range.offset + range.length) : object.body,
@@ -85,14 +86,14 @@ async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET'
 }
 
 function buildValidatorHeaders(exchange: Exchange, { record, isStalePossible }: FoundObject): string[] {
-  const etag = entityTag(record.version);
+  const etag = formatEntityTag(record.version);
   return [
     'etag',
     etag,
     'x-dht-version',
     etag.slice(1, -1),
     'last-modified',
-    lastModified(record.version, exchange.wallNow()),
+    formatLastModified(record.version, exchange.wallNow()),
     // Caches may store the response, but must revalidate it.
     'cache-control',
     'no-cache',
@@ -106,7 +107,7 @@ function buildObjectHeaders(
   exchange: Exchange,
   object: FoundObject,
   range: ByteRange,
-  selection: RangeChoice,
+  selection: RangeSelection,
 ): string[] {
   const { size, sha256, record } = object;
   const headers = buildValidatorHeaders(exchange, object);

@@ -3,17 +3,17 @@
  * router, query parser or stream objects.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { rightFor, type Action } from '../../../model/access/actions.ts';
-import type { Permit } from '../../../model/access/decision.ts';
-import { nameOf } from '../../../model/access/principal.ts';
-import { DhtError } from '../../../common/domain/error-catalogue.ts';
-import type { Asked } from '../../../model/objects/gatekeeper.ts';
-import type { ObjectStore } from '../../../model/objects/object-store.ts';
+import { requiredPermission, type Action } from '../../../model/access/actions.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import { getPrincipalName } from '../../../model/access/principal.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { AccessQuery } from '../../../model/objects/authorizer.ts';
+import type { ObjectModel } from '../../../model/objects/object-model.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { needsCredentials, type Identity, type Refusal } from '../../http/access.ts';
-import type { Admission, Admitted } from '../../http/admission.ts';
+import { rejectMissingCredentials, type RequestIdentity, type AuthRejection } from '../../http/authenticator.ts';
+import type { Admission, AdmissionHandler } from '../../http/admission.ts';
 import { describeName } from '../../http/api-operations.ts';
-import { announcesBody, discardBody } from '../../http/body-collector.ts';
+import { hasRequestBody, discardBody } from '../../http/body-collector.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
@@ -21,9 +21,9 @@ import { listObjects, parseListing } from './object-listing.ts';
 import { parseObjectName } from './object-name.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';
-import { requestTarget } from '../../http/request-target.ts';
+import { parseRequestTarget } from '../../http/request-target.ts';
 import { recheckInFlight } from '../../http/revocation.ts';
-import { requestValues } from '../../http/request-values.ts';
+import { createConditionValues } from '../../http/condition-values.ts';
 
 export const OBJECTS_PATH = '/v1/objects';
 export const OBJECTS_PREFIX = `${OBJECTS_PATH}/`;
@@ -33,7 +33,7 @@ const COLLECTION_METHODS = 'GET, HEAD, POST';
 export interface ObjectRoutesDeps {
   readonly admission: Admission;
   /** Returns null while the node is starting. */
-  readonly store: () => ObjectStore | null;
+  readonly store: () => ObjectModel | null;
 }
 
 export interface ObjectRoutesOptions {
@@ -52,13 +52,13 @@ export class ObjectRoutes {
 
   /** Handles the request and returns true if its target is under /v1/objects. */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
-    const { path, query } = requestTarget(req.url ?? '');
+    const { path, query } = parseRequestTarget(req.url ?? '');
     const isCollection = path === OBJECTS_PATH;
     if (!isCollection && !path.startsWith(OBJECTS_PREFIX)) return false;
-    const route: Admitted = {
+    const route: AdmissionHandler = {
       route: isCollection ? COLLECTION_ROUTE : OBJECT_ROUTE,
-      refuse: sendRejection,
-      failed: handleError,
+      reject: sendRejection,
+      onError: handleError,
       serve: (exchange, identity) => {
         const encodedName = isCollection ? null : path.slice(OBJECTS_PREFIX.length);
         return this.#serve(exchange, identity, encodedName, query);
@@ -69,21 +69,26 @@ export class ObjectRoutes {
   }
 
   /** `encodedName` is null for requests to /v1/objects itself. */
-  async #serve(exchange: Exchange, identity: Identity, encodedName: string | null, query: string): Promise<void> {
+  async #serve(
+    exchange: Exchange,
+    identity: RequestIdentity,
+    encodedName: string | null,
+    query: string,
+  ): Promise<void> {
     const encoding = exchange.req.headers['transfer-encoding'];
     if (encoding !== undefined && encoding.toLowerCase() !== 'chunked')
-      return exchange.refuse(
+      return exchange.reject(
         'DHT_ERR_REQUEST_INVALID',
         `Unsupported Transfer-Encoding "${encoding}". Only "chunked" is supported.`,
       );
     if (identity.payload?.kind === 'chunked')
-      return exchange.refuse('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
-    exchange.user = nameOf(identity.principal);
+      return exchange.reject('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
+    exchange.user = getPrincipalName(identity.principal);
     if (encodedName === null) await this.#serveCollection(exchange, identity, query);
     else await this.#serveObject(exchange, identity, encodedName, query);
   }
 
-  async #serveObject(exchange: Exchange, identity: Identity, encodedName: string, query: string): Promise<void> {
+  async #serveObject(exchange: Exchange, identity: RequestIdentity, encodedName: string, query: string): Promise<void> {
     const { method } = exchange.req;
     // Anonymous clients get 401 instead of validation errors.
     const isAnonymous = identity.principal.kind === 'anonymous';
@@ -91,14 +96,14 @@ export class ObjectRoutes {
     if (action === undefined) return isAnonymous ? rejectAnonymous(exchange) : rejectMethod(exchange, OBJECT_METHODS);
     const name = parseObjectName(encodedName);
     if (name.kind === 'rejected')
-      return isAnonymous ? rejectAnonymous(exchange) : exchange.refuse(name.code, name.detail);
+      return isAnonymous ? rejectAnonymous(exchange) : exchange.reject(name.code, name.detail);
     if ((method === 'PUT' || method === 'DELETE') && hasUnexpectedQuery(exchange.req, query))
-      return exchange.refuse(
+      return exchange.reject(
         'DHT_ERR_REQUEST_INVALID',
         `${method} takes no query parameters. If the object name contains "?", encode it as %3F.`,
       );
     if (resemblesObjectName(query))
-      return exchange.refuse(
+      return exchange.reject(
         'DHT_ERR_REQUEST_INVALID',
         'The query string appears to be part of the object name. Encode "?" as %3F.',
       );
@@ -109,12 +114,12 @@ export class ObjectRoutes {
     if (permit === null) return denyAccess(exchange, identity, action);
     if (method === 'PUT')
       return await putObject(exchange, store, permit, identity.payload, this.#options.objectBytesMax);
-    if (announcesBody(exchange.req)) discardBody(exchange.req);
+    if (hasRequestBody(exchange.req)) discardBody(exchange.req);
     if (method === 'DELETE') return await deleteObject(exchange, store, permit);
     return await readObject(exchange, store, permit, query, method === 'HEAD' ? 'HEAD' : 'GET');
   }
 
-  async #serveCollection(exchange: Exchange, identity: Identity, query: string): Promise<void> {
+  async #serveCollection(exchange: Exchange, identity: RequestIdentity, query: string): Promise<void> {
     const { method } = exchange.req;
     if (method !== 'GET' && method !== 'HEAD' && method !== 'POST') {
       const isAnonymous = identity.principal.kind === 'anonymous';
@@ -126,36 +131,36 @@ export class ObjectRoutes {
       if (identity.principal.kind === 'anonymous') return rejectAnonymous(exchange);
       // Each file is stored as it arrives, before a hash of the whole body could be verified.
       if (identity.payload?.kind === 'hashed')
-        return exchange.refuse(
+        return exchange.reject(
           'DHT_ERR_REQUEST_INVALID',
           'Form uploads must be signed with x-amz-content-sha256: UNSIGNED-PAYLOAD.',
         );
-      const permit = (name: string): Promise<Permit | null> =>
+      const permit = (name: string): Promise<Authorization | null> =>
         authorize(exchange, store, { ...describeCaller(exchange, identity), action: 's3:PutObject' }, name);
       return await uploadForm(exchange, store, permit, query, this.#options.objectBytesMax);
     }
-    if (announcesBody(exchange.req)) discardBody(exchange.req);
+    if (hasRequestBody(exchange.req)) discardBody(exchange.req);
     const request = parseListing(query);
-    if (typeof request === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', request);
+    if (typeof request === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', request);
     const caller = describeCaller(exchange, identity, {
       's3:delimiter': request.delimiter ?? undefined,
       's3:max-keys': String(request.limit),
     });
-    const permit = await store.gatekeeper.permitListing(caller, request.prefix);
+    const permit = await store.authorizer.authorizeListing(caller, request.prefix);
     exchange.audit?.set(describeName(request.prefix));
     exchange.audit?.recordDecision(permit !== null, 's3:ListBucket');
     if (permit === null) return denyAccess(exchange, identity, 's3:ListBucket');
     const isAllowed = async (): Promise<boolean> =>
-      (await store.gatekeeper.permitListing(caller, request.prefix)) !== null;
+      (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
     recheckInFlight(exchange.req, 's3:ListBucket', isAllowed);
     await listObjects(exchange, store, caller, request);
   }
 
-  #requireStore(exchange: Exchange): ObjectStore | null {
+  #requireStore(exchange: Exchange): ObjectModel | null {
     const store = this.#deps.store();
     if (store !== null) return store;
-    exchange.metrics.rejected('not_ready');
-    exchange.refuse('DHT_ERR_NOT_READY', 'The node is starting.');
+    exchange.metrics.recordRejection('not_ready');
+    exchange.reject('DHT_ERR_NOT_READY', 'The node is starting.');
     return null;
   }
 }
@@ -170,42 +175,47 @@ const ACTIONS: Readonly<Record<string, Action | undefined>> = {
 /** Builds the principal and policy condition values. `extraValues` are condition keys specific to the operation. */
 function describeCaller(
   exchange: Exchange,
-  { principal }: Identity,
+  { principal }: RequestIdentity,
   extraValues: Readonly<Record<string, string | undefined>> = {},
-): Omit<Asked, 'action'> {
+): Omit<AccessQuery, 'action'> {
   const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
-  return { principal, valuesOf: requestValues(exchange, getExtraValues) };
+  return { principal, conditionValues: createConditionValues(exchange, getExtraValues) };
 }
 
-function authorize({ req }: Exchange, store: ObjectStore, request: Asked, name: string): Promise<Permit | null> {
-  return store.gatekeeper.permitName(request, name).then((permit) => {
-    const isAllowed = async (): Promise<boolean> => (await store.gatekeeper.permitName(request, name)) !== null;
+function authorize(
+  { req }: Exchange,
+  store: ObjectModel,
+  request: AccessQuery,
+  name: string,
+): Promise<Authorization | null> {
+  return store.authorizer.authorizeName(request, name).then((permit) => {
+    const isAllowed = async (): Promise<boolean> => (await store.authorizer.authorizeName(request, name)) !== null;
     if (permit !== null) recheckInFlight(req, request.action, isAllowed);
     return permit;
   });
 }
 
-function denyAccess(exchange: Exchange, { principal }: Identity, action: Action): void {
+function denyAccess(exchange: Exchange, { principal }: RequestIdentity, action: Action): void {
   if (principal.kind === 'anonymous') rejectAnonymous(exchange);
-  else exchange.refuse('DHT_ERR_FORBIDDEN', `Access denied: requires ${rightFor(action)} permission.`);
+  else exchange.reject('DHT_ERR_FORBIDDEN', `Access denied: requires ${requiredPermission(action)} permission.`);
 }
 
-function sendRejection(exchange: Exchange, rejection: Refusal | 'overload'): void {
-  if (rejection !== 'overload') return exchange.refuse(rejection.code, rejection.detail);
-  exchange.refuse('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
+function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'): void {
+  if (rejection !== 'overload') return exchange.reject(rejection.code, rejection.detail);
+  exchange.reject('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
 }
 
 function rejectAnonymous(exchange: Exchange): void {
-  exchange.metrics.rejected('unauthorized');
-  sendRejection(exchange, needsCredentials());
+  exchange.metrics.recordRejection('unauthorized');
+  sendRejection(exchange, rejectMissingCredentials());
 }
 
 /** Converts an error thrown by an operation to a problem response. */
 function handleError(exchange: Exchange, error: unknown): void {
-  if (error instanceof DhtError && !exchange.res.headersSent) return exchange.problem(error.code, error.message);
+  if (error instanceof DhtError && !exchange.res.headersSent) return exchange.sendProblem(error.code, error.message);
   if (error instanceof S3Error && !exchange.res.headersSent)
-    return exchange.problem('DHT_ERR_REQUEST_INVALID', error.message);
-  exchange.failed(error);
+    return exchange.sendProblem('DHT_ERR_REQUEST_INVALID', error.message);
+  exchange.sendInternalError(error);
 }
 
 /** Whether a write has an unexpected query. The "?" may belong to the name, so the write could hit the wrong object. */
@@ -222,7 +232,7 @@ function resemblesObjectName(query: string): boolean {
 }
 
 function rejectMethod(exchange: Exchange, allowed: string): void {
-  exchange.refuse('DHT_ERR_METHOD_NOT_ALLOWED', `${String(exchange.req.method)} is not one of ${allowed}.`, [
+  exchange.reject('DHT_ERR_METHOD_NOT_ALLOWED', `${String(exchange.req.method)} is not one of ${allowed}.`, [
     ['allow', allowed],
   ]);
 }

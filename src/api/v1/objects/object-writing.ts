@@ -5,56 +5,61 @@
  * Invariants: an oversized body of known length is rejected before it is read. A truncated body, or one with a digest
  * mismatch, never becomes visible. Every failed write reports whether it may have been applied.
  */
-import { INLINE_BODY_BYTES_MAX } from '../../../common/domain/limits.ts';
-import type { Permit } from '../../../model/access/decision.ts';
-import type { ObjectStore } from '../../../model/objects/object-store.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import type { ObjectModel } from '../../../model/objects/object-model.ts';
 import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
 import type { Payload } from '../../http/signature.ts';
-import { announcedLength, collectBody } from '../../http/body-collector.ts';
-import { DigestCheck, digestMismatch } from './body-digest.ts';
+import { getContentLength, collectBody } from '../../http/body-collector.ts';
+import { DigestCheck, findDigestMismatch } from './body-digest.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { RequestBody } from './request-body.ts';
-import { putHeaders, writeHeaders, type PutHeaders } from './write-headers.ts';
+import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-headers.ts';
 
 /** Handles PUT. `payload` describes how the signature covers the body, and is null for an unsigned request. */
 export async function putObject(
   exchange: Exchange,
-  store: ObjectStore,
-  permit: Permit,
+  store: ObjectModel,
+  permit: Authorization,
   payload: Payload | null,
   bytesMax: number,
 ): Promise<void> {
   const { req } = exchange;
-  const parsedHeaders = putHeaders(req.headers, exchange.user);
-  if (typeof parsedHeaders === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', parsedHeaders);
+  const parsedHeaders = parsePutHeaders(req.headers, exchange.user);
+  if (typeof parsedHeaders === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', parsedHeaders);
   const headers = payload?.kind === 'hashed' ? withSignedDigest(parsedHeaders, payload.sha256) : parsedHeaders;
-  const length = announcedLength(req);
+  const length = getContentLength(req);
   if (length === null && req.headers['transfer-encoding'] === undefined)
-    return exchange.refuse('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
+    return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
   if (length !== null && length > bytesMax) return rejectTooLarge(exchange, `Content-Length is ${length}`, bytesMax);
-  if (length !== null && length <= INLINE_BODY_BYTES_MAX) await putBuffered(exchange, store, permit, headers);
+  if (length !== null && length <= MAX_INLINE_BODY_BYTES) await putBuffered(exchange, store, permit, headers);
   else await putStreamed(exchange, store, permit, headers, length, bytesMax);
 }
 
-export async function deleteObject(exchange: Exchange, store: ObjectStore, permit: Permit): Promise<void> {
-  const headers = writeHeaders(exchange.req.headers, 'DELETE', exchange.user);
-  if (typeof headers === 'string') return exchange.refuse('DHT_ERR_REQUEST_INVALID', headers);
+export async function deleteObject(exchange: Exchange, store: ObjectModel, permit: Authorization): Promise<void> {
+  const headers = parseWriteHeaders(exchange.req.headers, 'DELETE', exchange.user);
+  if (typeof headers === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', headers);
   const outcome = await store.objects.delete(permit, {
     condition: headers.condition,
     ...headers.identity,
-    isAwaited: exchange.isAwaited,
+    isAwaited: exchange.isClientWaiting,
   });
-  if (outcome.kind !== 'deleted') return exchange.writeFailed(outcome);
+  if (outcome.kind !== 'deleted') return exchange.sendWriteFailure(outcome);
   if (outcome.marker !== undefined) exchange.audit?.set({ createdVersionId: outcome.marker, deleteMarker: true });
-  exchange.answer(204, ['x-request-id', exchange.requestId], null);
+  exchange.respond(204, ['x-request-id', exchange.requestId], null);
 }
 
-async function putBuffered(exchange: Exchange, store: ObjectStore, permit: Permit, headers: PutHeaders): Promise<void> {
-  const body = await collectBody(exchange.req, exchange.res, INLINE_BODY_BYTES_MAX);
-  if (body.kind !== 'body') return exchange.metrics.aborted('upload');
-  exchange.received(body.bytes.length);
-  const mismatch = digestMismatch(body.bytes, headers.digests);
-  if (mismatch !== null) return exchange.refuse('DHT_ERR_DIGEST_MISMATCH', mismatch);
+async function putBuffered(
+  exchange: Exchange,
+  store: ObjectModel,
+  permit: Authorization,
+  headers: PutHeaders,
+): Promise<void> {
+  const body = await collectBody(exchange.req, exchange.res, MAX_INLINE_BODY_BYTES);
+  if (body.kind !== 'body') return exchange.metrics.recordAbort('upload');
+  exchange.recordReceived(body.bytes.length);
+  const mismatch = findDigestMismatch(body.bytes, headers.digests);
+  if (mismatch !== null) return exchange.reject('DHT_ERR_DIGEST_MISMATCH', mismatch);
   const { contentType, meta, condition, identity } = headers;
   sendPutResponse(
     exchange,
@@ -64,15 +69,15 @@ async function putBuffered(exchange: Exchange, store: ObjectStore, permit: Permi
       meta,
       condition,
       ...identity,
-      isAwaited: exchange.isAwaited,
+      isAwaited: exchange.isClientWaiting,
     }),
   );
 }
 
 async function putStreamed(
   exchange: Exchange,
-  store: ObjectStore,
-  permit: Permit,
+  store: ObjectModel,
+  permit: Authorization,
   headers: PutHeaders,
   expectedSize: number | null,
   bytesMax: number,
@@ -83,11 +88,11 @@ async function putStreamed(
     bytesMax,
     onBytes: (bytes) => {
       check.update(bytes);
-      exchange.received(bytes.length);
+      exchange.recordReceived(bytes.length);
     },
   });
   const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } | null => {
-    const detail = check.mismatch();
+    const detail = check.findMismatch();
     return detail === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail };
   };
   let outcome: ObjectPutOutcome | null = null;
@@ -100,25 +105,25 @@ async function putStreamed(
       meta,
       condition,
       ...identity,
-      isAwaited: exchange.isAwaited,
+      isAwaited: exchange.isClientWaiting,
     });
   } catch (error) {
     if (source.failure === null) throw error;
   } finally {
     source.release();
   }
-  if (source.failure === 'aborted') return exchange.metrics.aborted('upload');
+  if (source.failure === 'aborted') return exchange.metrics.recordAbort('upload');
   if (source.failure === 'too-large' || outcome === null)
     return rejectTooLarge(exchange, 'The body is too large', bytesMax);
   sendPutResponse(exchange, outcome);
 }
 
 function sendPutResponse(exchange: Exchange, outcome: ObjectPutOutcome): void {
-  if (outcome.kind !== 'stored') return exchange.writeFailed(outcome);
+  if (outcome.kind !== 'stored') return exchange.sendWriteFailure(outcome);
   const { receipt } = outcome;
   exchange.audit?.set({ createdVersionId: outcome.versionId });
   const responseBody = Buffer.from(`${JSON.stringify(receipt)}\n`);
-  exchange.answer(
+  exchange.respond(
     outcome.isCreated ? 201 : 200,
     [
       'content-type',
@@ -137,8 +142,8 @@ function sendPutResponse(exchange: Exchange, outcome: ObjectPutOutcome): void {
 }
 
 function rejectTooLarge(exchange: Exchange, reason: string, bytesMax: number): void {
-  exchange.metrics.rejected('too_large');
-  exchange.refuse('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${bytesMax} bytes.`);
+  exchange.metrics.recordRejection('too_large');
+  exchange.reject('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${bytesMax} bytes.`);
 }
 
 /** Adds the signed payload hash to the digests, so that the signature cannot be reused for another body. */

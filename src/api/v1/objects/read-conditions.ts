@@ -11,11 +11,11 @@
  * "Last-Modified", "Weak versus Strong", "If-Range".
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { ballotWallMs, equalBallots, type Ballot } from '../../../common/domain/ballot.ts';
+import { getBallotWallMs, equalBallots, type Ballot } from '../../../common/domain/ballot.ts';
 import { IF_MATCH_INVALID, parseEntityTags } from '../../http/entity-tag.ts';
-import { httpDate, parseHttpDate } from '../../http/http-date.ts';
+import { formatHttpDate, parseHttpDate } from '../../http/http-date.ts';
 
-export type ReadVerdict =
+export type PreconditionResult =
   | { readonly kind: 'proceed' }
   | { readonly kind: 'not-modified' }
   | { readonly kind: 'failed' }
@@ -24,9 +24,13 @@ export type ReadVerdict =
 
 /** After this long, no new write can get a timestamp in the same second, even with clock skew. */
 const SETTLED_MS = 60_000;
-const PROCEED: ReadVerdict = { kind: 'proceed' };
+const PROCEED: PreconditionResult = { kind: 'proceed' };
 
-export function readVerdict(headers: IncomingHttpHeaders, version: Ballot, nowMs: number): ReadVerdict {
+export function evaluatePreconditions(
+  headers: IncomingHttpHeaders,
+  version: Ballot,
+  nowMs: number,
+): PreconditionResult {
   const ifMatch = headers['if-match'];
   if (ifMatch !== undefined) {
     const tags = parseEntityTags(ifMatch);
@@ -46,16 +50,16 @@ export function readVerdict(headers: IncomingHttpHeaders, version: Ballot, nowMs
 }
 
 /** Whether a range may be served: If-Range is absent or matches this version. */
-export function isRangeWanted(headers: IncomingHttpHeaders, version: Ballot): boolean {
+export function matchesIfRange(headers: IncomingHttpHeaders, version: Ballot): boolean {
   const ifRange = headers['if-range'];
   if (ifRange === undefined) return true;
   const tags = parseEntityTags(String(ifRange));
   return tags?.kind === 'versions' && includes(tags.versions, version);
 }
 
-export function lastModified(version: Ballot, nowMs: number): string {
-  const ms = ballotWallMs(version);
-  return httpDate(nowMs - ms >= SETTLED_MS ? ms : Math.min(ms, nowMs) - 1000);
+export function formatLastModified(version: Ballot, nowMs: number): string {
+  const ms = getBallotWallMs(version);
+  return formatHttpDate(nowMs - ms >= SETTLED_MS ? ms : Math.min(ms, nowMs) - 1000);
 }
 
 function includes(versions: readonly Ballot[], version: Ballot): boolean {
@@ -68,5 +72,5 @@ function includes(versions: readonly Ballot[], version: Ballot): boolean {
  */
 function isModifiedAfter(version: Ballot, date: string | undefined, nowMs: number): boolean | null {
   const ms = date === undefined ? null : parseHttpDate(date);
-  return ms === null ? null : Math.floor(ballotWallMs(version) / 1000) > Math.floor(Math.min(ms, nowMs) / 1000);
+  return ms === null ? null : Math.floor(getBallotWallMs(version) / 1000) > Math.floor(Math.min(ms, nowMs) / 1000);
 }

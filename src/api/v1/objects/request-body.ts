@@ -7,11 +7,11 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { assert } from '../../../common/domain/assert.ts';
-import { DhtError } from '../../../common/domain/error-catalogue.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
 import type { BodySource } from '../../../common/domain/object-operation.ts';
 import { freeBuffer } from '../../../common/domain/body-memory.ts';
-import { announcesBody, askForBody } from '../../http/body-collector.ts';
+import { hasRequestBody, sendContinue } from '../../http/body-collector.ts';
 import { ChunkQueue } from '../../http/chunk-queue.ts';
 
 const READ_AHEAD_BYTES = CHUNK_BYTES;
@@ -84,9 +84,9 @@ export class RequestBody implements BodySource {
 
   #start(): void {
     this.#state = 'flowing';
-    askForBody(this.#req, this.#res);
+    sendContinue(this.#req, this.#res);
     // A request without a body is marked as destroyed from the start.
-    if (this.#req.destroyed) return announcesBody(this.#req) ? this.#fail('aborted') : this.#onEnd();
+    if (this.#req.destroyed) return hasRequestBody(this.#req) ? this.#fail('aborted') : this.#onEnd();
     this.#req.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onAbort).on('error', this.#onAbort);
   }
 

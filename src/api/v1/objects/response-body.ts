@@ -38,7 +38,7 @@ export class ResponseBody {
     });
   }
 
-  get isGone(): boolean {
+  get isDisconnected(): boolean {
     return this.#isDisconnected;
   }
 

@@ -7,10 +7,10 @@ import { hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { OpId } from '../../../common/domain/ids.ts';
 import { ID_HEX_LENGTH } from '../../../common/domain/ids.ts';
-import { CONTENT_TYPE_BYTES_MAX, META_BYTES_MAX, META_ENTRIES_MAX } from '../../../common/domain/limits.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_META_ENTRIES } from '../../../common/domain/limits.ts';
 import type { WriteCondition, WriteIdentity } from '../../../common/domain/object-operation.ts';
-import { beganAt } from '../../../common/domain/operation-key.ts';
-import { announcedDigests, type AnnouncedDigest } from './body-digest.ts';
+import { parseKeyTimestamp } from '../../../common/domain/operation-key.ts';
+import { parseDigestHeaders, type DeclaredDigest } from './body-digest.ts';
 import { IF_MATCH_INVALID, parseEntityTags } from '../../http/entity-tag.ts';
 
 export interface WriteHeaders {
@@ -21,7 +21,7 @@ export interface WriteHeaders {
 export interface PutHeaders extends WriteHeaders {
   readonly contentType: string;
   readonly meta: readonly (readonly [string, string])[];
-  readonly digests: readonly AnnouncedDigest[];
+  readonly digests: readonly DeclaredDigest[];
 }
 
 const META_PREFIX = 'x-dht-meta-';
@@ -33,8 +33,8 @@ const NO_CONDITION: WriteCondition = { kind: 'none' };
 const NO_META: readonly (readonly [string, string])[] = [];
 
 /** Returns the parsed headers, or an error message. Idempotency keys are scoped to `user`. */
-export function putHeaders(headers: IncomingHttpHeaders, user: string | null): PutHeaders | string {
-  const write = writeHeaders(headers, 'PUT', user);
+export function parsePutHeaders(headers: IncomingHttpHeaders, user: string | null): PutHeaders | string {
+  const write = parseWriteHeaders(headers, 'PUT', user);
   if (typeof write === 'string') return write;
   const encoding = headers['content-encoding'];
   if (encoding !== undefined && encoding !== 'identity')
@@ -42,8 +42,8 @@ export function putHeaders(headers: IncomingHttpHeaders, user: string | null): P
   if (headers['content-range'] !== undefined) return 'Content-Range is not supported. A PUT replaces the whole object.';
   const contentType = headers['content-type'] ?? DEFAULT_CONTENT_TYPE;
   const typeBytes = Buffer.byteLength(contentType);
-  if (typeBytes > CONTENT_TYPE_BYTES_MAX)
-    return `Content-Type has ${typeBytes} bytes (limit ${CONTENT_TYPE_BYTES_MAX}).`;
+  if (typeBytes > MAX_CONTENT_TYPE_BYTES)
+    return `Content-Type has ${typeBytes} bytes (limit ${MAX_CONTENT_TYPE_BYTES}).`;
   if (FORM.test(contentType))
     return (
       'PUT does not accept multipart/form-data. Send the raw file, as "curl -T FILE" does, or POST the form to ' +
@@ -51,12 +51,12 @@ export function putHeaders(headers: IncomingHttpHeaders, user: string | null): P
     );
   const meta = parseUserMetadata(headers);
   if (typeof meta === 'string') return meta;
-  const digests = announcedDigests(headers);
+  const digests = parseDigestHeaders(headers);
   if (typeof digests === 'string') return digests;
   return { ...write, contentType, meta, digests };
 }
 
-export function writeHeaders(
+export function parseWriteHeaders(
   headers: IncomingHttpHeaders,
   method: 'PUT' | 'DELETE',
   user: string | null,
@@ -72,7 +72,7 @@ export function writeHeaders(
     identity: {
       opId: deriveOpId(`${user ?? ''}\n${key}`),
       opIdInVersion1: deriveOpId(`${method} ${key}`),
-      firstSentMs: beganAt(key),
+      firstSentMs: parseKeyTimestamp(key),
     },
   };
 }
@@ -111,8 +111,8 @@ function parseUserMetadata(headers: IncomingHttpHeaders): readonly (readonly [st
     byteCount += name.length + Buffer.byteLength(value);
     (meta ??= []).push([name, value]);
   }
-  if ((meta?.length ?? 0) > META_ENTRIES_MAX) return `At most ${META_ENTRIES_MAX} ${META_PREFIX}* headers are allowed.`;
-  if (byteCount > META_BYTES_MAX)
-    return `${META_PREFIX}* names and values total ${byteCount} bytes (limit ${META_BYTES_MAX}).`;
+  if ((meta?.length ?? 0) > MAX_META_ENTRIES) return `At most ${MAX_META_ENTRIES} ${META_PREFIX}* headers are allowed.`;
+  if (byteCount > MAX_META_BYTES)
+    return `${META_PREFIX}* names and values total ${byteCount} bytes (limit ${MAX_META_BYTES}).`;
   return meta ?? NO_META;
 }

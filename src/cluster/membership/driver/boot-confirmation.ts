@@ -49,7 +49,7 @@ export class BootConfirmation {
   }
 
   /** Progress text for the readiness check. */
-  get waitsFor(): string {
+  get waitReason(): string {
     const { confirmed, needed } = this.#countConfirmations();
     return `${confirmed} of ${needed} members confirmed that this node's log is complete`;
   }

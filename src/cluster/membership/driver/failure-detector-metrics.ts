@@ -14,12 +14,12 @@ const PROBE_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.2
 /** Three misses take 1 to 2 s, or up to 8 times longer with a poor local health score. */
 const DETECTION_SECONDS = [0.25, 0.5, 0.75, 1, 1.25, 1.5, 1.75, 2, 2.5, 3, 4, 5, 7.5, 10, 15, 30, 60];
 
-export interface SuspicionView {
+export interface FailureDetectorSnapshot {
   readonly awareness: number;
-  readonly newsWaiting: number;
+  readonly gossipQueueLength: number;
   readonly suspicions: readonly PeerSuspicion[];
   /** Converts a monotonic timestamp to wall-clock milliseconds. */
-  readonly wallTimeOf: (lastContactAt: NonNullable<PeerSuspicion['heardAt']>) => number;
+  readonly toWallTime: (lastContactAt: NonNullable<PeerSuspicion['lastContactAt']>) => number;
 }
 
 export interface FailureDetectorMetricsOptions {
@@ -30,7 +30,7 @@ export interface FailureDetectorMetricsOptions {
 export function registerFailureDetectorMetrics(
   meter: Meter,
   options: FailureDetectorMetricsOptions,
-  source: () => SuspicionView | null,
+  source: () => FailureDetectorSnapshot | null,
 ): Omit<MembershipMetrics, 'joinAttempted'> {
   const probes = meter.counter({
     name: 'dht_failure_detector_probes_total',
@@ -64,20 +64,20 @@ export function registerFailureDetectorMetrics(
   });
   registerDetectorGauges(meter, options, source);
   return {
-    probed: (kind, result, durationMs) => {
+    recordProbe: (kind, result, durationMs) => {
       probes.add(1, { kind, result });
       if (result === 'ack') probeSeconds.observe(durationMs / 1000, { kind });
     },
-    suspected: () => {
+    recordSuspicion: () => {
       suspicions.add(1);
     },
-    refuted: () => {
+    recordRefutation: () => {
       refutations.add(1);
     },
-    down: () => {
+    recordDown: () => {
       downs.add(1);
     },
-    detected: (latencyMs) => {
+    recordDetection: (latencyMs) => {
       detection.observe(latencyMs / 1000);
     },
   };
@@ -86,7 +86,7 @@ export function registerFailureDetectorMetrics(
 function registerDetectorGauges(
   meter: Meter,
   options: FailureDetectorMetricsOptions,
-  source: () => SuspicionView | null,
+  source: () => FailureDetectorSnapshot | null,
 ): void {
   const health = meter.gauge({
     name: 'dht_failure_detector_local_health_score',
@@ -101,12 +101,12 @@ function registerDetectorGauges(
     const snapshot = source();
     if (snapshot === null) return;
     health.set(snapshot.awareness);
-    gossipQueue.set(snapshot.newsWaiting);
+    gossipQueue.set(snapshot.gossipQueueLength);
     updatePeerGauges(snapshot);
   });
 }
 
-function registerPerPeerGauges(meter: Meter): (snapshot: SuspicionView) => void {
+function registerPerPeerGauges(meter: Meter): (snapshot: FailureDetectorSnapshot) => void {
   const level = meter.gauge({
     name: 'dht_peer_suspicion_level',
     help: 'Suspicion level of a member: 0 healthy, 0 to 1 missed pings, 1 suspect, 2 down. Requires per-peer metrics.',
@@ -118,16 +118,16 @@ function registerPerPeerGauges(meter: Meter): (snapshot: SuspicionView) => void 
     labelNames: ['peer'],
   });
   let exportedPeers: readonly string[] = [];
-  return ({ suspicions, wallTimeOf }) => {
+  return ({ suspicions, toWallTime }) => {
     const current = new Set<string>(suspicions.map(({ nodeId }) => nodeId));
     for (const peer of exportedPeers) {
       if (current.has(peer)) continue;
       level.remove({ peer });
       contact.remove({ peer });
     }
-    for (const { nodeId: peer, level: value, heardAt: lastContactAt } of suspicions) {
+    for (const { nodeId: peer, level: value, lastContactAt } of suspicions) {
       level.set(value, { peer });
-      if (lastContactAt !== null) contact.set(wallTimeOf(lastContactAt) / 1000, { peer });
+      if (lastContactAt !== null) contact.set(toWallTime(lastContactAt) / 1000, { peer });
     }
     exportedPeers = [...current];
   };

@@ -6,7 +6,7 @@
  * layout, so the node can serve neither the old epoch nor the new one (R14).
  */
 import { assertNever, must } from '../../../common/domain/assert.ts';
-import type { ErrorCode } from '../../../common/domain/error-catalogue.ts';
+import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
@@ -18,7 +18,7 @@ import type { MembershipEvent, MembershipRequest } from '../membership-event.ts'
 import type { MembershipMetrics } from '../membership-metrics.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { Clock, Timer } from '../../../common/ports/clock.ts';
-import type { FoundingPermit } from '../../../common/ports/cluster-info.ts';
+import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { FaultReply, PeerReply, RequestKind } from '../../../rpc/protocol/message.ts';
 import type { ClusterView, ViewSource } from '../../ring/cluster-view.ts';
@@ -36,7 +36,7 @@ export interface RingMemberEvents {
   /** The log lost acknowledged state (R16), or another process has the same identity. */
   onIdentityLost: (detail: string) => void;
   onRecovered: (layout: Layout) => void;
-  onRecoverRefused: (detail: string) => void;
+  onRecoveryRejected: (detail: string) => void;
   /** A disk write failed. */
   onDiskFailed: (error: unknown) => void;
 }
@@ -52,9 +52,9 @@ export interface MembershipDriverDeps {
   readonly position: () => number;
   /** Whether the local store has never held a register. Only then may a single-node cluster be abandoned. */
   readonly isEmpty: () => boolean;
-  readonly remember: (peer: NodeId, boot: number, position: number) => void;
+  readonly recordPeerPosition: (peer: NodeId, boot: number, position: number) => void;
   /** Called before bootstrapping a cluster. Null if no authorization is required. */
-  readonly mayFound: (() => Promise<FoundingPermit>) | null;
+  readonly authorizeBootstrap: (() => Promise<BootstrapAuthorization>) | null;
   readonly events: RingMemberEvents;
 }
 
@@ -146,7 +146,7 @@ export class MembershipDriver implements ViewSource {
   }
 
   /** Records the persisted epoch from a peer's frame or HELLO. Peers of other clusters are rejected earlier. */
-  peerSeen(peer: PeerIdentity, epoch: Epoch): void {
+  onPeerSeen(peer: PeerIdentity, epoch: Epoch): void {
     this.dispatch({
       kind: 'peer-seen',
       peer,
@@ -233,14 +233,14 @@ export class MembershipDriver implements ViewSource {
         this.#persist(effect.tag, deps.state.saveSlot(effect.slot), false);
         return;
       case 'save-bootstrap-node':
-        this.#persist(effect.tag, deps.state.savePromisedFounder(effect.founder), false);
+        this.#persist(effect.tag, deps.state.savePromisedBootstrapNode(effect.bootstrapNode), false);
         return;
       case 'abandon':
         if (deps.isEmpty()) this.#persist(effect.tag, deps.state.abandonLayout(effect.clusterId), false);
         else this.#queue.push({ kind: 'abandon-rejected', tag: effect.tag });
         return;
       case 'record-peer-position':
-        deps.remember(effect.peer, effect.boot, effect.position);
+        deps.recordPeerPosition(effect.peer, effect.boot, effect.position);
         return;
       case 'authorize-bootstrap':
         void this.#requestBootstrapAuthorization();
@@ -261,7 +261,7 @@ export class MembershipDriver implements ViewSource {
         deps.events.onRecovered(effect.layout);
         return;
       case 'recovery-rejected':
-        deps.events.onRecoverRefused(effect.detail);
+        deps.events.onRecoveryRejected(effect.detail);
         return;
       case 'log':
         deps.log[effect.level](effect.message, effect.fields);
@@ -290,7 +290,7 @@ export class MembershipDriver implements ViewSource {
   }
 
   async #requestBootstrapAuthorization(): Promise<void> {
-    const { mayFound: authorizeBootstrap } = this.#deps;
+    const { authorizeBootstrap } = this.#deps;
     if (authorizeBootstrap === null || this.#isAuthorizing) return;
     this.#isAuthorizing = true;
     const authorization = await authorizeBootstrap();

@@ -33,16 +33,16 @@ export class PeerPositions {
   }
 
   /** Records a reported position. Lower values are ignored. */
-  saw(peer: NodeId, reported: BootPosition): void {
+  record(peer: NodeId, reported: BootPosition): void {
     const tracked = this.#peers.get(peer);
-    const previous = this.of(peer);
+    const previous = this.get(peer);
     const boot = Math.max(previous.boot, reported.boot);
     const position = Math.max(previous.position, reported.position);
     if (tracked !== undefined && boot === previous.boot && position === previous.position) return;
     const now = this.#clock.monotonicNow();
     const isDue =
       tracked === undefined || boot > tracked.savedBoot || elapsedMs(tracked.savedAt, now) >= this.#saveIntervalMs;
-    if (isDue) this.#state.remember(peer, boot, position);
+    if (isDue) this.#state.recordPeerPosition(peer, boot, position);
     this.#peers.set(peer, {
       boot,
       position,
@@ -51,8 +51,8 @@ export class PeerPositions {
     });
   }
 
-  of(peer: NodeId): BootPosition {
-    const tracked = this.#peers.get(peer) ?? this.#state.remembered(peer);
+  get(peer: NodeId): BootPosition {
+    const tracked = this.#peers.get(peer) ?? this.#state.getPeerPosition(peer);
     return tracked === null ? { boot: 0, position: 0 } : { boot: tracked.boot, position: tracked.position };
   }
 
@@ -60,13 +60,13 @@ export class PeerPositions {
   check({ nodeId, boot }: PositionCheckRequest): PositionCheckReply {
     return {
       kind: 'position-check-reply',
-      isConfirmed: this.confirms(nodeId, boot),
-      remembered: this.of(nodeId),
+      isConfirmed: this.isComplete(nodeId, boot),
+      remembered: this.get(nodeId),
     };
   }
 
-  confirms(peer: NodeId, recovered: BootPosition): boolean {
-    const tracked = this.of(peer);
+  isComplete(peer: NodeId, recovered: BootPosition): boolean {
+    const tracked = this.get(peer);
     return recovered.boot >= tracked.boot && recovered.position >= tracked.position;
   }
 }

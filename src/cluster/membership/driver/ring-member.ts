@@ -11,7 +11,7 @@ import type { MembershipOptions, MembershipTimes } from '../membership-options.t
 import { Membership } from '../membership.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { FoundingPermit } from '../../../common/ports/cluster-info.ts';
+import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
 import type { Random } from '../../../common/ports/random.ts';
@@ -31,7 +31,7 @@ export interface RingMemberDeps {
   readonly store: RegisterStore & NodeStateStore;
   readonly caller: PeerCaller;
   /** Called with this node's ID before it bootstraps a cluster. Null if no authorization is required. */
-  readonly mayFound: ((nodeId: NodeId) => Promise<FoundingPermit>) | null;
+  readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
   readonly events: RingMemberEvents;
 }
 
@@ -68,26 +68,26 @@ export class RingMember {
   }
 
   #buildMembership(
-    { clock, random, meter, rules, store, mayFound: authorizeBootstrap, events }: RingMemberDeps,
+    { clock, random, meter, rules, store, authorizeBootstrap, events }: RingMemberDeps,
     { zone, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
     const detector = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
       awareness: this.membership.awareness,
-      newsWaiting: this.membership.newsWaiting,
+      gossipQueueLength: this.membership.gossipQueueLength,
       suspicions: this.membership.suspicions,
-      wallTimeOf: (lastContactAt) => clock.wallNow() - elapsedMs(lastContactAt, clock.monotonicNow()),
+      toWallTime: (lastContactAt) => clock.wallNow() - elapsedMs(lastContactAt, clock.monotonicNow()),
     }));
     return new Membership(
       {
         random: random.fork('membership'),
         now: clock.monotonicNow(),
-        notes: { ...detector, joinAttempted: events.onJoinAttempted },
+        metrics: { ...detector, joinAttempted: events.onJoinAttempted },
         durable: {
           layout: store.layout(),
           slot: store.slot(),
-          caught: store.caught(),
-          promisedFounder: store.promisedFounder(),
+          caughtUp: store.caughtUpRanges(),
+          promisedBootstrapNode: store.promisedBootstrapNode(),
         },
       },
       {
@@ -96,7 +96,7 @@ export class RingMember {
         zone,
         weight,
         ring,
-        asksToFound: authorizeBootstrap !== null,
+        needsBootstrapAuthorization: authorizeBootstrap !== null,
         times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },
         rules,
       },
@@ -104,7 +104,7 @@ export class RingMember {
   }
 
   #buildDriver(deps: RingMemberDeps, { tuning }: RingMemberOptions): MembershipDriver {
-    const { clock, log, caller, store, rules, mayFound: authorizeBootstrap, events } = deps;
+    const { clock, log, caller, store, rules, authorizeBootstrap, events } = deps;
     return new MembershipDriver(
       {
         clock,
@@ -115,10 +115,10 @@ export class RingMember {
         rules,
         position: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
-        remember: (peer, boot, position) => {
-          this.#positions.saw(peer, { boot, position });
+        recordPeerPosition: (peer, boot, position) => {
+          this.#positions.record(peer, { boot, position });
         },
-        mayFound: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
+        authorizeBootstrap: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
         events,
       },
       { tickMs: tuning.tickMs, requestsMax: tuning.peerRequestsMax },
@@ -159,12 +159,12 @@ export class RingMember {
   }
 
   /** Records the persisted epoch and log position from a peer's frame or HELLO. */
-  peerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
-    this.#positions.saw(peer.nodeId, reported);
-    this.driver.peerSeen(peer, epoch);
+  onPeerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
+    this.#positions.record(peer.nodeId, reported);
+    this.driver.onPeerSeen(peer, epoch);
   }
 
-  answer(from: PeerIdentity, request: RingMemberRequest, epoch: Epoch): PeerReply | Promise<PeerReply> {
+  handle(from: PeerIdentity, request: RingMemberRequest, epoch: Epoch): PeerReply | Promise<PeerReply> {
     return request.kind === 'position-check'
       ? this.#positions.check(request)
       : this.driver.handle(from, request, epoch);

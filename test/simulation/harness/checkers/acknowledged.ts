@@ -6,13 +6,13 @@
 import { compareBallots, parseBallot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
-import { replicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
-export interface HoldingNode {
+export interface CheckedNode {
   readonly nodeId: NodeId;
-  readonly store: Pick<RegisterStore, 'head' | 'holdsBody' | 'watermark'>;
+  readonly store: Pick<RegisterStore, 'head' | 'hasBody' | 'watermark'>;
 }
 
 /**
@@ -24,12 +24,12 @@ export function checkAcknowledged(
   name: string,
   versionText: string,
   layout: Layout,
-  nodes: readonly HoldingNode[],
+  nodes: readonly CheckedNode[],
 ): string | null {
   const version = parseBallot(versionText);
   if (version === null) return `"${name}" was acknowledged with invalid version ${versionText}`;
   const key = objectKey(name, layout.keyBits);
-  const sets = replicaSets(layout, hasher(name, layout.keyBits));
+  const sets = findReplicaSets(layout, hasher(name, layout.keyBits));
   const replicas = sets.isMoving ? sets.old : sets.new;
   const lacking = replicas.filter((id) => {
     const node = nodes.find(({ nodeId }) => nodeId === id);
@@ -37,7 +37,7 @@ export function checkAcknowledged(
     const head = node.store.head(key);
     if (head === null || compareBallots(head.accepted, version) < 0)
       return compareBallots(node.store.watermark(key), version) < 0;
-    return head.bodyId !== null && !node.store.holdsBody(key, head.bodyId);
+    return head.bodyId !== null && !node.store.hasBody(key, head.bodyId);
   });
   if (2 * (replicas.length - lacking.length) > replicas.length) return null;
   return (

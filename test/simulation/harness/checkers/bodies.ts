@@ -4,12 +4,12 @@
  * corrupted by the fault plan is tolerated once the node has marked it missing.
  */
 import { hash } from 'node:crypto';
-import { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import type { ObjectKey, Position, RingArc } from '../../../../src/common/domain/ring-position.ts';
+import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
-const FULL_RING: RingArc = { from: 0 as Position, to: 0 as Position };
+const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 const PAGE_SIZE = 1000;
 
 /** Maps disk I/O errors to null and rethrows all others. */
@@ -44,7 +44,7 @@ export async function checkBodies(
         return ignoreDiskError(error);
       });
       if (hasFailed) continue;
-      if (mayBeLost(body.bodyId) && !store.holdsBody(key, body.bodyId)) continue;
+      if (mayBeLost(body.bodyId) && !store.hasBody(key, body.bodyId)) continue;
       const isIntact = read !== null && read.size === body.size && hash('sha256', read.bytes) === body.sha256;
       // A concurrently replaced record no longer needs its body.
       if (!isIntact && store.head(key)?.bodyId === body.bodyId)

@@ -5,9 +5,9 @@
  * Each replica purges a tombstone by its own clock, so with clock skew one replica may keep it for hours. On the
  * others, the watermark shows that it was purged.
  */
-import { ballotText, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
-import { replicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeProgram } from '../sim-node.ts';
 
 interface ReplicaState {
@@ -32,9 +32,9 @@ export function checkConvergence(
   if (layout === null) return 'no layout';
   for (const name of names) {
     const key = objectKey(name, layout.keyBits);
-    const replicas = replicaSets(layout, hasher(name, layout.keyBits)).new.map(String);
+    const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).new.map(String);
     const states = programs
-      .filter((program) => replicas.includes(program.standing().nodeId))
+      .filter((program) => replicas.includes(program.status().nodeId))
       .map(({ service, store }): ReplicaState => {
         const head = store.head(key);
         const { host, port } = service.view();
@@ -59,7 +59,7 @@ export function checkConvergence(
   return null;
 }
 
-const formatAccepted = ({ accepted }: ReplicaState): string => (accepted === null ? 'nothing' : ballotText(accepted));
+const formatAccepted = ({ accepted }: ReplicaState): string => (accepted === null ? 'nothing' : formatBallot(accepted));
 
 /** Whether every replica either holds the same tombstone or has purged it. */
 function isBeingPurged(states: readonly ReplicaState[]): boolean {

@@ -29,7 +29,7 @@ export interface SequentialModel<State, Op, Result> {
   text(state: State): string;
 }
 
-export type LinearizabilityVerdict<Op, Result> =
+export type LinearizabilityResult<Op, Result> =
   | { readonly kind: 'linearizable' }
   /** `prefix` is the longest valid ordering found; `stuck` lists the operations that could not follow it. */
   | {
@@ -44,7 +44,7 @@ export function checkLinearizability<State, Op, Result>(
   history: readonly HistoryEntry<Op, Result>[],
   model: SequentialModel<State, Op, Result>,
   stepsMax: number,
-): LinearizabilityVerdict<Op, Result> {
+): LinearizabilityResult<Op, Result> {
   for (const [key, entries] of Map.groupBy(history, (entry) => entry.key)) {
     const result = checkKey(key, entries, model, stepsMax);
     if (result.kind !== 'linearizable') return result;
@@ -64,7 +64,7 @@ function checkKey<State, Op, Result>(
   unsorted: readonly HistoryEntry<Op, Result>[],
   model: SequentialModel<State, Op, Result>,
   stepsMax: number,
-): LinearizabilityVerdict<Op, Result> {
+): LinearizabilityResult<Op, Result> {
   const entries = unsorted.toSorted((a, b) => a.invokeAt - b.invokeAt);
   const done = new Uint8Array(entries.length);
   let completedLeft = entries.filter((entry) => entry.returnAt !== null).length;

@@ -3,7 +3,7 @@
  * intervals (predecessor, self] cover the ring exactly once.
  */
 import type { NodeView } from '../../../../src/node/status/node-service.ts';
-import { SUCCESSORS_MAX } from '../../../../src/common/domain/limits.ts';
+import { MAX_SUCCESSORS } from '../../../../src/common/domain/limits.ts';
 
 interface PlacedNode {
   readonly host: string;
@@ -23,7 +23,7 @@ export function checkPointers(views: readonly NodeView[]): readonly string[] {
   return ring.flatMap((view, index) => {
     const addressAt = (offset: number): string =>
       formatAddress(ring[(index + offset + ring.length) % ring.length] as NodeView);
-    const successorCount = Math.min(SUCCESSORS_MAX, Math.max(1, ring.length - 1));
+    const successorCount = Math.min(MAX_SUCCESSORS, Math.max(1, ring.length - 1));
     const expected = {
       predecessor: addressAt(-1),
       successor: addressAt(1),

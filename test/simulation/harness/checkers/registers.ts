@@ -11,19 +11,19 @@
  *
  * A sample becomes the baseline only once it is durable, because a crash may roll it back.
  */
-import { ballotText, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import {
-  positionOfKey,
+  getKeyPosition,
   type ObjectKey,
   type Position,
-  type RingArc,
+  type TokenRange,
 } from '../../../../src/common/domain/ring-position.ts';
-import { replicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
-const FULL_RING: RingArc = { from: 0 as Position, to: 0 as Position };
+const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 /** More than any run creates. */
 const MAX_KEYS = 1000;
 
@@ -52,9 +52,9 @@ export class RegisterChecker {
     for (const { key, promised, accepted, kind, bodyId } of entries) {
       samples.set(key, { promised, accepted, epoch });
       if (promised.epoch > epoch || accepted.epoch > epoch)
-        this.#report(`${name} in epoch ${epoch} holds the ballot ${ballotText(promised)} of ${key}`);
+        this.#report(`${name} in epoch ${epoch} holds the ballot ${formatBallot(promised)} of ${key}`);
       if (kind === 'none') continue;
-      const ballotKey = `${key} ${ballotText(accepted)}`;
+      const ballotKey = `${key} ${formatBallot(accepted)}`;
       const value = `${kind} ${bodyId ?? ''}`;
       const existing = this.#valueByBallot.get(ballotKey);
       if (existing === undefined) this.#valueByBallot.set(ballotKey, value);
@@ -87,11 +87,11 @@ export class RegisterChecker {
       compareBallots(now.promised, before.promised) < 0 ||
       compareBallots(now.accepted, before.accepted) < 0;
     if (!hasRegressed || layout.epoch > before.epoch) return;
-    const isReplica = replicaSets(layout, positionOfKey(key, layout.keyBits)).all.includes(nodeId);
+    const isReplica = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(nodeId);
     const isPurged = compareBallots(store.watermark(key), before.accepted) >= 0;
     if (!isReplica || isPurged) return;
     const formatBallots = ({ promised, accepted }: Sample): string =>
-      `${ballotText(promised)}, ${ballotText(accepted)}`;
+      `${formatBallot(promised)}, ${formatBallot(accepted)}`;
     this.#report(
       `${name} regressed on ${key} from promised and accepted ${formatBallots(before)} to ` +
         `${now === null ? 'nothing' : formatBallots(now)}`,

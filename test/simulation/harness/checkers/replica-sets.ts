@@ -2,9 +2,9 @@
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 
 /** Returns one violation per invalid token range. */
-export function checkReplicaSets({ epoch, phase, replicas, members, arcs }: Layout): readonly string[] {
+export function checkReplicaSets({ epoch, phase, replicas, members, ranges }: Layout): readonly string[] {
   const ids = new Set(members.map(({ nodeId }) => nodeId));
-  return arcs.flatMap(({ end, old, new: next }) => {
+  return ranges.flatMap(({ end, old, new: next }) => {
     for (const set of [old, next]) {
       if (new Set(set).size !== set.length)
         return [`epoch ${epoch}: the range ending at ${end} has a duplicate replica`];

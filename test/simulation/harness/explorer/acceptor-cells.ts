@@ -11,11 +11,11 @@ import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../..
 import type { Epoch } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { decideAccept, decidePrepare, type AcceptorState } from '../../../../src/kv/register/acceptor.ts';
-import { decideErase } from '../../../../src/kv/register/erasure.ts';
+import { decidePurge } from '../../../../src/kv/register/tombstone-purge.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import { decideCatchUp, decideRepair } from '../../../../src/kv/register/copy-decision.ts';
 import { Interner } from './interner.ts';
-import type { MergedPages } from './upkeep-cells.ts';
+import type { MergedPages } from './maintenance-cells.ts';
 
 export interface AcceptorCell {
   /** Index of the replica's current layout. */
@@ -29,7 +29,7 @@ export interface AcceptorCell {
 
 export class AcceptorCells {
   readonly #rules: Rules;
-  readonly cells = new Interner<AcceptorCell>(cellText);
+  readonly cells = new Interner<AcceptorCell>(formatCell);
 
   constructor(rules: Rules) {
     this.#rules = rules;
@@ -62,7 +62,7 @@ export class AcceptorCells {
   }
 
   /** Applies a record from anti-entropy. For an absent key, a record below the watermark is rejected (R12). */
-  takeCopy(cell: AcceptorCell, value: AcceptedValue): AcceptorCell | null {
+  applyRepair(cell: AcceptorCell, value: AcceptedValue): AcceptorCell | null {
     return decideRepair(toEffectiveState(cell), value.ballot, value.record.kind, this.#rules).kind === 'copy'
       ? withAccepted(cell, value)
       : null;
@@ -73,7 +73,7 @@ export class AcceptorCells {
    */
   merge(cell: AcceptorCell, { value, isChosen, promised, watermark }: MergedPages, epoch: Epoch): AcceptorCell | null {
     const decision = decideCatchUp(
-      isChosen ? stateOf(cell) : toEffectiveState(cell),
+      isChosen ? toAcceptorState(cell) : toEffectiveState(cell),
       { promised, accepted: value?.ballot ?? ZERO_BALLOT },
       epoch,
       this.#rules,
@@ -89,8 +89,11 @@ export class AcceptorCells {
   }
 
   /** Purges the tombstone at this ballot. Returns null if the replica keeps its state (R13). */
-  erase(cell: AcceptorCell, ballot: Ballot): AcceptorCell | null {
-    if (cell.accepted === null || (this.#rules.eraseChecksAgain && decideErase(stateOf(cell), ballot) === 'keep'))
+  purge(cell: AcceptorCell, ballot: Ballot): AcceptorCell | null {
+    if (
+      cell.accepted === null ||
+      (this.#rules.eraseChecksAgain && decidePurge(toAcceptorState(cell), ballot) === 'keep')
+    )
       return null;
     return {
       ...cell,
@@ -118,13 +121,13 @@ function withAccepted(cell: AcceptorCell, value: AcceptedValue): AcceptorCell {
   return assertMonotonic(cell, { ...cell, promised: maxBallot(cell.promised, value.ballot), accepted: value });
 }
 
-export function stateOf(cell: AcceptorCell): AcceptorState {
+export function toAcceptorState(cell: AcceptorCell): AcceptorState {
   return { promised: cell.promised, accepted: cell.accepted?.ballot ?? ZERO_BALLOT, watermark: cell.watermark };
 }
 
 /** Acceptor state including promises that may have been lost. */
 function toEffectiveState(cell: AcceptorCell): AcceptorState {
-  return { ...stateOf(cell), promised: maxBallot(cell.promised, cell.floor) };
+  return { ...toAcceptorState(cell), promised: maxBallot(cell.promised, cell.floor) };
 }
 
 function assertMonotonic(before: AcceptorCell, after: AcceptorCell): AcceptorCell {
@@ -137,25 +140,25 @@ function assertMonotonic(before: AcceptorCell, after: AcceptorCell): AcceptorCel
 }
 
 /** Formats a ballot compactly. The result is unique within a scope. */
-export function ballotLabel(ballot: Ballot): string {
+export function formatBallotLabel(ballot: Ballot): string {
   return compareBallots(ballot, ZERO_BALLOT) === 0 ? '-' : `${ballot.epoch}.${ballot.hlc}${ballot.nodeId.charAt(0)}`;
 }
 
 /** Formats every field that distinguishes records within a scope. */
-export function valueText(value: AcceptedValue | null): string {
+export function formatValue(value: AcceptedValue | null): string {
   if (value === null) return '-';
   const { record } = value;
   const description = record.kind === 'object' ? record.body.sha256 : 'tombstone';
-  const ops = record.ops.map((op) => `${op.opId}${op.kind.charAt(0)}${ballotLabel(op.version)}`).join(',');
-  const [version, ballot, watermark] = [record.version, value.ballot, record.historyWatermark].map(ballotLabel);
+  const ops = record.ops.map((op) => `${op.opId}${op.kind.charAt(0)}${formatBallotLabel(op.version)}`).join(',');
+  const [version, ballot, watermark] = [record.version, value.ballot, record.historyWatermark].map(formatBallotLabel);
   return `${description}=${version}@${ballot}[${ops}]${watermark}`;
 }
 
 /** Formats the state visible in a reply: everything except the promise. */
-export function shownText({ accepted, watermark, floor }: AcceptorCell): string {
-  return `${valueText(accepted)}^${ballotLabel(watermark)}_${ballotLabel(floor)}`;
+export function formatReplyState({ accepted, watermark, floor }: AcceptorCell): string {
+  return `${formatValue(accepted)}^${formatBallotLabel(watermark)}_${formatBallotLabel(floor)}`;
 }
 
-export function cellText(cell: AcceptorCell): string {
-  return `${cell.layout} ${ballotLabel(cell.promised)} ${shownText(cell)}`;
+export function formatCell(cell: AcceptorCell): string {
+  return `${cell.layout} ${formatBallotLabel(cell.promised)} ${formatReplyState(cell)}`;
 }

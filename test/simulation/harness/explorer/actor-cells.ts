@@ -11,24 +11,24 @@ import { assert, must } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
-import { replicasOf, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
+import { listAllReplicas, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import { ReadTally, type AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import { WriteOperation, type WriteResult, type WriteStep } from '../../../../src/kv/register/write-operation.ts';
 import type { ModelResult } from '../checkers/object-model.ts';
-import { shownText, valueText, type AcceptorCell } from './acceptor-cells.ts';
+import { formatReplyState, formatValue, type AcceptorCell } from './acceptor-cells.ts';
 import { Interner } from './interner.ts';
-import { resultText } from './linearizability-monitor.ts';
+import { formatResult } from './linearizability-monitor.ts';
 import {
-  ballotOf,
-  opIdOf,
+  createBallot,
+  toActorOpId,
   replicaId,
-  tagOf,
-  versionsOf,
+  toActorTag,
+  getMatchingVersions,
   type ActorPlan,
   type RegisterScope,
 } from './register-scope.ts';
-import { renamedBits } from './upkeep-cells.ts';
+import { permuteBits } from './maintenance-cells.ts';
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
@@ -50,8 +50,8 @@ export interface ActorCell {
   readonly round: number;
   readonly layout: number;
   /** Bitmask of the replicas that replied in this phase. */
-  readonly answered: number;
-  readonly answers: readonly { readonly replica: number; readonly text: string }[];
+  readonly repliedMask: number;
+  readonly replies: readonly { readonly replica: number; readonly text: string }[];
   readonly sent: readonly SentAccept[];
   /** The read quorum disagreed, so the read may start a write-back round. */
   readonly isSplit: boolean;
@@ -86,8 +86,8 @@ export class ActorCells {
       phase: 'idle',
       round: 0,
       layout: 0,
-      answered: 0,
-      answers: [],
+      repliedMask: 0,
+      replies: [],
       sent: [],
       isSplit: false,
       expected: '',
@@ -107,7 +107,7 @@ export class ActorCells {
     const past =
       cell.round === 0
         ? ''
-        : `${cell.past}/${cell.answers
+        : `${cell.past}/${cell.replies
             .map(({ text }) => text)
             .sort()
             .join(',')}${cell.phase}`;
@@ -117,8 +117,8 @@ export class ActorCells {
       phase: 'preparing',
       round: cell.round + 1,
       layout,
-      answered: 0,
-      answers: [],
+      repliedMask: 0,
+      replies: [],
       isSplit: false,
       expected: '',
       past,
@@ -131,7 +131,7 @@ export class ActorCells {
   }
 
   /** Handles a promise reply. */
-  promised(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
+  onPromise(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
     const updated = this.#withInput(cell, { kind: 'promise', replica, shown: observed });
     const step = this.#replay(updated).last;
     if (step.kind === 'wait') return { cell: updated, result: null };
@@ -147,19 +147,19 @@ export class ActorCells {
     // The deciding replies matter only if the operation can retry.
     const decidingReplies =
       cell.round < this.plan(cell).rounds.length
-        ? updated.answers
+        ? updated.replies
             .map(({ text }) => text)
             .sort()
             .join(',')
         : '';
     const past = decidingReplies === '' ? '' : `${cell.past}/${decidingReplies}`;
     return {
-      cell: { ...accepting, answered: 0, answers: [], past, expected: this.#predictResult(updated) },
+      cell: { ...accepting, repliedMask: 0, replies: [], past, expected: this.#predictResult(updated) },
       result: null,
     };
   }
 
-  accepted(cell: ActorCell, replica: number): ActorStep {
+  onAccepted(cell: ActorCell, replica: number): ActorStep {
     const updated = this.#withInput(cell, { kind: 'accepted', replica });
     const step = this.#replay(updated).last;
     return step.kind === 'finished' ? this.#finish(updated, step.result) : { cell: updated, result: null };
@@ -173,7 +173,7 @@ export class ActorCells {
       if (input.kind === 'read') tally.add(replicaId(input.replica), input.shown.accepted);
     switch (tally.decision) {
       case 'settled':
-        return { cell: this.#toDone(updated), result: { kind: 'value', tag: tagShown(tally.highest) } };
+        return { cell: this.#toDone(updated), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
       case 'split':
         return { cell: { ...updated, isSplit: true }, result: null };
       case 'wait':
@@ -184,23 +184,23 @@ export class ActorCells {
   }
 
   /** Returns the cell with replica i renumbered to `to[i]`. */
-  renamed(cell: ActorCell, to: readonly number[]): ActorCell {
-    const replies = cell.answers
+  permute(cell: ActorCell, to: readonly number[]): ActorCell {
+    const replies = cell.replies
       .map(({ replica, text }) => ({ replica: must(to[replica], 'a replica'), text }))
       .sort((a, b) => a.replica - b.replica);
     const inputs = cell.inputs.map((input) =>
       input.kind === 'begin' ? input : { ...input, replica: must(to[input.replica], 'a replica') },
     );
-    return { ...cell, answered: renamedBits(cell.answered, to), answers: replies, inputs };
+    return { ...cell, repliedMask: permuteBits(cell.repliedMask, to), replies, inputs };
   }
 
   #withInput(cell: ActorCell, input: Exclude<Input, { readonly kind: 'begin' }>): ActorCell {
-    const reply = { replica: input.replica, text: input.kind === 'accepted' ? '' : shownText(input.shown) };
-    const replies = [...cell.answers, reply].sort((a, b) => a.replica - b.replica);
+    const reply = { replica: input.replica, text: input.kind === 'accepted' ? '' : formatReplyState(input.shown) };
+    const replies = [...cell.replies, reply].sort((a, b) => a.replica - b.replica);
     return {
       ...cell,
-      answered: cell.answered | (1 << input.replica),
-      answers: replies,
+      repliedMask: cell.repliedMask | (1 << input.replica),
+      replies,
       inputs: [...cell.inputs, input],
     };
   }
@@ -217,11 +217,11 @@ export class ActorCells {
   /** Computes the result if the ACCEPT is chosen, using a throwaway state machine. */
   #predictResult(cell: ActorCell): string {
     const { machine } = this.#replay(cell);
-    for (const id of replicasOf(this.#getReplicaSets(cell.layout))) {
+    for (const id of listAllReplicas(this.#getReplicaSets(cell.layout))) {
       const step = machine.onAcceptReply(id, 'accepted', ZERO_BALLOT);
       if (step.kind !== 'finished') continue;
       const result = this.#toModelResult(cell, step.result);
-      return result === null ? 'unknown' : resultText(result);
+      return result === null ? 'unknown' : formatResult(result);
     }
     return 'unknown';
   }
@@ -260,7 +260,7 @@ export class ActorCells {
   }
 
   ballotAt(actor: number, round: number, layout: number): Ballot {
-    return ballotOf(this.#scope, must(this.#scope.actors[actor]?.rounds[round], 'the round'), layout);
+    return createBallot(this.#scope, must(this.#scope.actors[actor]?.rounds[round], 'the round'), layout);
   }
 
   #getReplicaSets(layout: number): ReplicaSets {
@@ -273,13 +273,13 @@ export class ActorCells {
     const condition: WriteCondition =
       planned === 'none' || planned === 'absent'
         ? { kind: planned }
-        : { kind: 'version', versions: versionsOf(this.#scope, planned) };
-    const opId = opIdOf(actor);
+        : { kind: 'version', versions: getMatchingVersions(this.#scope, planned) };
+    const opId = toActorOpId(actor);
     if (kind === 'delete') return { kind: 'delete', opId, condition };
     const body = {
-      bodyId: tagOf(actor) as BodyId,
+      bodyId: toActorTag(actor) as BodyId,
       size: 1,
-      sha256: tagOf(actor),
+      sha256: toActorTag(actor),
       where: 'inline',
       chunkCrcs: [],
     } as const;
@@ -295,7 +295,7 @@ export class ActorCells {
           ? { kind: 'deleted', wasPresent: true }
           : { kind: 'stored', isCreated: result.op.kind === 'created' };
       case 'unchanged':
-        return isGet ? { kind: 'value', tag: tagShown(result.current) } : { kind: 'deleted', wasPresent: false };
+        return isGet ? { kind: 'value', tag: getVisibleTag(result.current) } : { kind: 'deleted', wasPresent: false };
       case 'precondition-failed':
         return { kind: 'precondition-failed' };
       case 'key-reused':
@@ -307,13 +307,13 @@ export class ActorCells {
 }
 
 /** Returns the tag that a client would read. */
-export function tagShown(value: AcceptedValue | null): string | null {
+export function getVisibleTag(value: AcceptedValue | null): string | null {
   return value?.record.kind === 'object' ? value.record.body.sha256 : null;
 }
 
 function formatActor(cell: ActorCell): string {
-  const replies = cell.answers.map(({ replica, text }) => `${replica}${text}`).join(' ');
-  const sent = cell.sent.map(({ layout, value }) => `${layout}${valueText(value)}`).join(' ');
+  const replies = cell.replies.map(({ replica, text }) => `${replica}${text}`).join(' ');
+  const sent = cell.sent.map(({ layout, value }) => `${layout}${formatValue(value)}`).join(' ');
   const state = `${cell.actor}${cell.phase}${cell.round}.${cell.layout}`;
   return [state, replies, sent, `${cell.isSplit ? 'split' : ''}${cell.expected}`, cell.past].join('|');
 }

@@ -1,12 +1,12 @@
 /**
  * Defines a layout chain search: its nodes, proposals and rules. Each proposed layout is computed by the production
- * `nextLayout` from the proposer's layout when the proposal starts.
+ * `planNextLayout` from the proposer's layout when the proposal starts.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { foundingLayout, type Joiner } from '../../../../src/cluster/layout/founding-layout.ts';
-import { nextLayout } from '../../../../src/cluster/layout/next-layout.ts';
+import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
+import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import type { ChainRules } from './chain-rules.ts';
 import { replicaId } from './register-scope.ts';
 
@@ -14,13 +14,13 @@ import { replicaId } from './register-scope.ts';
  * A requested change: a join or leave by node index in a stable layout, completing (`end`) or aborting a transitional
  * layout, or a probe that proposes nothing.
  */
-export type Wish = { readonly join: number } | { readonly leave: number } | 'end' | 'abort' | 'probe';
+export type LayoutChange = { readonly join: number } | { readonly leave: number } | 'end' | 'abort' | 'probe';
 
 export interface PlannedProposal {
   readonly node: number;
   /** Fixed ballot timestamp. The search covers ballot orders by varying the order of events. */
   readonly hlc: number;
-  readonly wish: Wish;
+  readonly change: LayoutChange;
 }
 
 export interface ChainScope {
@@ -34,21 +34,21 @@ export interface ChainScope {
   /** No proposal follows a layout of this epoch. */
   readonly epochMax: Epoch;
   /** Nodes that exit once they are no longer members. */
-  readonly leavers: readonly number[];
+  readonly leavingNodes: readonly number[];
 }
 
 const OPTIONS = { abortAfterMs: 1, settleMs: 0 };
 /** Node names, which determine token positions on the 256-position ring. */
 const NAMES = ['n0:1', 'n1:1', 'n2:1', 'n3:1', 'n4:1'];
 
-export function joinerOf(index: number): Joiner {
+export function createJoiningNode(index: number): JoiningNode {
   const name = must(NAMES[index], 'a name');
   return { nodeId: replicaId(index), name, advertise: name, zone: '', weight: 1 };
 }
 
-export function foundedBy(count: number, replicas: number): Layout {
-  const members = Array.from({ length: count }, (_, i) => joinerOf(i));
-  return foundingLayout({
+export function createScopeLayout(count: number, replicas: number): Layout {
+  const members = Array.from({ length: count }, (_, i) => createJoiningNode(i));
+  return createInitialLayout({
     clusterId: replicaId(0) as string as ClusterId,
     keyBits: 8,
     replicas,
@@ -63,25 +63,25 @@ export function foundedBy(count: number, replicas: number): Layout {
  *
  * @param seen - The last epoch reported by each node.
  */
-export function wishOf(
+export function planScopeLayout(
   scope: Pick<ChainScope, 'nodes'>,
   layout: Layout,
-  change: Wish,
+  change: LayoutChange,
   seen: ReadonlyMap<NodeId, Epoch>,
 ): Layout | null {
   if (change === 'probe' || (layout.phase === 'moving') !== (change === 'end' || change === 'abort')) return null;
   const all = new Set(scope.nodes);
   const joining = new Set(layout.members.filter((member) => member.state === 'joining').map((member) => member.nodeId));
-  const ends = new Set(layout.arcs.map((range) => range.end));
+  const ends = new Set(layout.ranges.map((range) => range.end));
   const situation = {
-    joins: typeof change === 'object' && 'join' in change ? [joinerOf(change.join)] : [],
+    joins: typeof change === 'object' && 'join' in change ? [createJoiningNode(change.join)] : [],
     leaves: new Set(typeof change === 'object' && 'leave' in change ? [replicaId(change.leave)] : []),
-    outs: new Set<NodeId>(),
+    removals: new Set<NodeId>(),
     live: change === 'abort' ? all.difference(joining) : all,
     seen,
-    caught: new Map(change === 'end' ? scope.nodes.map((nodeId) => [nodeId, ends]) : []),
+    caughtUp: new Map(change === 'end' ? scope.nodes.map((nodeId) => [nodeId, ends]) : []),
     layoutAgeMs: 10,
-    caughtForMs: 10,
+    caughtUpForMs: 10,
   };
-  return nextLayout(layout, situation, OPTIONS);
+  return planNextLayout(layout, situation, OPTIONS);
 }

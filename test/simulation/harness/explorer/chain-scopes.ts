@@ -2,13 +2,19 @@
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_CHAIN_RULES } from './chain-rules.ts';
-import { foundedBy, wishOf, type ChainScope, type PlannedProposal, type Wish } from './chain-scope.ts';
+import {
+  createScopeLayout,
+  planScopeLayout,
+  type ChainScope,
+  type PlannedProposal,
+  type LayoutChange,
+} from './chain-scope.ts';
 import { replicaId } from './register-scope.ts';
 
 const NODE_IDS = [0, 1, 2, 3].map(replicaId);
 
-export function proposal(node: number, hlc: number, change: Wish): PlannedProposal {
-  return { node, hlc, wish: change };
+export function proposal(node: number, hlc: number, change: LayoutChange): PlannedProposal {
+  return { node, hlc, change };
 }
 
 /** Three members, all voters, and a non-member D. */
@@ -16,11 +22,11 @@ export const STABLE_CHAIN: ChainScope = {
   name: '',
   rules: ALL_CHAIN_RULES,
   nodes: NODE_IDS,
-  first: foundedBy(3, 3),
+  first: createScopeLayout(3, 3),
   holders: [0, 1, 2],
   proposals: [],
   epochMax: 3,
-  leavers: [],
+  leavingNodes: [],
 };
 
 /** A is the only voter; completing the join makes three voters. */
@@ -32,9 +38,12 @@ export const GROWING_CHAIN: ChainScope = {
   epochMax: 4,
 };
 
-function createTransitionalLayout(count: number, change: Wish): Layout {
-  const first = foundedBy(count, 3);
-  return must(wishOf(STABLE_CHAIN, first, change, new Map(NODE_IDS.map((id) => [id, 1]))), 'a transitional layout');
+function createTransitionalLayout(count: number, change: LayoutChange): Layout {
+  const first = createScopeLayout(count, 3);
+  return must(
+    planScopeLayout(STABLE_CHAIN, first, change, new Map(NODE_IDS.map((id) => [id, 1]))),
+    'a transitional layout',
+  );
 }
 
 /** A, the only voter, is leaving a two-node cluster. */
@@ -44,7 +53,7 @@ export const LEAVING_CHAIN: ChainScope = {
   first: createTransitionalLayout(2, { leave: 0 }),
   holders: [0, 1],
   epochMax: 4,
-  leavers: [0],
+  leavingNodes: [0],
 };
 
 export const SMALL_CHAIN_SCOPES: readonly ChainScope[] = [

@@ -12,26 +12,26 @@ import { AssertionFailure, must } from '../../../../src/common/domain/assert.ts'
 import { equalBallots } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { isNewer } from '../../../../src/cluster/layout/adoption.ts';
+import { isNewerLayout } from '../../../../src/cluster/layout/adoption.ts';
 import {
-  acceptorStep,
+  stepChainAcceptor,
   EMPTY_SLOT,
   type ChainReply,
   type ChainRequest,
   type LayoutSlot,
 } from '../../../../src/cluster/layout/chain-acceptor.ts';
 import {
-  chainBallot,
-  proposerStep,
+  createChainBallot,
+  stepChainProposer,
   startProposal,
   type ProposerState,
 } from '../../../../src/cluster/layout/chain-proposer.ts';
 import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
-import { memberById } from '../../../../src/cluster/ring/placement.ts';
-import { wishOf, type ChainScope } from './chain-scope.ts';
+import { findMember } from '../../../../src/cluster/ring/placement.ts';
+import { planScopeLayout, type ChainScope } from './chain-scope.ts';
 import { Interner } from './interner.ts';
-import { layoutLabel, layoutText } from './layout-text.ts';
-import { ballotLabel } from './acceptor-cells.ts';
+import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
+import { formatBallotLabel } from './acceptor-cells.ts';
 import type { StateSpace } from './search.ts';
 
 type Visit = (next: string, action: () => string) => void;
@@ -54,12 +54,12 @@ interface Outcome {
 interface Draft {
   readonly nodes: NodeCell[];
   readonly proposals: (ProposerState | null)[];
-  verdict: Outcome;
+  outcome: Outcome;
 }
 
 export class ChainSpace implements StateSpace {
   readonly #scope: ChainScope;
-  readonly #layouts = new Interner<Layout>(layoutText);
+  readonly #layouts = new Interner<Layout>(serializeLayout);
   readonly #layoutIds = new WeakMap<Layout, number>();
   readonly #nodes: Interner<NodeCell>;
   readonly #proposals: Interner<ProposerState | null>;
@@ -70,15 +70,15 @@ export class ChainSpace implements StateSpace {
     this.#scope = scope;
     const layoutId = (layout: Layout | null): string => (layout === null ? '-' : String(this.#layoutId(layout)));
     const formatVote = (
-      vote: { readonly ballot: Parameters<typeof ballotLabel>[0]; readonly value: Layout } | null,
-    ): string => (vote === null ? '-' : `${ballotLabel(vote.ballot)}=${layoutId(vote.value)}`);
+      vote: { readonly ballot: Parameters<typeof formatBallotLabel>[0]; readonly value: Layout } | null,
+    ): string => (vote === null ? '-' : `${formatBallotLabel(vote.ballot)}=${layoutId(vote.value)}`);
     this.#nodes = new Interner(
       ({ layout, slot, isGone }) =>
-        `${layoutId(layout)} ${ballotLabel(slot.promised)} ${formatVote(slot.accepted)} ${String(isGone)}`,
+        `${layoutId(layout)} ${formatBallotLabel(slot.promised)} ${formatVote(slot.accepted)} ${String(isGone)}`,
     );
     this.#proposals = new Interner((state) => {
       if (state === null) return '';
-      const { layout, ballot, wish: change, phase, promises, value, accepts } = state;
+      const { layout, ballot, proposal: change, phase, promises, value, accepts } = state;
       const received =
         phase === 'preparing'
           ? [...promises]
@@ -94,7 +94,7 @@ export class ChainSpace implements StateSpace {
               .join('')
           : '';
       return (
-        `${phase} ${layoutId(layout)} ${ballotLabel(ballot)} ${phase === 'preparing' ? layoutId(change) : ''} ` +
+        `${phase} ${layoutId(layout)} ${formatBallotLabel(ballot)} ${phase === 'preparing' ? layoutId(change) : ''} ` +
         `${layoutId(value)} ${received} ${votes}`
       );
     });
@@ -108,7 +108,7 @@ export class ChainSpace implements StateSpace {
         isGone: false,
       })),
       proposals: scope.proposals.map(() => null),
-      verdict: { chosen: [scope.first], votesLost: 0, wrong: null },
+      outcome: { chosen: [scope.first], votesLost: 0, wrong: null },
     });
   }
 
@@ -123,23 +123,23 @@ export class ChainSpace implements StateSpace {
     state.nodes.forEach((cell, node) => {
       if (cell.isGone) return;
       state.nodes.forEach(({ layout, isGone }, other) => {
-        if (isGone || layout === null || !isNewer(layout, cell.layout)) return;
+        if (isGone || layout === null || !isNewerLayout(layout, cell.layout)) return;
         this.#applyAction(
           packed,
           visit,
           (draft) => {
             this.#adopt(draft, node, layout);
           },
-          () => `${this.#formatNode(node)} learns ${layoutLabel(layout)} from ${this.#formatNode(other)}`,
+          () => `${this.#formatNode(node)} learns ${formatLayoutLabel(layout)} from ${this.#formatNode(other)}`,
         );
       });
-      if (!this.#scope.rules.voteDurable && state.verdict.votesLost < 1 && cell.slot !== EMPTY_SLOT) {
+      if (!this.#scope.rules.voteDurable && state.outcome.votesLost < 1 && cell.slot !== EMPTY_SLOT) {
         this.#applyAction(
           packed,
           visit,
           (draft) => {
             draft.nodes[node] = { ...cell, slot: EMPTY_SLOT };
-            draft.verdict = { ...draft.verdict, votesLost: 1 };
+            draft.outcome = { ...draft.outcome, votesLost: 1 };
           },
           () => `${this.#formatNode(node)} crashes and loses its unsynced vote`,
         );
@@ -164,8 +164,8 @@ export class ChainSpace implements StateSpace {
     const { nodes, rules } = this.#scope;
     if (
       layout === null ||
-      !this.#scope.leavers.includes(node) ||
-      memberById(layout, must(nodes[node], 'a node')) !== undefined
+      !this.#scope.leavingNodes.includes(node) ||
+      findMember(layout, must(nodes[node], 'a node')) !== undefined
     )
       return false;
     return (
@@ -175,30 +175,30 @@ export class ChainSpace implements StateSpace {
   }
 
   #start(packed: string, state: Draft, p: number, visit: Visit): void {
-    const { node, hlc, wish: plannedChange } = must(this.#scope.proposals[p], 'a proposal');
+    const { node, hlc, change: plannedChange } = must(this.#scope.proposals[p], 'a proposal');
     const self = must(this.#scope.nodes[node], 'a node');
     const { layout } = must(state.nodes[node], 'a node');
     if (
       state.proposals[p] !== null ||
       layout === null ||
-      memberById(layout, self) === undefined ||
+      findMember(layout, self) === undefined ||
       layout.epoch >= this.#scope.epochMax
     )
       return;
     const epochs = new Map(
       state.nodes.map((cell, i) => [must(this.#scope.nodes[i], 'a node'), cell.layout?.epoch ?? 0]),
     );
-    const change = wishOf(this.#scope, layout, plannedChange, epochs);
+    const change = planScopeLayout(this.#scope, layout, plannedChange, epochs);
     if (change === null && plannedChange !== 'probe') return;
     this.#applyAction(
       packed,
       visit,
       (draft) => {
-        draft.proposals[p] = startProposal(layout, chainBallot(layout, hlc, self), change).state;
+        draft.proposals[p] = startProposal(layout, createChainBallot(layout, hlc, self), change).state;
       },
       () =>
-        `${this.#formatNode(node)} begins proposal ${p} after ${layoutLabel(layout)}: ` +
-        `${change === null ? 'a probe' : layoutLabel(change)}`,
+        `${this.#formatNode(node)} begins proposal ${p} after ${formatLayoutLabel(layout)}: ` +
+        `${change === null ? 'a probe' : formatLayoutLabel(change)}`,
     );
   }
 
@@ -240,7 +240,7 @@ export class ChainSpace implements StateSpace {
         this.#handleReply(draft, p, node, reply);
       },
       () =>
-        `${request.kind.toUpperCase()} ${ballotLabel(request.ballot)} of proposal ${p} reaches ` +
+        `${request.kind.toUpperCase()} ${formatBallotLabel(request.ballot)} of proposal ${p} reaches ` +
         `${this.#formatNode(node)}${isLost ? ', the reply is lost' : ''}`,
     );
   }
@@ -250,13 +250,13 @@ export class ChainSpace implements StateSpace {
     const { rules } = this.#scope;
     const current = must(draft.nodes[node], 'a node');
     if (!rules.adoptBeforeSlot && request.layout.epoch > (current.layout?.epoch ?? 0)) {
-      const step = acceptorStep({ self, layout: request.layout, slot: current.slot }, request);
+      const step = stepChainAcceptor({ self, layout: request.layout, slot: current.slot }, request);
       this.#adopt(draft, node, request.layout);
       if (step.kind !== 'adopt') return step.reply;
     }
     for (;;) {
       const cell = must(draft.nodes[node], 'a node');
-      const step = acceptorStep({ self, layout: cell.layout, slot: cell.slot }, request);
+      const step = stepChainAcceptor({ self, layout: cell.layout, slot: cell.slot }, request);
       if (step.kind === 'adopt') {
         this.#adopt(draft, node, step.layout);
         continue;
@@ -276,7 +276,7 @@ export class ChainSpace implements StateSpace {
       reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
     const proposal = draft.proposals[p] ?? null;
     if (proposal === null) return;
-    const { state, effects } = proposerStep(proposal, must(this.#scope.nodes[node], 'a node'), received);
+    const { state, effects } = stepChainProposer(proposal, must(this.#scope.nodes[node], 'a node'), received);
     draft.proposals[p] = state;
     const proposer = must(this.#scope.proposals[p], 'a proposal').node;
     for (const effect of effects) {
@@ -288,16 +288,19 @@ export class ChainSpace implements StateSpace {
   /** Adopting a newer layout clears the slot and ends the node's proposals. */
   #adopt(draft: Draft, node: number, layout: Layout): void {
     const cell = must(draft.nodes[node], 'a node');
-    if (cell.isGone || !isNewer(layout, cell.layout)) return;
+    if (cell.isGone || !isNewerLayout(layout, cell.layout)) return;
     draft.nodes[node] = { ...cell, layout, slot: EMPTY_SLOT };
     this.#endProposals(draft, node);
-    const chosen = draft.verdict.chosen.find(({ epoch }) => epoch === layout.epoch);
+    const chosen = draft.outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (chosen === undefined)
-      this.#recordViolation(draft, `${this.#formatNode(node)} adopts ${layoutLabel(layout)}, which was never chosen`);
+      this.#recordViolation(
+        draft,
+        `${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, which was never chosen`,
+      );
     else if (this.#layoutId(chosen) !== this.#layoutId(layout))
       this.#recordViolation(
         draft,
-        `I1: ${this.#formatNode(node)} adopts ${layoutLabel(layout)}, but ${layoutLabel(chosen)} was chosen`,
+        `I1: ${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, but ${formatLayoutLabel(chosen)} was chosen`,
       );
   }
 
@@ -321,16 +324,19 @@ export class ChainSpace implements StateSpace {
   }
 
   #choose(draft: Draft, layout: Layout): void {
-    const { verdict: outcome } = draft;
+    const { outcome } = draft;
     const before = outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (before === undefined)
-      draft.verdict = { ...outcome, chosen: [...outcome.chosen, layout].sort((a, b) => a.epoch - b.epoch) };
+      draft.outcome = { ...outcome, chosen: [...outcome.chosen, layout].sort((a, b) => a.epoch - b.epoch) };
     else if (this.#layoutId(before) !== this.#layoutId(layout))
-      this.#recordViolation(draft, `I1: fork, both ${layoutLabel(before)} and ${layoutLabel(layout)} are chosen`);
+      this.#recordViolation(
+        draft,
+        `I1: fork, both ${formatLayoutLabel(before)} and ${formatLayoutLabel(layout)} are chosen`,
+      );
   }
 
   #recordViolation(draft: Draft, description: string): void {
-    draft.verdict = { ...draft.verdict, wrong: draft.verdict.wrong ?? description };
+    draft.outcome = { ...draft.outcome, wrong: draft.outcome.wrong ?? description };
   }
 
   #applyAction(packed: string, visit: Visit, run: (draft: Draft) => void, action: () => string): void {
@@ -348,13 +354,15 @@ export class ChainSpace implements StateSpace {
   // -------------------------------------------------------------------------------------------------------- checks
 
   violation(packed: string): string | null {
-    const { nodes, verdict: outcome } = this.#unpack(packed);
+    const { nodes, outcome } = this.#unpack(packed);
     if (outcome.wrong !== null) return outcome.wrong;
     let newest: Layout | null = null;
     for (const { layout } of nodes) if (layout !== null && layout.epoch > (newest?.epoch ?? 0)) newest = layout;
     if (newest === null) return null;
     const isPresent = (voter: NodeId): boolean => nodes[this.#scope.nodes.indexOf(voter)]?.isGone === false;
-    return isMajority(newest.voters, isPresent) ? null : `stuck: too few voters of ${layoutLabel(newest)} are left`;
+    return isMajority(newest.voters, isPresent)
+      ? null
+      : `stuck: too few voters of ${formatLayoutLabel(newest)} are left`;
   }
 
   /** Nodes have distinct roles, so there is no symmetry to reduce. */
@@ -362,7 +370,7 @@ export class ChainSpace implements StateSpace {
     return packed;
   }
 
-  #pack({ nodes, proposals, verdict: outcome }: Draft): string {
+  #pack({ nodes, proposals, outcome }: Draft): string {
     return String.fromCharCode(
       ...nodes.map((cell) => this.#nodes.id(cell)),
       ...proposals.map((state) => this.#proposals.id(state)),
@@ -371,7 +379,7 @@ export class ChainSpace implements StateSpace {
   }
 
   /** Interns only the components that the action replaced. */
-  #repack(before: string, { nodes, proposals, verdict: outcome }: Draft): string {
+  #repack(before: string, { nodes, proposals, outcome }: Draft): string {
     const codes: number[] = [];
     nodes.forEach((cell, i) => {
       const code = before.charCodeAt(i);
@@ -390,7 +398,7 @@ export class ChainSpace implements StateSpace {
     const count = this.#scope.nodes.length;
     const nodes = Array.from({ length: count }, (_, i) => this.#nodes.value(packed.charCodeAt(i)));
     const proposals = this.#scope.proposals.map((_, p) => this.#proposals.value(packed.charCodeAt(count + p)));
-    return { nodes, proposals, verdict: this.#outcomes.value(packed.charCodeAt(packed.length - 1)) };
+    return { nodes, proposals, outcome: this.#outcomes.value(packed.charCodeAt(packed.length - 1)) };
   }
 
   /** Cached per object, because serializing a layout is expensive. */

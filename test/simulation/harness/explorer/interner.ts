@@ -5,7 +5,7 @@
 import { assert } from '../../../../src/common/domain/assert.ts';
 
 /** Largest ID that fits in one character of a packed state. */
-export const INTERNED_MAX = 0xffff;
+export const MAX_INTERNED_ID = 0xffff;
 
 export class Interner<T> {
   readonly #serialize: (value: T) => string;
@@ -26,7 +26,7 @@ export class Interner<T> {
     const cached = this.#ids.get(text);
     if (cached !== undefined) return cached;
     const id = this.#values.length;
-    assert(id <= INTERNED_MAX, 'a component of the search has at most 65536 states');
+    assert(id <= MAX_INTERNED_ID, 'a component of the search has at most 65536 states');
     this.#ids.set(text, id);
     this.#values.push(value);
     return id;

@@ -64,7 +64,7 @@ export class LinearizabilityMonitor {
   }
 
   return(state: number, op: number, result: ModelResult): number {
-    const text = resultText(result);
+    const text = formatResult(result);
     const key = `${state} ${op} ${text}`;
     const cached = this.#returned.get(key);
     if (cached !== undefined) return cached;
@@ -96,7 +96,7 @@ export class LinearizabilityMonitor {
       for (const op of open) {
         if (effects[op] !== null) continue;
         const after = this.#applyOperation(cell, op);
-        const next = { cell: after.cell, effects: effects.with(op, resultText(after.result)) };
+        const next = { cell: after.cell, effects: effects.with(op, formatResult(after.result)) };
         found.set(formatConfiguration(next), found.get(formatConfiguration(next)) ?? next);
       }
     }
@@ -135,7 +135,7 @@ function formatConfiguration({ cell, effects }: Configuration): string {
   return `${OBJECT_MODEL.text(cell)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
 }
 
-export function resultText(result: ModelResult): string {
+export function formatResult(result: ModelResult): string {
   switch (result.kind) {
     case 'stored':
       return result.isCreated ? 'created' : 'replaced';

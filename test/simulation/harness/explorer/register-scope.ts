@@ -45,50 +45,50 @@ export interface RegisterScope {
   readonly layouts: readonly PlannedLayout[];
   readonly initial: InitialValue;
   /** Nodes that start with a stale value from an earlier time as a replica. */
-  readonly leftovers: readonly NodeId[];
+  readonly staleNodes: readonly NodeId[];
   readonly actors: readonly ActorPlan[];
   /** Maximum number of anti-entropy transfers. */
-  readonly copies: number;
-  readonly hasEraser: boolean;
+  readonly maxRepairs: number;
+  readonly hasTombstoneGc: boolean;
   /** Each replica may crash and lose a promise. */
   readonly hasCrashes: boolean;
 }
 
 export const OLD_TAG = 'old';
 export const FIRST_TAG = 'first';
-const OLD_BALLOT: Ballot = { epoch: 1, hlc: 1, nodeId: nodeIdOf('0') };
-export const FIRST_BALLOT: Ballot = { epoch: 1, hlc: 2, nodeId: nodeIdOf('0') };
+const OLD_BALLOT: Ballot = { epoch: 1, hlc: 1, nodeId: toNodeId('0') };
+export const FIRST_BALLOT: Ballot = { epoch: 1, hlc: 2, nodeId: toNodeId('0') };
 
-export function nodeIdOf(digit: string): NodeId {
+export function toNodeId(digit: string): NodeId {
   return digit.repeat(32) as NodeId;
 }
 
 /** Returns the ID of replica i: 'a', 'b', ... */
 export function replicaId(index: number): NodeId {
-  return nodeIdOf('abcdef'.charAt(index));
+  return toNodeId('abcdef'.charAt(index));
 }
 
-export function indexOf(id: NodeId): number {
+export function toReplicaIndex(id: NodeId): number {
   return id.charCodeAt(0) - 'a'.charCodeAt(0);
 }
 
-export function tagOf(actor: number): string {
+export function toActorTag(actor: number): string {
   return `v${actor}`;
 }
 
-export function opIdOf(actor: number): OpId {
+export function toActorOpId(actor: number): OpId {
   return `op${actor}` as OpId;
 }
 
-export function ballotOf(scope: RegisterScope, round: PlannedRound, layout: number): Ballot {
-  return { epoch: scope.isEpochInBallot ? layout + 1 : 1, hlc: round.hlc, nodeId: nodeIdOf(round.node) };
+export function createBallot(scope: RegisterScope, round: PlannedRound, layout: number): Ballot {
+  return { epoch: scope.isEpochInBallot ? layout + 1 : 1, hlc: round.hlc, nodeId: toNodeId(round.node) };
 }
 
 /** Returns the versions that satisfy the condition: every ballot that the referenced actor may write with. */
-export function versionsOf(scope: RegisterScope, condition: 'first' | number): readonly Ballot[] {
+export function getMatchingVersions(scope: RegisterScope, condition: 'first' | number): readonly Ballot[] {
   if (condition === 'first') return [FIRST_BALLOT];
   const rounds = scope.actors[condition]?.rounds ?? [];
-  return rounds.flatMap((round) => scope.layouts.map((_, layout) => ballotOf(scope, round, layout)));
+  return rounds.flatMap((round) => scope.layouts.map((_, layout) => createBallot(scope, round, layout)));
 }
 
 /** Creates a record that exists before the search starts. */
@@ -111,13 +111,13 @@ export function initialRecord(kind: 'object' | 'tombstone', isOld: boolean): Obj
 }
 
 export function stableLayout(letters: string): PlannedLayout {
-  const set = [...letters].map(nodeIdOf);
+  const set = [...letters].map(toNodeId);
   return { old: set, new: set, isMoving: false, joiningNodes: [] };
 }
 
 /** Returns the stable, transitional and stable layouts of a range movement from `from` to `to`. */
 export function moveLayouts(from: string, to: string): readonly PlannedLayout[] {
-  const joiningNodes = [...to].filter((letter) => !from.includes(letter)).map(nodeIdOf);
-  const moving = { old: [...from].map(nodeIdOf), new: [...to].map(nodeIdOf), isMoving: true, joiningNodes };
+  const joiningNodes = [...to].filter((letter) => !from.includes(letter)).map(toNodeId);
+  const moving = { old: [...from].map(toNodeId), new: [...to].map(toNodeId), isMoving: true, joiningNodes };
   return [stableLayout(from), moving, { ...stableLayout(to), joiningNodes: [] }];
 }

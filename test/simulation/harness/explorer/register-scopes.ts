@@ -6,7 +6,7 @@
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
   moveLayouts,
-  nodeIdOf,
+  toNodeId,
   stableLayout,
   type ActorPlan,
   type PlannedCondition,
@@ -21,10 +21,10 @@ export const PLAIN_SCOPE: RegisterScope = {
   replicas: 3,
   layouts: [stableLayout('abc')],
   initial: 'value',
-  leftovers: [],
+  staleNodes: [],
   actors: [],
-  copies: 0,
-  hasEraser: false,
+  maxRepairs: 0,
+  hasTombstoneGc: false,
   hasCrashes: false,
 };
 
@@ -64,7 +64,7 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
   {
     ...PLAIN_SCOPE,
     name: 'put, put if unchanged, fast read, anti-entropy',
-    copies: 1,
+    maxRepairs: 1,
     actors: [put('none', 10), put('first', 11), get()],
   },
   { ...PLAIN_SCOPE, name: 'put that retries, put, fast read', actors: [put('none', 10, 12), put('none', 11), get()] },
@@ -76,20 +76,20 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
   {
     ...PLAIN_SCOPE,
     name: 'put that retries, delete, tombstone GC',
-    hasEraser: true,
+    hasTombstoneGc: true,
     actors: [put('none', 10, 12), remove('none', 11)],
   },
   {
     ...PLAIN_SCOPE,
     name: 'put, delete, put, tombstone GC',
-    hasEraser: true,
+    hasTombstoneGc: true,
     actors: [put('none', 10), remove('none', 11), put('none', 12)],
   },
   {
     ...PLAIN_SCOPE,
     name: 'put, delete, tombstone GC, anti-entropy',
-    hasEraser: true,
-    copies: 1,
+    hasTombstoneGc: true,
+    maxRepairs: 1,
     actors: [put('none', 10), remove('none', 11)],
   },
   {
@@ -101,15 +101,15 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
     ...PLAIN_SCOPE,
     name: 'put, put if unchanged, fast read, anti-entropy, lost promises',
     hasCrashes: true,
-    copies: 1,
+    maxRepairs: 1,
     actors: [put('none', 10), put('first', 11), get()],
   },
   {
     ...PLAIN_SCOPE,
     name: 'put, delete, tombstone GC, anti-entropy, lost promises',
     hasCrashes: true,
-    hasEraser: true,
-    copies: 1,
+    hasTombstoneGc: true,
+    maxRepairs: 1,
     actors: [put('none', 10), remove('none', 11)],
   },
   { ...MOVE_SCOPE, name: 'put during a range movement', actors: [put('none', 10)] },
@@ -117,7 +117,7 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
     ...MOVE_SCOPE,
     name: 'a joining node holds a stale value of a purged key',
     initial: 'erased',
-    leftovers: [nodeIdOf('d')],
+    staleNodes: [toNodeId('d')],
     actors: [put('absent', 10)],
   },
 ];
@@ -131,22 +131,22 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
   {
     ...PLAIN_SCOPE,
     name: 'delete that retries, put if absent, tombstone GC, fast read',
-    hasEraser: true,
+    hasTombstoneGc: true,
     actors: [remove('none', 10, 12), put('absent', 11), get()],
   },
   {
     ...PLAIN_SCOPE,
     name: 'put that retries late, delete, put, delete, tombstone GC',
     initial: 'absent',
-    hasEraser: true,
+    hasTombstoneGc: true,
     actors: [put('none', 10, 15), remove('none', 11), put('none', 12), remove('none', 13)],
   },
   {
     ...PLAIN_SCOPE,
     name: 'put if absent that retries, delete, tombstone GC, anti-entropy',
     initial: 'tombstone',
-    hasEraser: true,
-    copies: 1,
+    hasTombstoneGc: true,
+    maxRepairs: 1,
     actors: [put('absent', 10, 13), remove('none', 11)],
   },
   {
@@ -158,14 +158,14 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
   {
     ...PLAIN_SCOPE,
     name: 'two puts, put if unchanged, delete, fast read, anti-entropy',
-    copies: 1,
+    maxRepairs: 1,
     actors: [put('none', 10), put('first', 11), put('none', 12), remove('none', 13), get()],
   },
   {
     ...PLAIN_SCOPE,
     name: 'put that retries, put if unchanged, delete, put, tombstone GC, anti-entropy',
-    hasEraser: true,
-    copies: 1,
+    hasTombstoneGc: true,
+    maxRepairs: 1,
     actors: [put('none', 10, 14), put('first', 11), remove('none', 12), put('none', 13)],
   },
   {
@@ -179,13 +179,13 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
   {
     ...MOVE_SCOPE,
     name: 'put and delete during a range movement, tombstone GC',
-    hasEraser: true,
+    hasTombstoneGc: true,
     actors: [put('none', 10), remove('none', 11)],
   },
   {
     ...MOVE_SCOPE,
     name: 'put during a range movement, anti-entropy, fast read',
-    copies: 1,
+    maxRepairs: 1,
     actors: [put('none', 10), get()],
   },
 ];

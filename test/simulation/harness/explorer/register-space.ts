@@ -13,38 +13,44 @@
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { JointQuorum, majorityOf, replicasOf, votingSets } from '../../../../src/kv/register/joint-quorum.ts';
+import { JointQuorum, majoritySize, listAllReplicas, getVotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import type { ModelOp } from '../checkers/object-model.ts';
-import { AcceptorCells, ballotLabel, shownText, valueText, type AcceptorCell } from './acceptor-cells.ts';
-import { ActorCells, tagShown, type ActorCell, type ActorStep } from './actor-cells.ts';
+import {
+  AcceptorCells,
+  formatBallotLabel,
+  formatReplyState,
+  formatValue,
+  type AcceptorCell,
+} from './acceptor-cells.ts';
+import { ActorCells, getVisibleTag, type ActorCell, type ActorStep } from './actor-cells.ts';
 import { Memo } from './interner.ts';
-import { LinearizabilityMonitor, resultText, VIOLATED } from './linearizability-monitor.ts';
+import { LinearizabilityMonitor, formatResult, VIOLATED } from './linearizability-monitor.ts';
 import {
   FIRST_BALLOT,
   FIRST_TAG,
-  indexOf,
+  toReplicaIndex,
   initialRecord,
   replicaId,
-  tagOf,
+  toActorTag,
   type PlannedLayout,
   type RegisterScope,
 } from './register-scope.ts';
 import type { StateSpace } from './search.ts';
 import { symmetries } from './symmetry.ts';
 import {
-  byReplica,
-  catcherCells,
-  copyCells,
-  eraserCells,
-  eraserHears,
-  mergedPages,
-  NO_ERASURE,
-  NOT_CAUGHT,
-  renamedBits,
-  renamedShown,
-  type CatcherCell,
-} from './upkeep-cells.ts';
+  sortByReplica,
+  createCatchUpCells,
+  createRepairCells,
+  createTombstoneGcCells,
+  applyTombstoneGcReply,
+  mergeCatchUpPages,
+  IDLE_TOMBSTONE_GC,
+  NOT_CAUGHT_UP,
+  permuteBits,
+  permuteReplies,
+  type CatchUpCell,
+} from './maintenance-cells.ts';
 
 type Visit = (next: string, action: () => string) => void;
 
@@ -58,9 +64,9 @@ export class RegisterSpace implements StateSpace {
   readonly #scope: RegisterScope;
   readonly #acceptors: AcceptorCells;
   readonly #actors: ActorCells;
-  readonly #repairs = copyCells();
-  readonly #gcStates = eraserCells();
-  readonly #catchUpStates = catcherCells();
+  readonly #repairs = createRepairCells();
+  readonly #gcStates = createTombstoneGcCells();
+  readonly #catchUpStates = createCatchUpCells();
   readonly #monitor: LinearizabilityMonitor;
   readonly #permutations: readonly (readonly number[])[];
   /** The inverse of each permutation. */
@@ -93,7 +99,7 @@ export class RegisterSpace implements StateSpace {
     this.#inversePermutations = this.#permutations.map((to) => to.map((_, place) => to.indexOf(place)));
     this.#permutedActors = this.#permutations.map(() => new Memo());
     this.#permutedOthers = this.#permutations.map(() => new Memo());
-    this.#members = scope.layouts.map((layout) => replicasOf(layout).map(indexOf));
+    this.#members = scope.layouts.map((layout) => listAllReplicas(layout).map(toReplicaIndex));
     this.#quorums = scope.layouts.map((layout) => findMinimalQuorums(layout, scope));
     const { replicas, actors } = scope;
     const catchUpState = replicas + actors.length;
@@ -110,12 +116,12 @@ export class RegisterSpace implements StateSpace {
   }
 
   #createInitialState(): Packed {
-    const { replicas, layouts, initial, leftovers, actors } = this.#scope;
+    const { replicas, layouts, initial, staleNodes, actors } = this.#scope;
     const members = must(layouts[0], 'a layout').old;
     const state: Packed = [];
     for (let i = 0; i < replicas; i++) {
       const id = replicaId(i);
-      const isOld = leftovers.includes(id);
+      const isOld = staleNodes.includes(id);
       const isEmpty = initial === 'absent' || initial === 'erased' || !members.includes(id);
       const record = isOld
         ? initialRecord('object', true)
@@ -135,8 +141,13 @@ export class RegisterSpace implements StateSpace {
       );
     }
     actors.forEach((_plan, actor) => state.push(this.#actors.cells.id(this.#actors.first(actor))));
-    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.id(NOT_CAUGHT));
-    state.push(this.#repairs.id({ used: 0, flying: null }), this.#gcStates.id(NO_ERASURE), 0, this.#monitor.initial);
+    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.id(NOT_CAUGHT_UP));
+    state.push(
+      this.#repairs.id({ used: 0, inFlight: null }),
+      this.#gcStates.id(IDLE_TOMBSTONE_GC),
+      0,
+      this.#monitor.initial,
+    );
     return state;
   }
 
@@ -146,8 +157,8 @@ export class RegisterSpace implements StateSpace {
     const state = this.#unpack(packed);
     this.#actorActions(state, visit);
     if (this.#scope.hasCrashes) this.#crashActions(state, visit);
-    if (this.#scope.copies > 0) this.#repairActions(state, visit);
-    if (this.#scope.hasEraser) this.#tombstoneGcActions(state, visit);
+    if (this.#scope.maxRepairs > 0) this.#repairActions(state, visit);
+    if (this.#scope.hasTombstoneGc) this.#tombstoneGcActions(state, visit);
     if (this.#scope.layouts.length > 1) this.#layoutActions(state, visit);
   }
 
@@ -198,7 +209,7 @@ export class RegisterSpace implements StateSpace {
   #prepareEverywhere(state: Packed, id: number, visit: Visit): void {
     const cell = this.#actors.cells.value(id);
     this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
-      if ((cell.answered & (1 << replica)) !== 0) return;
+      if ((cell.repliedMask & (1 << replica)) !== 0) return;
       const observed = this.#prepared.get(id, acceptor, () => {
         const ballot = this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout);
         return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.cells.value(acceptor), ballot));
@@ -208,7 +219,7 @@ export class RegisterSpace implements StateSpace {
       const after = this.#withActor(state, cell.actor, next, step);
       after[replica] = observed;
       visit(this.#pack(after), () => {
-        const ballot = ballotLabel(this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout));
+        const ballot = formatBallotLabel(this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout));
         return (
           `PREPARE ${ballot} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}, which replies ` +
           `${this.#formatReply(observed)}${this.#formatOutcome(step)}`
@@ -220,7 +231,7 @@ export class RegisterSpace implements StateSpace {
   #readEverywhere(state: Packed, id: number, visit: Visit): void {
     const cell = this.#actors.cells.value(id);
     this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
-      if ((cell.answered & (1 << replica)) !== 0) return;
+      if ((cell.repliedMask & (1 << replica)) !== 0) return;
       const { cell: next, step } = this.#step('read', id, replica, acceptor);
       visit(
         this.#pack(this.#withActor(state, cell.actor, next, step)),
@@ -236,14 +247,14 @@ export class RegisterSpace implements StateSpace {
     cell.sent.forEach(({ layout, value }, index) => {
       const isCurrent = cell.phase === 'accepting' && index === cell.sent.length - 1;
       this.#forEachReachable(state, layout, (replica, acceptor) => {
-        const isCounted = isCurrent && (cell.answered & (1 << replica)) === 0;
+        const isCounted = isCurrent && (cell.repliedMask & (1 << replica)) === 0;
         const accepted = this.#accepted.get(id * 4 + index, acceptor, () =>
           this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.cells.value(acceptor), value)),
         );
         if (accepted === NONE || (accepted === acceptor && !isCounted)) return;
         const after = state.with(replica, accepted);
         const label = (): string =>
-          `ACCEPT ${valueText(value)} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}`;
+          `ACCEPT ${formatValue(value)} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}`;
         if (isCounted) {
           const { cell: next, step } = this.#step('accepted', id, replica, 0);
           visit(
@@ -269,10 +280,10 @@ export class RegisterSpace implements StateSpace {
       const acceptor = this.#acceptors.cells.value(observed);
       const step =
         kind === 'promise'
-          ? this.#actors.promised(cell, replica, acceptor)
+          ? this.#actors.onPromise(cell, replica, acceptor)
           : kind === 'read'
             ? this.#actors.read(cell, replica, acceptor)
-            : this.#actors.accepted(cell, replica);
+            : this.#actors.onAccepted(cell, replica);
       return { cell: this.#actors.cells.id(step.cell), step };
     });
   }
@@ -286,22 +297,22 @@ export class RegisterSpace implements StateSpace {
   }
 
   #repairActions(state: Packed, visit: Visit): void {
-    const { used, flying: inFlight } = this.#repairs.value(state[this.#offsets.copy] as number);
+    const { used, inFlight } = this.#repairs.value(state[this.#offsets.copy] as number);
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
       if (inFlight !== null) {
         if (cell.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
-        const next = this.#acceptors.takeCopy(cell, inFlight.value);
+        const next = this.#acceptors.applyRepair(cell, inFlight.value);
         if (next === null) continue;
-        const after = state.with(this.#offsets.copy, this.#repairs.id({ used, flying: null }));
+        const after = state.with(this.#offsets.copy, this.#repairs.id({ used, inFlight: null }));
         after[replica] = this.#acceptors.cells.id(next);
-        visit(this.#pack(after), () => `anti-entropy writes ${valueText(inFlight.value)} to ${toLetter(replica)}`);
-      } else if (used < this.#scope.copies && cell.accepted !== null) {
+        visit(this.#pack(after), () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`);
+      } else if (used < this.#scope.maxRepairs && cell.accepted !== null) {
         const value = cell.accepted;
-        const copy = this.#repairs.id({ used: used + 1, flying: { layout: cell.layout, value } });
+        const copy = this.#repairs.id({ used: used + 1, inFlight: { layout: cell.layout, value } });
         visit(
           this.#pack(state.with(this.#offsets.copy, copy)),
-          () => `anti-entropy reads ${valueText(value)} at ${toLetter(replica)}`,
+          () => `anti-entropy reads ${formatValue(value)} at ${toLetter(replica)}`,
         );
       }
     }
@@ -315,7 +326,7 @@ export class RegisterSpace implements StateSpace {
       if (after !== null)
         visit(
           this.#pack(state.with(replica, this.#acceptors.cells.id(after))),
-          () => `${toLetter(replica)} crashes and loses its promise ${ballotLabel(cell.promised)}`,
+          () => `${toLetter(replica)} crashes and loses its promise ${formatBallotLabel(cell.promised)}`,
         );
     }
   }
@@ -324,13 +335,13 @@ export class RegisterSpace implements StateSpace {
     const gcState = this.#gcStates.value(state[this.#offsets.eraser] as number);
     const { rules, layouts } = this.#scope;
     const { ballot } = gcState;
-    if (ballot !== null && gcState.isErasing) {
+    if (ballot !== null && gcState.isPurging) {
       this.#forEachReachable(state, gcState.layout, (replica, id) => {
-        const purgedCell = this.#acceptors.erase(this.#acceptors.cells.value(id), ballot);
+        const purgedCell = this.#acceptors.purge(this.#acceptors.cells.value(id), ballot);
         if (purgedCell !== null)
           visit(
             this.#pack(state.with(replica, this.#acceptors.cells.id(purgedCell))),
-            () => `PURGE ${ballotLabel(ballot)} reaches ${toLetter(replica)}`,
+            () => `PURGE ${formatBallotLabel(ballot)} reaches ${toLetter(replica)}`,
           );
       });
       return;
@@ -342,14 +353,19 @@ export class RegisterSpace implements StateSpace {
         const cell = this.#acceptors.cells.value(id);
         const tombstoneBallot = ballot ?? (cell.accepted?.record.kind === 'tombstone' ? cell.accepted.ballot : null);
         if (tombstoneBallot === null || (gcState.equal & (1 << replica)) !== 0) return;
-        const next = eraserHears({ ...gcState, layout, ballot: tombstoneBallot }, { replica, cell }, sets, rules);
+        const next = applyTombstoneGcReply(
+          { ...gcState, layout, ballot: tombstoneBallot },
+          { replica, cell },
+          sets,
+          rules,
+        );
         if (next === null) return;
         const after = state.with(this.#offsets.eraser, this.#gcStates.id(next));
         visit(
           this.#pack(after),
           () =>
-            `tombstone GC of ${ballotLabel(tombstoneBallot)} reads ${shownText(cell)} at ` +
-            `${toLetter(replica)}${next.isErasing ? ' and sends PURGE' : ''}`,
+            `tombstone GC of ${formatBallotLabel(tombstoneBallot)} reads ${formatReplyState(cell)} at ` +
+            `${toLetter(replica)}${next.isPurging ? ' and sends PURGE' : ''}`,
         );
       });
     }
@@ -370,7 +386,7 @@ export class RegisterSpace implements StateSpace {
           .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
         const adopted = this.#acceptors.adopt(cell, layout, wasAway && rules.sinceDiscard);
         const after = state.with(replica, this.#acceptors.cells.id(adopted));
-        after[this.#offsets.catcher + replica] = this.#catchUpStates.id(NOT_CAUGHT);
+        after[this.#offsets.catcher + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
         visit(this.#pack(after), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
       }
       this.#catchUp(state, replica, cell, visit);
@@ -379,42 +395,42 @@ export class RegisterSpace implements StateSpace {
 
   #isCaughtUp(state: Packed, decided: number, sets: PlannedLayout): boolean {
     const caughtUpNodes = sets.new.filter((id) => {
-      const replica = indexOf(id);
+      const replica = toReplicaIndex(id);
       if (this.#acceptors.cells.value(state[replica] as number).layout !== decided) return false;
       if (!this.#scope.rules.retainedCatchUp && sets.old.includes(id)) return true;
-      return this.#catchUpStates.value(state[this.#offsets.catcher + replica] as number).isCaught;
+      return this.#catchUpStates.value(state[this.#offsets.catcher + replica] as number).isCaughtUp;
     });
-    return caughtUpNodes.length >= majorityOf(sets.new.length);
+    return caughtUpNodes.length >= majoritySize(sets.new.length);
   }
 
   #catchUp(state: Packed, replica: number, cell: AcceptorCell, visit: Visit): void {
     const sets = must(this.#scope.layouts[cell.layout], 'the layout');
     if (!sets.isMoving || !sets.new.includes(replicaId(replica))) return;
     const catchUpState = this.#catchUpStates.value(state[this.#offsets.catcher + replica] as number);
-    if (catchUpState.isCaught) return;
+    if (catchUpState.isCaughtUp) return;
     const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
-    const packCatchUp = (next: CatcherCell, acceptor: AcceptorCell): string => {
+    const packCatchUp = (next: CatchUpCell, acceptor: AcceptorCell): string => {
       const after = state.with(this.#offsets.catcher + replica, this.#catchUpStates.id(next));
       after[replica] = this.#acceptors.cells.id(acceptor);
       return this.#pack(after);
     };
     for (const id of sets.old) {
-      const source = indexOf(id);
+      const source = toReplicaIndex(id);
       const observed = this.#acceptors.cells.value(state[source] as number);
       const isKnown = source === replica || catchUpState.pages.some((page) => page.replica === source);
       if (isKnown || (observed.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
-      const pages = byReplica([...catchUpState.pages, { replica: source, cell: observed }]);
-      const merged = mergedPages([...pages, ...localPages], sets);
-      const label = `${toLetter(replica)} streams ${shownText(observed)} from ${toLetter(source)}`;
+      const pages = sortByReplica([...catchUpState.pages, { replica: source, cell: observed }]);
+      const merged = mergeCatchUpPages([...pages, ...localPages], sets);
+      const label = `${toLetter(replica)} streams ${formatReplyState(observed)} from ${toLetter(source)}`;
       if (merged === null) {
-        visit(packCatchUp({ pages, isCaught: false }, cell), () => label);
+        visit(packCatchUp({ pages, isCaughtUp: false }, cell), () => label);
         continue;
       }
       const after = this.#acceptors.merge(cell, merged, cell.layout + 1);
       if (after !== null)
         visit(
-          packCatchUp({ pages: [], isCaught: true }, after),
-          () => `${label} and has caught up: ${shownText(after)}`,
+          packCatchUp({ pages: [], isCaughtUp: true }, after),
+          () => `${label} and has caught up: ${formatReplyState(after)}`,
         );
     }
   }
@@ -438,9 +454,9 @@ export class RegisterSpace implements StateSpace {
           if (cell.accepted !== null && (highest === null || compareBallots(cell.accepted.ballot, highest.ballot) > 0))
             highest = cell.accepted;
         }
-        if (!isPresent || this.#monitor.mayRead(monitor, tagShown(highest))) continue;
+        if (!isPresent || this.#monitor.mayRead(monitor, getVisibleTag(highest))) continue;
         return (
-          `a read from ${quorum.map(toLetter).join(' and ')} would return ${tagShown(highest) ?? 'nothing'}, ` +
+          `a read from ${quorum.map(toLetter).join(' and ')} would return ${getVisibleTag(highest) ?? 'nothing'}, ` +
           'which is not linearizable'
         );
       }
@@ -453,8 +469,13 @@ export class RegisterSpace implements StateSpace {
       const a = cells[i]?.accepted ?? null;
       for (let j = 0; a !== null && j < i; j++) {
         const b = cells[j]?.accepted ?? null;
-        if (b !== null && a.record !== b.record && equalBallots(a.ballot, b.ballot) && valueText(a) !== valueText(b))
-          return `${valueText(a)} and ${valueText(b)}`;
+        if (
+          b !== null &&
+          a.record !== b.record &&
+          equalBallots(a.ballot, b.ballot) &&
+          formatValue(a) !== formatValue(b)
+        )
+          return `${formatValue(a)} and ${formatValue(b)}`;
       }
     }
     return null;
@@ -491,7 +512,7 @@ export class RegisterSpace implements StateSpace {
     for (let i = this.#offsets.actor; i < this.#offsets.catcher; i++) {
       const id = state[i] as number;
       after[i] = (this.#permutedActors[r] as Memo<number>).get(id, 0, () =>
-        this.#actors.cells.id(this.#actors.renamed(this.#actors.cells.value(id), to)),
+        this.#actors.cells.id(this.#actors.permute(this.#actors.cells.value(id), to)),
       );
     }
     const others = this.#permutedOthers[r] as Memo<number>;
@@ -499,15 +520,15 @@ export class RegisterSpace implements StateSpace {
       for (let i = 0; i < replicas; i++) {
         const id = state[this.#offsets.catcher + i] as number;
         after[this.#offsets.catcher + (to[i] as number)] = others.get(id, 0, () => {
-          const { pages, isCaught } = this.#catchUpStates.value(id);
-          return this.#catchUpStates.id({ pages: renamedShown(pages, to), isCaught });
+          const { pages, isCaughtUp } = this.#catchUpStates.value(id);
+          return this.#catchUpStates.id({ pages: permuteReplies(pages, to), isCaughtUp });
         });
       }
     }
     const gcState = state[this.#offsets.eraser] as number;
     after[this.#offsets.eraser] = others.get(gcState, 1, () => {
       const cell = this.#gcStates.value(gcState);
-      return this.#gcStates.id({ ...cell, equal: renamedBits(cell.equal, to) });
+      return this.#gcStates.id({ ...cell, equal: permuteBits(cell.equal, to) });
     });
     return this.#pack(after);
   }
@@ -532,16 +553,16 @@ export class RegisterSpace implements StateSpace {
     const plan = must(this.#scope.actors[actor], 'the plan');
     const { condition: on } = plan;
     const condition =
-      on === 'none' ? '' : on === 'absent' ? ' if absent' : ` if it is ${on === 'first' ? FIRST_TAG : tagOf(on)}`;
-    return `${plan.kind} ${plan.kind === 'put' ? tagOf(actor) : `#${actor}`}${condition}`;
+      on === 'none' ? '' : on === 'absent' ? ' if absent' : ` if it is ${on === 'first' ? FIRST_TAG : toActorTag(on)}`;
+    return `${plan.kind} ${plan.kind === 'put' ? toActorTag(actor) : `#${actor}`}${condition}`;
   }
 
   #formatReply(acceptor: number): string {
-    return shownText(this.#acceptors.cells.value(acceptor));
+    return formatReplyState(this.#acceptors.cells.value(acceptor));
   }
 
   #formatOutcome({ cell, result }: ActorStep): string {
-    if (result !== null) return `; the operation returns ${resultText(result)}`;
+    if (result !== null) return `; the operation returns ${formatResult(result)}`;
     return cell.phase === 'done' ? '; its outcome is unknown' : '';
   }
 }
@@ -555,7 +576,7 @@ function findMinimalQuorums(layout: PlannedLayout, scope: RegisterScope): readon
   const found: number[][] = [];
   for (let bits = 1; bits < 1 << scope.replicas; bits++) {
     const replicas = Array.from({ length: scope.replicas }, (_, i) => i).filter((i) => (bits & (1 << i)) !== 0);
-    const quorum = new JointQuorum(votingSets(layout, scope.rules));
+    const quorum = new JointQuorum(getVotingSets(layout, scope.rules));
     for (const replica of replicas) quorum.add(replicaId(replica));
     if (quorum.isMet) found.push(replicas);
   }
@@ -571,7 +592,7 @@ function toModelOps(scope: RegisterScope): readonly ModelOp[] {
     const condition =
       plan.condition === 'none' || plan.condition === 'absent'
         ? { kind: plan.condition }
-        : ({ kind: 'tag', tag: plan.condition === 'first' ? FIRST_TAG : tagOf(plan.condition) } as const);
-    return plan.kind === 'put' ? { kind: 'put', tag: tagOf(actor), condition } : { kind: 'delete', condition };
+        : ({ kind: 'tag', tag: plan.condition === 'first' ? FIRST_TAG : toActorTag(plan.condition) } as const);
+    return plan.kind === 'put' ? { kind: 'put', tag: toActorTag(actor), condition } : { kind: 'delete', condition };
   });
 }

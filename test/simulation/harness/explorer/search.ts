@@ -24,11 +24,11 @@ export interface SearchReport {
   /** False if the search stopped at `statesMax` or at a violation. */
   readonly isComplete: boolean;
   /** Null if no state violates an invariant. */
-  readonly violation: { readonly what: string; readonly trace: readonly string[] } | null;
+  readonly violation: { readonly message: string; readonly trace: readonly string[] } | null;
 }
 
 /** Returns the space that starts after applying, in order, the first action matching each pattern. */
-export function after(space: StateSpace, actions: readonly RegExp[]): StateSpace {
+export function startAfter(space: StateSpace, actions: readonly RegExp[]): StateSpace {
   let initial = space.initial;
   for (const pattern of actions) {
     const found: string[] = [];
@@ -107,5 +107,5 @@ function buildTrace(space: StateSpace, path: readonly string[]): NonNullable<Sea
     trace.push(step.action);
     state = step.next;
   }
-  return { what: must(space.violation(state), 'the violation'), trace };
+  return { message: must(space.violation(state), 'the violation'), trace };
 }

@@ -8,13 +8,13 @@
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutArc } from '../../../../src/common/domain/layout.ts';
-import { isInArc, type Position } from '../../../../src/common/domain/ring-position.ts';
-import { adoption } from '../../../../src/cluster/layout/adoption.ts';
-import { replicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { foundedBy, wishOf, type Wish } from './chain-scope.ts';
+import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
+import { isInTokenRange, type Position } from '../../../../src/common/domain/ring-position.ts';
+import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { createScopeLayout, planScopeLayout, type LayoutChange } from './chain-scope.ts';
 import { Interner, Memo } from './interner.ts';
-import { layoutLabel, layoutText } from './layout-text.ts';
+import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
 import { replicaId } from './register-scope.ts';
 import type { StateSpace } from './search.ts';
 
@@ -38,7 +38,7 @@ interface SinceState {
 export class SinceSpace implements StateSpace {
   readonly #scope: SinceScope;
   readonly #nodes: readonly NodeId[];
-  readonly #layouts = new Interner<Layout>(layoutText);
+  readonly #layouts = new Interner<Layout>(serializeLayout);
   readonly #chainIds = new Interner<readonly number[]>((ids) => ids.join(' '));
   readonly #nextLayoutCache = new Map<string, readonly number[]>();
   readonly #violationCache = new Memo<string | null>();
@@ -47,7 +47,7 @@ export class SinceSpace implements StateSpace {
   constructor(scope: SinceScope) {
     this.#scope = scope;
     this.#nodes = Array.from({ length: scope.nodes }, (_, i) => replicaId(i));
-    const first = this.#layouts.id(foundedBy(scope.members, scope.replicas));
+    const first = this.#layouts.id(createScopeLayout(scope.members, scope.replicas));
     this.initial = pack({ chain: [first], own: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)) });
   }
 
@@ -62,7 +62,7 @@ export class SinceSpace implements StateSpace {
     for (const next of this.#findNextLayouts(chain, own))
       visit(
         pack({ chain: [...chain, next], own }),
-        () => `${layoutLabel(this.#layouts.value(next))} is decided: ${formatSince(this.#layouts.value(next))}`,
+        () => `${formatLayoutLabel(this.#layouts.value(next))} is decided: ${formatSince(this.#layouts.value(next))}`,
       );
   }
 
@@ -78,7 +78,7 @@ export class SinceSpace implements StateSpace {
         this.#nodes.map((id, i): [NodeId, Epoch] => [id, (reportedMask & (1 << i)) === 0 ? 0 : (own[i] as number) + 1]),
       );
       for (const change of this.#listChanges()) {
-        const next = wishOf({ nodes: this.#nodes }, current, change, seen);
+        const next = planScopeLayout({ nodes: this.#nodes }, current, change, seen);
         if (next !== null) found.add(this.#layouts.id(this.#applySinceVariant(current, next, seen)));
       }
     }
@@ -87,7 +87,7 @@ export class SinceSpace implements StateSpace {
     return next;
   }
 
-  #listChanges(): readonly Wish[] {
+  #listChanges(): readonly LayoutChange[] {
     return ['end', 'abort', ...this.#nodes.map((_, join) => ({ join })), ...this.#nodes.map((_, leave) => ({ leave }))];
   }
 
@@ -100,7 +100,7 @@ export class SinceSpace implements StateSpace {
       case 'stable':
         return sinceFromStable(current, next, seen);
       case 'ignored':
-        return { ...next, arcs: next.arcs.map((range) => ({ ...range, since: new Map<NodeId, Epoch>() })) };
+        return { ...next, ranges: next.ranges.map((range) => ({ ...range, since: new Map<NodeId, Epoch>() })) };
     }
   }
 
@@ -123,14 +123,14 @@ export class SinceSpace implements StateSpace {
       const layouts = ids.map((id) => this.#layouts.value(id));
       const self = must(this.#nodes[node], 'a node');
       const [current, next] = [must(layouts[0], 'a layout'), must(layouts.at(-1), 'a layout')];
-      const { discards } = adoption(current, next, self);
-      for (const position of new Set(layouts.flatMap(({ arcs: ranges }) => ranges.map((range) => range.end)))) {
+      const { discards } = planAdoption(current, next, self);
+      for (const position of new Set(layouts.flatMap(({ ranges }) => ranges.map((range) => range.end)))) {
         if (!isReplica(next, position, self)) continue;
         const wasAway = layouts.some((layout) => !isReplica(layout, position, self));
-        const isDiscarded = discards.some((range) => isInArc(position, range.from, range.to));
+        const isDiscarded = discards.some((range) => isInTokenRange(position, range.from, range.to));
         if (wasAway !== isDiscarded) {
           return (
-            `${this.#formatNode(node)} adopts ${layoutLabel(next)} from epoch ${current.epoch} and ` +
+            `${this.#formatNode(node)} adopts ${formatLayoutLabel(next)} from epoch ${current.epoch} and ` +
             `${isDiscarded ? 'discards valid data' : 'keeps stale data'} at ${position}`
           );
         }
@@ -159,11 +159,11 @@ function pack({ chain, own }: SinceState): string {
 }
 
 function isReplica(layout: Layout, position: Position, self: NodeId): boolean {
-  return replicaSets(layout, position).all.includes(self);
+  return findReplicaSets(layout, position).all.includes(self);
 }
 
 function formatSince(layout: Layout): string {
-  return layout.arcs
+  return layout.ranges
     .map(
       (range) =>
         `(${range.end}: ${[...range.since].map(([id, epoch]) => `${id.charAt(0).toUpperCase()}${epoch}`).join(' ')})`,
@@ -174,30 +174,30 @@ function formatSince(layout: Layout): string {
 /** Injected bug: counts `since` from the stable epoch instead of the transitional one. */
 function sinceFromStable(current: Layout, next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
   const isMove = next.phase === 'moving';
-  const ends = [...new Set([...current.arcs, ...next.arcs].map((range) => range.end))].sort((a, b) => a - b);
-  const ranges = ends.map((end): LayoutArc => {
-    const before = replicaSets(current, end);
-    const after = replicaSets(next, end);
+  const ends = [...new Set([...current.ranges, ...next.ranges].map((range) => range.end))].sort((a, b) => a - b);
+  const ranges = ends.map((end): LayoutRange => {
+    const before = findReplicaSets(current, end);
+    const after = findReplicaSets(next, end);
     const since = new Map<NodeId, Epoch>();
     for (const nodeId of isMove ? before.old : after.old) {
       const first = before.old.includes(nodeId)
-        ? (current.arcs.find((range) => range.end === before.end)?.since.get(nodeId) ?? 0)
+        ? (current.ranges.find((range) => range.end === before.end)?.since.get(nodeId) ?? 0)
         : next.epoch;
       if (first > (seen.get(nodeId) ?? 0)) since.set(nodeId, first);
     }
     return { end, old: after.old, new: after.new, since };
   });
-  return { ...next, arcs: ranges };
+  return { ...next, ranges };
 }
 
 /** Injected bug: uses one `since` for all replicas of a token range. */
 function sincePerRange(next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
-  const ranges = next.arcs.map((range): LayoutArc => {
+  const ranges = next.ranges.map((range): LayoutRange => {
     const members = [...new Set([...range.old, ...range.new])];
     const least = Math.min(...members.map((nodeId) => range.since.get(nodeId) ?? 0));
     const since = new Map<NodeId, Epoch>();
     for (const nodeId of members) if (least > (seen.get(nodeId) ?? 0)) since.set(nodeId, least);
     return { ...range, since };
   });
-  return { ...next, arcs: ranges };
+  return { ...next, ranges };
 }

@@ -6,7 +6,7 @@ export function symmetries(scope: RegisterScope): readonly (readonly number[])[]
   const role = (replica: number): string => {
     const id = replicaId(replica);
     const sets = scope.layouts.map((layout) => `${String(layout.old.includes(id))} ${String(layout.new.includes(id))}`);
-    return `${sets.join(',')} ${String(scope.leftovers.includes(id))}`;
+    return `${sets.join(',')} ${String(scope.staleNodes.includes(id))}`;
   };
   const indexes = Array.from({ length: scope.replicas }, (_, i) => i);
   return permutations(indexes).filter((to) =>

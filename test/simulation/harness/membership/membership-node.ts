@@ -20,8 +20,8 @@ export interface MembershipDisk {
   boot: number;
   layout: Layout | null;
   slot: LayoutSlot;
-  caught: ReadonlySet<Position>;
-  promisedFounder: NodeId | null;
+  caughtUpRanges: ReadonlySet<Position>;
+  promisedBootstrapNode: NodeId | null;
 }
 
 export type WriteEffect = Extract<
@@ -47,7 +47,7 @@ export class MembershipNode {
   disk: MembershipDisk;
   machine: Membership | null = null;
   /** Incremented on each crash, so that events for an earlier process are dropped. */
-  life = 0;
+  generation = 0;
   writes: WriteEffect[] = [];
   writeDoneAtMs = 0;
   outcome: MembershipOutcome = { joined: false, joinFailure: null, left: false, recovery: null };
@@ -74,12 +74,12 @@ export class MembershipNode {
   start(now: MonotonicMs): void {
     this.disk.boot += 1;
     this.outcome = { joined: false, joinFailure: null, left: false, recovery: null };
-    const { nodeId, boot, layout, slot, caught, promisedFounder } = this.disk;
+    const { nodeId, boot, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
     this.machine = new Membership(
       {
         random: this.#random.fork(`boot-${this.#wipes}-${boot}`),
         now,
-        durable: { layout, slot, caught, promisedFounder },
+        durable: { layout, slot, caughtUp: caughtUpRanges, promisedBootstrapNode },
       },
       {
         self: { nodeId, name: this.name, advertise: this.name },
@@ -87,7 +87,7 @@ export class MembershipNode {
         zone: '',
         weight: 1,
         ring: this.#ring,
-        asksToFound: this.#needsBootstrapPermission,
+        needsBootstrapAuthorization: this.#needsBootstrapPermission,
         times: this.#times,
         rules: ALL_RULES,
       },
@@ -96,7 +96,7 @@ export class MembershipNode {
 
   crash(): void {
     this.machine = null;
-    this.life += 1;
+    this.generation += 1;
     const kept = this.#random.below(this.writes.length + 1);
     for (const write of this.writes.slice(0, kept)) this.apply(write);
     this.writes = [];
@@ -114,13 +114,13 @@ export class MembershipNode {
       case 'adopt':
         disk.layout = write.layout;
         disk.slot = EMPTY_SLOT;
-        disk.caught = new Set();
+        disk.caughtUpRanges = new Set();
         return;
       case 'save-slot':
         disk.slot = write.slot;
         return;
       case 'save-bootstrap-node':
-        disk.promisedFounder = write.founder;
+        disk.promisedBootstrapNode = write.bootstrapNode;
         return;
       case 'abandon':
         disk.layout = null;
@@ -131,6 +131,6 @@ export class MembershipNode {
 
   #newDisk(): MembershipDisk {
     const nodeId = this.#random.fork(`disk-${this.#wipes}`).hex(16) as NodeId;
-    return { nodeId, boot: 0, layout: null, slot: EMPTY_SLOT, caught: new Set(), promisedFounder: null };
+    return { nodeId, boot: 0, layout: null, slot: EMPTY_SLOT, caughtUpRanges: new Set(), promisedBootstrapNode: null };
   }
 }

@@ -15,8 +15,8 @@ import type { MembershipEffect } from '../../../../src/cluster/membership/member
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import type { PeerReply } from '../../../../src/rpc/protocol/message.ts';
-import { isMovingArc, memberById } from '../../../../src/cluster/ring/placement.ts';
-import { pointers } from '../../../../src/cluster/ring/pointers.ts';
+import { isMovingRange, findMember } from '../../../../src/cluster/ring/placement.ts';
+import { computePointers } from '../../../../src/cluster/ring/pointers.ts';
 import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 import { EventQueue } from '../event-queue.ts';
 import { SimRandom, between, chance } from '../sim-random.ts';
@@ -48,7 +48,7 @@ export class MembershipRing {
   readonly nodes = new Map<string, MembershipNode>();
   readonly faults: RingFaults = { lossRate: 0, duplicateRate: 0, slowRate: 0 };
   /** Blocked directions, `from>to`. */
-  readonly cuts = new Set<string>();
+  readonly blockedLinks = new Set<string>();
   readonly random: SimRandom;
   readonly #options: MembershipRingOptions;
   readonly #queue = new EventQueue();
@@ -59,7 +59,7 @@ export class MembershipRing {
   #nowMs = 0;
   messages = 0;
   /** The first node to claim the external cluster record. */
-  recordedFounder: NodeId | null = null;
+  recordedBootstrapNode: NodeId | null = null;
 
   constructor(seed: number, options: MembershipRingOptions) {
     this.random = new SimRandom(`membership/${seed}`);
@@ -92,11 +92,11 @@ export class MembershipRing {
     if (node.machine !== null) return;
     node.start(this.#now());
     if (node.disk.layout !== null) this.#catchUp(node, node.disk.layout);
-    this.#tick(node, node.life);
-    if (command !== null) this.give(name, command);
+    this.#tick(node, node.generation);
+    if (command !== null) this.dispatch(name, command);
   }
 
-  give(name: string, event: MembershipEvent): void {
+  dispatch(name: string, event: MembershipEvent): void {
     this.#step(this.node(name), event);
   }
 
@@ -112,8 +112,8 @@ export class MembershipRing {
     this.node(name).wipe();
   }
 
-  cut(a: string, b: string): void {
-    this.cuts.add(`${a}>${b}`).add(`${b}>${a}`);
+  disconnect(a: string, b: string): void {
+    this.blockedLinks.add(`${a}>${b}`).add(`${b}>${a}`);
   }
 
   /** Runs until the deadline or until the condition holds. Returns whether it holds. */
@@ -143,7 +143,7 @@ export class MembershipRing {
   }
 
   /** Compares each named member's view with a ring of exactly those members, and returns the differences. */
-  wrongPointers(names: readonly string[]): readonly string[] {
+  checkPointers(names: readonly string[]): readonly string[] {
     const violations: string[] = [];
     const epochs = new Set<number>();
     const findDeadMembers = (layout: Layout): ReadonlySet<string> =>
@@ -162,14 +162,14 @@ export class MembershipRing {
           ),
       );
       if (missing.length > 0) violations.push(`${name} is missing members ${missing.join()}`);
-      const actual = JSON.stringify(pointers(view.layout, view.self, view.unreachable));
+      const actual = JSON.stringify(computePointers(view.layout, view.self, view.unreachable));
       const expected = JSON.stringify(
-        pointers(view.layout, view.self, findDeadMembers(view.layout) as ReadonlySet<never>),
+        computePointers(view.layout, view.self, findDeadMembers(view.layout) as ReadonlySet<never>),
       );
       if (actual !== expected)
         violations.push(
           `${name} has incorrect pointers, unreachable: ` +
-            `${[...view.unreachable].map((id) => memberById(view.layout, id)?.name).join()}`,
+            `${[...view.unreachable].map((id) => findMember(view.layout, id)?.name).join()}`,
         );
     }
     if (epochs.size > 1) violations.push(`epochs differ: ${[...epochs].join()}`);
@@ -192,7 +192,7 @@ export class MembershipRing {
   }
 
   #tick(node: MembershipNode, generation: number): void {
-    if (node.life !== generation || node.machine === null) return;
+    if (node.generation !== generation || node.machine === null) return;
     this.#step(node, { kind: 'tick', position: 0, lateMs: 0 });
     this.at(MEMBERSHIP_TIMES.tickMs, () => {
       this.#tick(node, generation);
@@ -236,12 +236,12 @@ export class MembershipRing {
         node.outcome.recovery = effect.detail;
         return;
       case 'authorize-bootstrap':
-        this.recordedFounder ??= node.disk.nodeId;
+        this.recordedBootstrapNode ??= node.disk.nodeId;
         return this.#deliverLater(
           node,
-          this.recordedFounder === node.disk.nodeId
+          this.recordedBootstrapNode === node.disk.nodeId
             ? { kind: 'bootstrap-authorized' }
-            : { kind: 'bootstrap-denied', detail: `cluster ${this.recordedFounder} is already recorded` },
+            : { kind: 'bootstrap-denied', detail: `cluster ${this.recordedBootstrapNode} is already recorded` },
         );
       case 'record-peer-position':
       case 'log':
@@ -252,18 +252,18 @@ export class MembershipRing {
   }
 
   #deliverLater(node: MembershipNode, event: MembershipEvent): void {
-    const { life: generation } = node;
+    const { generation } = node;
     this.at(between(this.random, ...this.#options.latencyMs), () => {
-      if (node.life === generation) this.#step(node, event);
+      if (node.generation === generation) this.#step(node, event);
     });
   }
 
   #write(node: MembershipNode, write: WriteEffect): void {
-    const { life: generation } = node;
+    const { generation } = node;
     node.writes.push(write);
     node.writeDoneAtMs = Math.max(node.writeDoneAtMs, this.#nowMs + between(this.random, ...this.#options.writeMs));
     this.#queue.push(node.writeDoneAtMs, () => {
-      if (node.life !== generation) return;
+      if (node.generation !== generation) return;
       node.writes.shift();
       if (write.kind === 'adopt') {
         assert(write.layout.epoch > (node.disk.layout?.epoch ?? 0), 'I1: the epoch on a disk never regresses');
@@ -277,25 +277,25 @@ export class MembershipRing {
 
   /** Oracle that completes the node's catch-up after a random delay. */
   #catchUp(node: MembershipNode, layout: Layout): void {
-    const { life: generation } = node;
-    const ends = layout.arcs
-      .filter((range) => isMovingArc(range) && range.new.includes(node.disk.nodeId))
+    const { generation } = node;
+    const ends = layout.ranges
+      .filter((range) => isMovingRange(range) && range.new.includes(node.disk.nodeId))
       .map((range) => range.end);
     if (ends.length === 0) return;
     this.at(between(this.random, ...this.#options.catchUpMs), () => {
-      if (node.life !== generation || node.disk.layout !== layout) return;
-      node.disk.caught = new Set(ends);
-      this.#step(node, { kind: 'caught', epoch: layout.epoch, arcEnds: ends });
+      if (node.generation !== generation || node.disk.layout !== layout) return;
+      node.disk.caughtUpRanges = new Set(ends);
+      this.#step(node, { kind: 'caught', epoch: layout.epoch, rangeEnds: ends });
     });
   }
 
   // ------------------------------------------------------------------------------------------------------ messages
 
   #send(sender: MembershipNode, { tag, target, request, timeoutMs }: SendEffect): void {
-    const { life: generation } = sender;
+    const { generation } = sender;
     let isSettled = false;
     const settle = (event: MembershipEvent): void => {
-      if (isSettled || sender.life !== generation) return;
+      if (isSettled || sender.generation !== generation) return;
       isSettled = true;
       this.#step(sender, event);
     };
@@ -335,7 +335,7 @@ export class MembershipRing {
             epoch: receiver.disk.layout?.epoch ?? 0,
           };
           this.#transmit(receiver.name, sender.name, () => {
-            if (sender.life === generation) this.#step(sender, peerSeenEvent);
+            if (sender.generation === generation) this.#step(sender, peerSeenEvent);
             settle({ kind: 'reply', tag, from: peerSeenEvent.peer.nodeId, reply });
           });
         });
@@ -346,7 +346,7 @@ export class MembershipRing {
 
   #transmit(from: string, to: string, arrive: () => void): void {
     this.messages += 1;
-    if (from !== to && (this.cuts.has(`${from}>${to}`) || chance(this.random, this.faults.lossRate))) return;
+    if (from !== to && (this.blockedLinks.has(`${from}>${to}`) || chance(this.random, this.faults.lossRate))) return;
     const delayMs = chance(this.random, this.faults.slowRate)
       ? between(this.random, 0, 1000)
       : between(this.random, ...this.#options.latencyMs);

@@ -3,12 +3,12 @@
  * sets are random; catch-up and `since` use production code. Layout consensus is simulated separately.
  */
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutArc } from '../../../../src/common/domain/layout.ts';
+import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
-import { arcsBetween } from '../../../../src/cluster/layout/layout-arcs.ts';
-import { moveProgress } from '../../../../src/cluster/layout/next-layout.ts';
+import { buildRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
+import { getRebalanceProgress } from '../../../../src/cluster/layout/next-layout.ts';
 import { hasher } from '../../../../src/common/domain/hasher.ts';
-import { allReplicaSets, replicaSets, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import type { MemoryNode } from './memory-node.ts';
 
@@ -32,7 +32,7 @@ export class LayoutOracle {
     this.#random = random;
     this.#nodes = nodes;
     this.#rangeEnds = names.map((name) => hasher(name, KEY_BITS)).sort((a, b) => a - b);
-    const ranges = this.#rangeEnds.map((end): LayoutArc => {
+    const ranges = this.#rangeEnds.map((end): LayoutRange => {
       const replicas = this.#fillReplicas([]);
       return { end, old: replicas, new: replicas, since: new Map() };
     });
@@ -46,18 +46,18 @@ export class LayoutOracle {
       members: this.#members(),
       voters: [],
       phase: 'stable',
-      arcs: ranges,
+      ranges,
       recoveries: [],
     };
   }
 
-  adopted(nodeId: NodeId, { epoch }: Layout): void {
+  onAdopted(nodeId: NodeId, { epoch }: Layout): void {
     this.#durableEpochs.set(nodeId, epoch);
   }
 
   /** Whether no active replica set contains a wiped node. Only then may another disk be lost. */
   get isIntact(): boolean {
-    return allReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#exists(nodeId)));
+    return getAllReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#exists(nodeId)));
   }
 
   /** Returns true if a new layout was decided. */
@@ -68,7 +68,10 @@ export class LayoutOracle {
       this.moves++;
       this.#decide(nowMs, 'moving', (sets) => ({ old: sets.old, new: this.#drawNextReplicas(sets.old) }));
     } else if (this.#isCaughtUp()) this.#decide(nowMs, 'stable', (sets) => ({ old: sets.new, new: sets.new }));
-    else if (nowMs - this.#decidedAtMs > ABORT_MS && allReplicaSets(newest).every(({ old }) => old.every(this.#exists)))
+    else if (
+      nowMs - this.#decidedAtMs > ABORT_MS &&
+      getAllReplicaSets(newest).every(({ old }) => old.every(this.#exists))
+    )
       this.#decide(nowMs, 'stable', (sets) => ({ old: sets.old, new: sets.old }));
     else return false;
     return true;
@@ -105,25 +108,29 @@ export class LayoutOracle {
   }
 
   #isCaughtUp(): boolean {
-    const caught = new Map(
-      this.#nodes.flatMap(({ log, life: process }) =>
+    const caughtUp = new Map(
+      this.#nodes.flatMap(({ log, process }) =>
         process !== null && !process.store.isSyncing && process.store.layout()?.epoch === this.newest.epoch
-          ? [[log.nodeId, process.store.caught()]]
+          ? [[log.nodeId, process.store.caughtUpRanges()]]
           : [],
       ),
     );
-    return moveProgress(this.newest, { live: new Set(), caught }) !== 'waiting';
+    return getRebalanceProgress(this.newest, { live: new Set(), caughtUp }) !== 'waiting';
   }
 
-  #decide(nowMs: number, phase: Layout['phase'], getSets: (sets: ReplicaSets) => Pick<LayoutArc, 'old' | 'new'>): void {
+  #decide(
+    nowMs: number,
+    phase: Layout['phase'],
+    getSets: (sets: ReplicaSets) => Pick<LayoutRange, 'old' | 'new'>,
+  ): void {
     const { newest } = this;
-    const ranges = arcsBetween(
+    const ranges = buildRanges(
       newest,
       this.#rangeEnds,
-      (end) => getSets(replicaSets(newest, end)),
+      (end) => getSets(findReplicaSets(newest, end)),
       this.#durableEpochs,
     );
-    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#members(), arcs: ranges };
+    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#members(), ranges };
     this.#decidedAtMs = nowMs;
   }
 }

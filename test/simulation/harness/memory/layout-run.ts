@@ -11,10 +11,10 @@
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
-import { foundingLayout } from '../../../../src/cluster/layout/founding-layout.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
-import { memberById } from '../../../../src/cluster/ring/placement.ts';
+import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { between, chance, pick, shuffled, type SimRandom } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
 import { KEY_BITS, REPLICAS } from './layout-oracle.ts';
@@ -22,7 +22,7 @@ import { MemoryClients } from './memory-clients.ts';
 import { MemoryNetwork } from './memory-network.ts';
 import { MemoryNode, type MemoryNodeOptions } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
-import { tuningOf, type SeedReport } from './register-run.ts';
+import { drawTuning, type SeedReport } from './register-run.ts';
 
 const ADDRESSES: readonly string[] = Array.from({ length: 6 }, (_, i) => `node:${i + 1}`);
 const NAMES = ['k0', 'k1', 'k2', 'k3'];
@@ -41,18 +41,18 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
   gossipIntervalMs: 20,
   suspicionBaseMs: 400,
   restartGraceMs: 6_000,
-  outWatchMs: 1_000,
-  recoverAskMs: 400,
+  minObservedDownMs: 1_000,
+  recoveryTimeoutMs: 400,
   recoverFenceMs: 1_000,
-  forkLookMs: 1_000,
+  forkPollMs: 1_000,
   retryMs: 50,
-  askTimeoutMs: 100,
-  wishSilentMs: 300,
+  requestTimeoutMs: 100,
+  pendingChangeTtlMs: 300,
   contactMs: 500,
   reportMs: 100,
-  stepInMs: 200,
-  proposalRestMs: 10,
-  proposalRestMaxMs: 200,
+  takeoverDelayMs: 200,
+  proposalBackoffMs: 10,
+  proposalBackoffMaxMs: 200,
   abortAfterMs: 1_000,
   settleMs: 300,
 };
@@ -100,10 +100,10 @@ class LayoutRun {
       outAfterMs: 1_000,
       metricsPerPeer: false,
       tuning: {
-        ...tuningOf(random),
+        ...drawTuning(random),
         tickMs: 20,
         // With 0, all voters propose at once and conflict.
-        membership: { ...TIMES, stepInMs: pick(random, [0, TIMES.stepInMs]) },
+        membership: { ...TIMES, takeoverDelayMs: pick(random, [0, TIMES.takeoverDelayMs]) },
         antiEntropy: { intervalMs: 3_000, retryMs: 50, retryMaxMs: 500 },
         confirmRetryMs: 50,
         rememberIntervalMs: 100,
@@ -158,7 +158,7 @@ class LayoutRun {
 
   #bootstrap(count: number): void {
     const initialHosts = this.#hosts.slice(0, count);
-    const layout = foundingLayout({
+    const layout = createInitialLayout({
       clusterId: this.#random.hex(16) as ClusterId,
       keyBits: KEY_BITS,
       replicas: REPLICAS,
@@ -223,7 +223,7 @@ class LayoutRun {
   }
 
   #crash(): void {
-    const running = this.#hosts.filter(({ node }) => node.life !== null);
+    const running = this.#hosts.filter(({ node }) => node.process !== null);
     if (running.length === 0) return;
     const host = pick(this.#random, running);
     host.node.crash();
@@ -268,7 +268,7 @@ class LayoutRun {
     const victim = this.#findHost(pick(this.#random, members).nodeId);
     const isUpToDate = (nodeId: NodeId): boolean => {
       const host = this.#findHost(nodeId);
-      return host !== victim && host?.node.life?.store.layout()?.epoch === epoch;
+      return host !== victim && host?.node.process?.store.layout()?.epoch === epoch;
     };
     return isMajority(voters, isUpToDate) ? victim : null;
   }
@@ -297,7 +297,7 @@ class LayoutRun {
     if (staying.length < 2 || (staying.length <= 3 && !areAllPresent)) return;
     const host = pick(this.#random, staying);
     host.isLeaving = true;
-    host.node.life?.core.member.driver.dispatch({ kind: 'leave' });
+    host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
     this.#counts.leaves++;
     // A node wiped now is still considered live when the range movement starts.
     if (chance(this.#random, 0.3))
@@ -310,7 +310,7 @@ class LayoutRun {
   #stopLeftNodes(): void {
     this.#sim.clock.after(25, () => {
       for (const host of this.#hosts) {
-        const core = host.node.life?.core;
+        const core = host.node.process?.core;
         if (host.isLeaving && core?.member.membership.hasLeft === true && core.repair.release.isDone)
           this.#clearHost(host);
       }
@@ -319,7 +319,7 @@ class LayoutRun {
   }
 
   #partition(): void {
-    const { cuts: blockedLinks } = this.#network;
+    const { blockedLinks } = this.#network;
     const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.below(3));
     const isOneWay = chance(this.#random, 0.3);
     const links = ADDRESSES.filter((name) => !side.includes(name)).flatMap((name) =>
@@ -352,7 +352,7 @@ class LayoutRun {
     this.#isFaultPhase = false;
     this.#clients.stop();
     Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0, slowRate: 0 });
-    this.#network.cuts.clear();
+    this.#network.blockedLinks.clear();
     for (const { isTaken, node } of this.#hosts) if (isTaken) node.start();
   }
 
@@ -373,8 +373,8 @@ class LayoutRun {
       const node = this.#hosts.find((host) => host.isTaken && !host.isLeaving && !this.#isOrphaned(host))?.node;
       if (
         node !== undefined &&
-        node.life !== null &&
-        (await this.#clients.read(name, node.life.core.replication.coordinator))
+        node.process !== null &&
+        (await this.#clients.read(name, node.process.core.replication.coordinator))
       )
         return true;
     }
@@ -394,8 +394,8 @@ class LayoutRun {
       activeHosts.every(
         ({ isLeaving, node }) =>
           !isLeaving &&
-          node.life?.store.layout()?.epoch === newest.epoch &&
-          memberById(newest, node.log.nodeId) !== undefined,
+          node.process?.store.layout()?.epoch === newest.epoch &&
+          findMember(newest, node.log.nodeId) !== undefined,
       )
     );
   }
@@ -403,8 +403,8 @@ class LayoutRun {
   /** Whether the node was removed but cannot discover it, because every peer in its layout is gone. */
   #isOrphaned({ isLeaving, node }: Host): boolean {
     const { nodeId: ownId } = node.log;
-    const others = node.life?.store.layout()?.members.filter(({ nodeId }) => nodeId !== ownId) ?? [];
-    const isRemoved = isLeaving || (others.length > 0 && memberById(this.#newest(), ownId) === undefined);
+    const others = node.process?.store.layout()?.members.filter(({ nodeId }) => nodeId !== ownId) ?? [];
+    const isRemoved = isLeaving || (others.length > 0 && findMember(this.#newest(), ownId) === undefined);
     return isRemoved && others.every(({ nodeId }) => this.#findHost(nodeId) === null);
   }
 
@@ -412,7 +412,7 @@ class LayoutRun {
     const { phase, epoch, members } = this.#newest();
     const hosts = this.#hosts
       .filter(({ isTaken }) => isTaken)
-      .map(({ node: { name, life: process }, isLeaving }) => {
+      .map(({ node: { name, process }, isLeaving }) => {
         const { kind, detail } = process?.core.member.membership.state ?? { kind: 'down', detail: '' };
         return `${name}${isLeaving ? ' leaving' : ''} at ${process?.store.layout()?.epoch ?? 0}: ${kind} ${detail}`;
       });

@@ -53,7 +53,7 @@ export class MemoryClients {
     for (;;) {
       await clock.sleep(1 + this.#random.below(thinkMsMax));
       if (!this.#isRunning) return;
-      const coordinator = pick(this.#random, this.#nodes).life?.core.replication.coordinator;
+      const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
       const name = pick(this.#random, this.#names);
       if (coordinator === undefined) continue;
       this.counts.operations++;
@@ -89,7 +89,7 @@ export class MemoryClients {
     if (outcome.kind === 'unavailable') this.#history.drop(entryId);
     else {
       const tag = outcome.kind === 'found' ? String(outcome.body) : null;
-      this.#history.returned(entryId, { kind: 'value', tag });
+      this.#history.recordResult(entryId, { kind: 'value', tag });
       if (outcome.kind === 'found' && tag !== null) this.#lastRead.set(name, { tag, version: outcome.record.version });
     }
     return outcome;
@@ -130,10 +130,10 @@ export class MemoryClients {
     const outcome = await run();
     switch (outcome.kind) {
       case 'done':
-        this.#history.returned(entryId, outcome.result);
+        this.#history.recordResult(entryId, outcome.result);
         return;
       case 'precondition-failed':
-        this.#history.returned(entryId, { kind: 'precondition-failed' });
+        this.#history.recordResult(entryId, { kind: 'precondition-failed' });
         return;
       case 'not-applied':
         this.#history.drop(entryId);

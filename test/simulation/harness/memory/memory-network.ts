@@ -6,19 +6,19 @@ import type { ClusterId, Epoch } from '../../../../src/common/domain/ids.ts';
 import type { PeerIdentity, PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
 import type { CallOutcome, PeerCaller, RequestHandler } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { RequestKind, RequestOf } from '../../../../src/rpc/protocol/message.ts';
-import type { Lifeline } from '../lifeline.ts';
+import type { ProcessGate } from '../process-gate.ts';
 import { chance, type SimRandom } from '../sim-random.ts';
 import type { SimClock } from '../sim-clock.ts';
 
 /** A process that sends and receives RPCs. */
 export interface Peer {
   readonly identity: PeerIdentity;
-  readonly lifeline: Lifeline;
+  readonly gate: ProcessGate;
   readonly handler: RequestHandler;
   clusterId(): ClusterId | null;
   epoch(): Epoch;
   /** Reports that a peer is alive in this epoch. */
-  saw(peer: PeerIdentity, epoch: Epoch): void;
+  onPeerSeen(peer: PeerIdentity, epoch: Epoch): void;
 }
 
 export interface MessageFaults {
@@ -39,7 +39,7 @@ export class MemoryNetwork {
   /** Running peers by address. */
   readonly peers = new Map<string, Peer>();
   /** Blocked directions, as `from>to`. */
-  readonly cuts = new Set<string>();
+  readonly blockedLinks = new Set<string>();
   /** Number of requests by kind. */
   readonly requests = new Map<RequestKind, number>();
 
@@ -49,15 +49,16 @@ export class MemoryNetwork {
     this.faults = faults;
   }
 
-  callerOf(self: () => Peer): PeerCaller {
+  createCaller(self: () => Peer): PeerCaller {
     return { call: (target, request, timeoutMs) => this.#call(self(), target, request, timeoutMs) };
   }
 
   /** Calls `arrive` for each delivery of one message: zero, one or two times. */
-  carry(from: string, to: string, arrive: () => void): void {
+  transmit(from: string, to: string, arrive: () => void): void {
     const { lossRate, duplicateRate, slowRate } = this.faults;
     const delayMsMax = slowRate > 0 && chance(this.#random, slowRate) ? 1_000 : this.faults.delayMsMax;
-    if ((this.cuts.size > 0 && this.cuts.has(`${from}>${to}`)) || chance(this.#random, lossRate)) return;
+    if ((this.blockedLinks.size > 0 && this.blockedLinks.has(`${from}>${to}`)) || chance(this.#random, lossRate))
+      return;
     this.#clock.after(1 + this.#random.below(delayMsMax), arrive);
     if (chance(this.#random, duplicateRate)) this.#clock.after(1 + this.#random.below(3 * delayMsMax), arrive);
   }
@@ -80,21 +81,21 @@ export class MemoryNetwork {
     const clusterId = caller.clusterId();
     return new Promise((resolve) => {
       const timer = this.#clock.after(timeoutMs, () => {
-        caller.lifeline.deliver(() => {
+        caller.gate.deliver(() => {
           resolve({ kind: 'no-answer', detail: 'timed out' });
         });
       });
       const sendReply = (outcome: CallOutcome<K>, responder: Peer | null): void => {
         const current = responder?.epoch() ?? 0;
-        this.carry(advertise, from.advertise, () => {
-          caller.lifeline.deliver(() => {
+        this.transmit(advertise, from.advertise, () => {
+          caller.gate.deliver(() => {
             timer.cancel();
-            if (responder !== null) caller.saw(responder.identity, current);
+            if (responder !== null) caller.onPeerSeen(responder.identity, current);
             resolve(outcome);
           });
         });
       };
-      this.carry(from.advertise, advertise, () => {
+      this.transmit(from.advertise, advertise, () => {
         const peer = this.peers.get(advertise);
         if (peer === undefined) {
           sendReply({ kind: 'not-sent', detail: 'connection refused' }, null);
@@ -106,9 +107,9 @@ export class MemoryNetwork {
           sendReply({ kind: 'wrong-node', detail: 'a different node is at this address' }, null);
           return;
         }
-        peer.saw(from, epoch);
+        peer.onPeerSeen(from, epoch);
         void peer.handler.handle(from, request, timeoutMs, epoch).then((reply) => {
-          if (!peer.lifeline.isDead()) sendReply({ kind: 'reply', from: peer.identity.nodeId, reply }, peer);
+          if (!peer.gate.isDead()) sendReply({ kind: 'reply', from: peer.identity.nodeId, reply }, peer);
         });
       });
     });

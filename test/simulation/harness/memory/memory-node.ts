@@ -7,7 +7,7 @@ import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { buildCore, type NodeCore, type NodeCoreOptions } from '../../../../src/node/lifecycle/node-core.ts';
 import { StoreOperations } from '../../../../src/storage/store-operations.ts';
-import { Lifeline } from '../lifeline.ts';
+import { ProcessGate } from '../process-gate.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
@@ -31,7 +31,7 @@ export interface MemoryNodeOptions extends NodeCoreOptions {
 }
 
 interface NodeProcess {
-  readonly lifeline: Lifeline;
+  readonly gate: ProcessGate;
   readonly store: MemoryStore;
   readonly core: NodeCore;
 }
@@ -43,7 +43,7 @@ export class MemoryNode {
   readonly skew = { skewMs: 0 };
   log: MemoryLog;
   /** Null while the node is down. */
-  life: NodeProcess | null = null;
+  process: NodeProcess | null = null;
   #startCount = 0;
 
   constructor(deps: MemoryNodeDeps, options: MemoryNodeOptions, name: string) {
@@ -54,10 +54,10 @@ export class MemoryNode {
   }
 
   start(): void {
-    if (this.life !== null) return;
+    if (this.process !== null) return;
     const { sim, network, rules, onLayout, onStart } = this.#deps;
     const { ring, tuning, syncMsMax } = this.#options;
-    const gate = new Lifeline(sim.clock);
+    const gate = new ProcessGate(sim.clock);
     const clock = new ProcessClock(sim.clock, gate, this.skew);
     const random = sim.random.fork(`${this.name}, life ${this.#startCount++}`);
     const syncs = random.fork('syncs');
@@ -76,11 +76,11 @@ export class MemoryNode {
         random,
         rules,
         store,
-        mayFound: null,
+        authorizeBootstrap: null,
         log: new SimLog(ignore, {}),
         meter: SIM_METER,
         operations: new StoreOperations(SIM_METER, clock),
-        caller: network.callerOf(() => peer),
+        caller: network.createCaller(() => peer),
         events: {
           onLayout: (layout) => {
             core.repair.onLayout(layout);
@@ -98,9 +98,9 @@ export class MemoryNode {
           onJoinFailed: ignore,
           onLeft: ignore,
           onRecovered: ignore,
-          onRecoverRefused: ignore,
+          onRecoveryRejected: ignore,
         },
-        onReleased: ignore,
+        onCleanupDone: ignore,
         capacity: () => {
           throw new Error('the simulated store does not report capacity');
         },
@@ -110,18 +110,18 @@ export class MemoryNode {
     );
     const peer: Peer = {
       identity: { ...names, nodeId, incarnation: store.incarnation },
-      lifeline: gate,
+      gate,
       handler: core.router,
       clusterId: () => store.layout()?.clusterId ?? null,
       epoch: () => core.member.driver.current()?.layout.epoch ?? 0,
-      saw: (other, epoch) => {
+      onPeerSeen: (other, epoch) => {
         if (epochs.get(other.nodeId) === epoch) return;
         epochs.set(other.nodeId, epoch);
-        core.member.driver.peerSeen(other, epoch);
+        core.member.driver.onPeerSeen(other, epoch);
       },
     };
     network.peers.set(this.name, peer);
-    this.life = { lifeline: gate, store, core };
+    this.process = { gate, store, core };
     onStart(core);
     core.repair.start();
     const layout = store.layout();
@@ -129,9 +129,9 @@ export class MemoryNode {
   }
 
   crash(): void {
-    if (this.life === null) return;
-    this.life.lifeline.cut();
-    this.life = null;
+    if (this.process === null) return;
+    this.process.gate.kill();
+    this.process = null;
     this.#deps.network.peers.delete(this.name);
     const random = this.#deps.sim.random.fork(`${this.name}, crash ${this.#startCount}`);
     this.log.crash((unsynced) => random.below(unsynced + 1));

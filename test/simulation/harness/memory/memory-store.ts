@@ -6,10 +6,10 @@ import { hash } from 'node:crypto';
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
-import type { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
+import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import type { ObjectKey, Position, RingArc } from '../../../../src/common/domain/ring-position.ts';
+import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
 import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
 import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
@@ -23,7 +23,7 @@ import type {
   RegisterStore,
   StoreTotals,
 } from '../../../../src/storage/register-store.ts';
-import type { Verified } from '../../../../src/storage/scrub.ts';
+import type { VerifyResult } from '../../../../src/storage/scrub.ts';
 import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
 import { StoreState, type RecordLocation } from '../../../../src/storage/store-state.ts';
 
@@ -128,7 +128,7 @@ export class MemoryStore implements RepairStore {
     this.#isSyncing = true;
     this.#clock.after(this.#options.syncMs(), () => {
       this.#log.durable = end;
-      this.#ceiling.synced();
+      this.#ceiling.onDurable();
       const waiters = this.#waiters;
       this.#waiters = waiters.filter((waiter) => waiter.end > end);
       if (this.#waiters.length > 0) this.#sync();
@@ -160,8 +160,8 @@ export class MemoryStore implements RepairStore {
     return this.#state.watermark(key);
   }
 
-  watermarkOf(range: RingArc): Ballot {
-    return this.#state.watermarkOf(range);
+  getRangeWatermark(range: TokenRange): Ballot {
+    return this.#state.getRangeWatermark(range);
   }
 
   get promiseFloor(): Ballot {
@@ -215,10 +215,10 @@ export class MemoryStore implements RepairStore {
   }
 
   #bodyAt(key: ObjectKey, bodyId: BodyId): number {
-    return this.#state.bodyLocation(key, bodyId, this.#clock.monotonicNow())?.at ?? 0;
+    return this.#state.locateBody(key, bodyId, this.#clock.monotonicNow())?.at ?? 0;
   }
 
-  holdsBody(key: ObjectKey, bodyId: BodyId): boolean {
+  hasBody(key: ObjectKey, bodyId: BodyId): boolean {
     return this.#bodyAt(key, bodyId) !== 0;
   }
 
@@ -234,7 +234,7 @@ export class MemoryStore implements RepairStore {
     );
   }
 
-  scan(range: RingArc, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
     return this.#state.scan(range, after, limit);
   }
 
@@ -243,14 +243,14 @@ export class MemoryStore implements RepairStore {
   }
 
   scanTombstones(
-    range: RingArc,
+    range: TokenRange,
     after: ObjectKey | null,
     scanLimit: number,
   ): ReturnType<RegisterStore['scanTombstones']> {
     return this.#state.scanTombstones(range, after, scanLimit);
   }
 
-  raiseWatermark(range: RingArc, watermark: Ballot): Promise<void> {
+  raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {
     return this.#change({ kind: 'watermark', range, watermark });
   }
 
@@ -259,18 +259,18 @@ export class MemoryStore implements RepairStore {
     return keys.length === 0 ? Promise.resolve() : this.#change({ kind: 'release', keys });
   }
 
-  async erase(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
+  async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
     const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
     if (purged.length > 0) await this.#change({ kind: 'purge', entries: purged });
     return purged.length;
   }
 
-  digests(ranges: readonly RingArc[], page: number | null): Uint32Array {
+  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
     return this.#state.digests(ranges, page);
   }
 
-  objectsIn(ranges: readonly RingArc[]): number {
-    return this.#state.objectsIn(ranges);
+  countObjects(ranges: readonly TokenRange[]): number {
+    return this.#state.countObjects(ranges);
   }
 
   totals(): StoreTotals {
@@ -292,16 +292,16 @@ export class MemoryStore implements RepairStore {
     return this.#state.node.slot;
   }
 
-  caught(): ReadonlySet<Position> {
+  caughtUpRanges(): ReadonlySet<Position> {
     return this.#state.node.caught;
   }
 
-  promisedFounder(): NodeId | null {
-    return this.#state.node.promisedFounder;
+  promisedBootstrapNode(): NodeId | null {
+    return this.#state.node.promisedBootstrapNode;
   }
 
-  remembered(peer: NodeId): { readonly boot: number; readonly position: number } | null {
-    return this.#state.node.remembered(peer);
+  getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null {
+    return this.#state.node.getPeerPosition(peer);
   }
 
   durablePosition(): number {
@@ -312,7 +312,7 @@ export class MemoryStore implements RepairStore {
     return this.#log.records.length;
   }
 
-  adoptLayout(layout: Layout, discards: readonly RingArc[]): Promise<void> {
+  adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void> {
     return this.#change({ kind: 'adopt-layout', layout, discards });
   }
 
@@ -320,11 +320,11 @@ export class MemoryStore implements RepairStore {
     return this.#change({ kind: 'slot', slot });
   }
 
-  saveCaught(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
+  saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
     return this.#change({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] });
   }
 
-  savePromisedFounder(bootstrapNode: NodeId): Promise<void> {
+  savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void> {
     return this.#change({ kind: 'promised-bootstrap', bootstrapNode });
   }
 
@@ -332,13 +332,13 @@ export class MemoryStore implements RepairStore {
     return this.#change({ kind: 'abandon-layout', clusterId });
   }
 
-  remember(peer: NodeId, boot: number, position: number): void {
+  recordPeerPosition(peer: NodeId, boot: number, position: number): void {
     void this.#change({ kind: 'peer-position', peer, boot, position });
   }
 
   // ---------------------------------------------------------------------------------------- stubs for a healthy disk
 
-  noRoom(_key: ObjectKey): DhtError | null {
+  checkCapacity(_key: ObjectKey): DhtError | null {
     return null;
   }
 
@@ -346,13 +346,13 @@ export class MemoryStore implements RepairStore {
     return { level: 'ample' };
   }
 
-  nameOf(): Promise<string | null> {
+  findName(): Promise<string | null> {
     return Promise.resolve(null);
   }
 
-  verify(): Promise<Verified> {
+  verify(): Promise<VerifyResult> {
     return Promise.resolve({ bytes: 0, isIntact: true });
   }
 
-  checkpointSoon(): void {}
+  requestCheckpoint(): void {}
 }

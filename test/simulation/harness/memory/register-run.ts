@@ -12,7 +12,7 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
-import { replicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../checkers/bodies.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
@@ -42,18 +42,18 @@ export interface SeedReport {
 interface FaultRates {
   readonly crash: number;
   readonly wipe: number;
-  readonly cut: number;
+  readonly partition: number;
   readonly move: number;
   /**
    * Probability that an announcement is sent to a node. Otherwise it gets the layout from a rejection or later gossip.
    */
-  readonly told: number;
+  readonly announce: number;
   /** Maximum downtime after a crash. */
   readonly downMsMax: number;
 }
 
 /** Draws node tuning with timeouts scaled down for short simulations. */
-export function tuningOf(random: SimRandom): NodeTuning {
+export function drawTuning(random: SimRandom): NodeTuning {
   return {
     ...NODE_TUNING,
     bodies: { ...BODY_LIMITS, stagingTtlMs: chance(random, 0.4) ? 20 + random.below(400) : BODY_LIMITS.stagingTtlMs },
@@ -66,14 +66,14 @@ export function tuningOf(random: SimRandom): NodeTuning {
     },
     keyRepair: { ...NODE_TUNING.keyRepair, delayMinMs: 100, delayMaxMs: 500 },
     antiEntropy: { intervalMs: 600_000, retryMs: 50, retryMaxMs: 500 },
-    hints: { ...NODE_TUNING.hints, lookMs: 50 },
-    erasure: {
+    hints: { ...NODE_TUNING.hints, intervalMs: 50 },
+    tombstoneGc: {
       ageMs: 1 + random.below(100),
       settledMs: 1,
-      turnMs: 20,
+      staggerMs: 20,
       passMs: 40,
       stepMs: 1,
-      looksPerStep: 10,
+      scanBatchSize: 10,
       reconciledPerPass: 10,
     },
     copyTimeoutMs: 90,
@@ -115,9 +115,9 @@ class RegisterRun {
     this.#rates = {
       crash: drawRate(0.6, 0.012),
       wipe: drawRate(0.4, 0.003),
-      cut: drawRate(0.4, 0.01),
+      partition: drawRate(0.4, 0.01),
       move: drawRate(0.7, 0.1),
-      told: pick(random, [0.5, 1]),
+      announce: pick(random, [0.5, 1]),
       downMsMax: pick(random, [100, 400, 2_000]),
     };
     const options = {
@@ -126,11 +126,11 @@ class RegisterRun {
       ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
       outAfterMs: null,
       metricsPerPeer: false,
-      tuning: tuningOf(random),
+      tuning: drawTuning(random),
       syncMsMax: 1 + random.below(30),
     };
-    const onLayout: LayoutOracle['adopted'] = (nodeId, layout) => {
-      this.#oracle.adopted(nodeId, layout);
+    const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {
+      this.#oracle.onAdopted(nodeId, layout);
     };
     const onStart: MemoryNodeDeps['onStart'] = ({ member }) => {
       member.driver.confirm();
@@ -177,7 +177,7 @@ class RegisterRun {
   #startJoined(node: MemoryNode): void {
     const record = { kind: 'adopt-layout', layout: this.#oracle.newest, discards: [] } as const;
     node.log.durable = node.log.records.push({ record, body: null });
-    this.#oracle.adopted(node.log.nodeId, this.#oracle.newest);
+    this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newest);
     node.start();
   }
 
@@ -192,27 +192,27 @@ class RegisterRun {
   #announce(): void {
     const { newest } = this.#oracle;
     for (const node of this.#nodes)
-      if (node.life?.store.layout()?.epoch !== newest.epoch && chance(this.#random, this.#rates.told))
-        this.#network.carry(
+      if (node.process?.store.layout()?.epoch !== newest.epoch && chance(this.#random, this.#rates.announce))
+        this.#network.transmit(
           pick(this.#random, this.#nodes).name,
           node.name,
-          () => void node.life?.core.member.driver.adopt(newest),
+          () => void node.process?.core.member.driver.adopt(newest),
         );
   }
 
   // ------------------------------------------------------------------------------------------------------- faults
 
   #injectFaults(): void {
-    const { cuts: blockedLinks } = this.#network;
+    const { blockedLinks } = this.#network;
     const rates = this.#rates;
     const random = this.#random;
     const isBlackout = rates.crash > 0 && chance(random, 0.002);
     for (const node of this.#nodes) {
-      if (node.life === null) continue;
+      if (node.process === null) continue;
       if (chance(random, rates.wipe) && this.#oracle.isIntact) this.#wipe(node);
       else if (isBlackout || chance(random, rates.crash)) this.#crash(node);
     }
-    if (!chance(random, rates.cut)) return;
+    if (!chance(random, rates.partition)) return;
     const isolatedNode = pick(random, NODES);
     for (const other of NODES) {
       if (chance(random, 0.8)) blockedLinks.add(`${isolatedNode}>${other}`);
@@ -250,19 +250,19 @@ class RegisterRun {
     this.#isFaultPhase = false;
     this.#clients.stop();
     Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0 });
-    this.#network.cuts.clear();
+    this.#network.blockedLinks.clear();
   }
 
   async #checkEnd(): Promise<void> {
-    const isUp = (): boolean => this.#nodes.every(({ life: process }) => process !== null);
+    const isUp = (): boolean => this.#nodes.every(({ process }) => process !== null);
     await this.#sim.waitUntil(isUp, 3_000, 10);
-    for (const { name, life: process } of this.#nodes)
+    for (const { name, process } of this.#nodes)
       if (process !== null)
         (await checkBodies(name, process.store, () => false)).forEach((violation) => {
           this.#sim.fail(violation);
         });
     for (const name of NAMES) {
-      const coordinator = pick(this.#random, this.#nodes).life?.core.replication.coordinator;
+      const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
       if (coordinator === undefined || !(await this.#clients.read(name, coordinator)))
         this.#sim.fail(`${name} can't be read after the faults`);
     }
@@ -275,9 +275,9 @@ class RegisterRun {
   /** Returns the keys that still have a tombstone on some replica. */
   #findTombstones(): readonly string[] {
     return NAMES.filter((name) => {
-      const replicas = replicaSets(this.#oracle.newest, hasher(name, KEY_BITS)).old;
+      const replicas = findReplicaSets(this.#oracle.newest, hasher(name, KEY_BITS)).old;
       return this.#nodes.some(
-        ({ life: process, log }) =>
+        ({ process, log }) =>
           replicas.includes(log.nodeId) && process?.store.head(objectKey(name, KEY_BITS))?.kind === 'tombstone',
       );
     });

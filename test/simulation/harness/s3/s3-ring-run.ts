@@ -3,31 +3,31 @@ import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { ObjectStore } from '../../../../src/model/objects/object-store.ts';
-import { dhtProgram } from '../dht-program.ts';
+import { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import { createDhtProgram } from '../dht-program.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { SimCluster } from '../sim-cluster.ts';
 import { SimLog } from '../sim-log.ts';
-import { CALM_NETWORK, SimNetwork } from '../sim-network.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import { between, chance, pick } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
 import type { Gateway } from '../workload.ts';
-import { explain } from './s3-run.ts';
+import { checkS3History } from './s3-run.ts';
 import { S3Workload, type S3Entry } from './s3-workload.ts';
 
 const NODES = ['node:1', 'node:2', 'node:3', 'node:4'];
 const QUIESCE_TIMEOUT_MS = 60_000;
 const HOUR_MS = 3600_000;
 /** Longer than any operation takes. */
-const GC_OPTIONS = { graceMs: 60_000, walkMs: 5_000, waitingMax: 1_000 };
+const GC_OPTIONS = { graceMs: 60_000, scanIntervalMs: 5_000, waitingMax: 1_000 };
 
 export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 5_000_000 });
   const { clock } = sim;
   const random = sim.random.fork('run');
-  const network = new SimNetwork({ clock, random: sim.random.fork('network') }, CALM_NETWORK);
+  const network = new SimNetwork({ clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
   const { space } = NODE_TUNING.store;
-  const startProgram = dhtProgram({
+  const startProgram = createDhtProgram({
     ring: { keyBits: 48, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
@@ -35,7 +35,7 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
       store: {
         ...NODE_TUNING.store,
         segmentBytes: 2 ** 20,
-        space: { ...space, ballastBytes: 4096, ballastPieceBytes: 1024 },
+        space: { ...space, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },
     },
     outAfterMs: 600_000,
@@ -44,21 +44,21 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
   });
   const times = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
   const cluster = new SimCluster({ sim, network, startProgram }, { disk: { capacityBytes: 2 ** 30, ...times } });
-  const stores = new Map<Promise<void>, ObjectStore>();
-  const getStore = ({ name, objects, died }: Gateway): ObjectStore => {
+  const stores = new Map<Promise<void>, ObjectModel>();
+  const getStore = ({ name, objects, died }: Gateway): ObjectModel => {
     const existing = stores.get(died);
     if (existing !== undefined) return existing;
-    const store = new ObjectStore(
+    const store = new ObjectModel(
       {
         registers: objects,
         clock,
         random: sim.random.fork(`store ${stores.size} at ${name}`),
         log: new SimLog(() => undefined, {}),
         owns: () => true,
-        sealer: { seal: (text) => Promise.resolve(text), open: (text) => Promise.resolve(text) },
+        keyWrapper: { encrypt: (text) => Promise.resolve(text), decrypt: (text) => Promise.resolve(text) },
         rules,
       },
-      { sweeper: GC_OPTIONS, lifecycle: { walkMs: HOUR_MS, dayMs: 24 * HOUR_MS } },
+      { garbageCollector: GC_OPTIONS, lifecycle: { scanIntervalMs: HOUR_MS, dayMs: 24 * HOUR_MS } },
     );
     stores.set(died, store);
     store.start();
@@ -83,8 +83,8 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
   let isOver = false;
   let crashes = 0;
   const waitForQuiescence = async (): Promise<void> => {
-    if (!(await sim.waitUntil(() => cluster.isQuiet(), QUIESCE_TIMEOUT_MS, 50)))
-      sim.fail(`the cluster is not quiescent: ${cluster.unrest() ?? ''}`);
+    if (!(await sim.waitUntil(() => cluster.isQuiescent(), QUIESCE_TIMEOUT_MS, 50)))
+      sim.fail(`the cluster is not quiescent: ${cluster.describeInstability() ?? ''}`);
   };
   const injectFaults = async (): Promise<void> => {
     while (!isOver) {
@@ -114,9 +114,9 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
     });
     await Promise.all([workloadDone, injectFaults()]);
     await waitForQuiescence();
-    await clock.sleep(GC_OPTIONS.graceMs + GC_OPTIONS.walkMs);
-    await workload.look();
-    const violation = explain(workload.history());
+    await clock.sleep(GC_OPTIONS.graceMs + GC_OPTIONS.scanIntervalMs);
+    await workload.inspectAll();
+    const violation = checkS3History(workload.history());
     if (violation !== null) sim.fail(violation);
     for (const store of stores.values()) store.stop();
     cluster.stopWatching();

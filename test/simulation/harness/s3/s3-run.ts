@@ -3,14 +3,14 @@
  * arbitrary interleavings, lost replies, late writes, and crashes at any step. Each key's history must be linearizable,
  * and garbage collection must eventually remove every orphaned register.
  */
-import { cursorText } from '../../../../src/common/domain/list-cursor.ts';
+import { encodeCursor } from '../../../../src/common/domain/list-cursor.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import type { ObjectService, PutOutcome, DeleteOutcome } from '../../../../src/common/domain/object-operation.ts';
-import { ObjectStore } from '../../../../src/model/objects/object-store.ts';
-import type { SweeperOptions } from '../../../../src/model/objects/sweeper.ts';
+import { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import type { PartGcOptions } from '../../../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { checkLinearizability } from '../checkers/linearizability.ts';
-import { Lifeline } from '../lifeline.ts';
+import { ProcessGate } from '../process-gate.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { SimLog } from '../sim-log.ts';
@@ -22,20 +22,20 @@ import { S3_MODEL } from './version-model.ts';
 const NODES = 3;
 const HOUR_MS = 3600_000;
 /** The grace period exceeds any operation but is much shorter than a run. */
-const FAST_GC: Omit<SweeperOptions, 'waitingMax'> = { graceMs: 3_000, walkMs: 700 };
-const SLOW_GC: Omit<SweeperOptions, 'waitingMax'> = { graceMs: HOUR_MS, walkMs: 3 * HOUR_MS };
+const FAST_GC: Omit<PartGcOptions, 'waitingMax'> = { graceMs: 3_000, scanIntervalMs: 700 };
+const SLOW_GC: Omit<PartGcOptions, 'waitingMax'> = { graceMs: HOUR_MS, scanIntervalMs: 3 * HOUR_MS };
 /** Virtual milliseconds until all garbage is collected. Unreferenced parts are kept for a day. */
 const GC_COMPLETE_MS = 40 * HOUR_MS;
 const MAX_SEARCH_STEPS = 2_000_000;
 
 /** Probabilities per register operation. */
 interface StepFaults {
-  readonly isRefused: number;
-  readonly isUnknown: number;
+  readonly rejectRate: number;
+  readonly unknownRate: number;
 }
 
 interface Process extends S3Entry {
-  readonly lifeline: Lifeline;
+  readonly gate: ProcessGate;
   readonly onDeath: () => void;
 }
 
@@ -53,7 +53,7 @@ export class S3Run {
   readonly #workload: S3Workload;
   readonly #random: SimRandom;
   #processes: Process[] = [];
-  #faults: StepFaults = { isRefused: 0, isUnknown: 0 };
+  #faults: StepFaults = { rejectRate: 0, unknownRate: 0 };
   #startCount = 0;
   #crashes = 0;
 
@@ -82,8 +82,8 @@ export class S3Run {
     this.#processes = Array.from({ length: NODES }, () => this.#start(FAST_GC));
     await this.#workload.prepare();
     this.#faults = {
-      isRefused: pick(this.#random, [0, 0.01, 0.05]),
-      isUnknown: pick(this.#random, [0, 0.01, 0.05]),
+      rejectRate: pick(this.#random, [0, 0.01, 0.05]),
+      unknownRate: pick(this.#random, [0, 0.01, 0.05]),
     };
     let isOver = false;
     await Promise.all([
@@ -92,19 +92,19 @@ export class S3Run {
         isOver = true;
       }),
     ]);
-    this.#faults = { isRefused: 0, isUnknown: 0 };
+    this.#faults = { rejectRate: 0, unknownRate: 0 };
     for (const process of this.#processes) this.#kill(process);
     this.#processes = Array.from({ length: NODES }, () => this.#start(SLOW_GC));
     // Wait until no CompleteMultipartUpload can still be in flight.
     await clock.sleep(100_000);
-    await this.#workload.look();
+    await this.#workload.inspectAll();
     await this.#workload.abortUploads();
     await clock.sleep(GC_COMPLETE_MS);
-    await this.#workload.look();
-    for (const name of await this.#workload.leftovers())
+    await this.#workload.inspectAll();
+    for (const name of await this.#workload.findOrphans())
       this.#sim.fail(`orphaned register ${name} was never collected`);
     for (const process of this.#processes) this.#kill(process);
-    const violation = explain(this.#workload.history());
+    const violation = checkS3History(this.#workload.history());
     if (violation !== null) this.#sim.fail(violation);
   }
 
@@ -118,36 +118,39 @@ export class S3Run {
     }
   }
 
-  #kill({ name, lifeline: gate, onDeath }: Process): void {
+  #kill({ name, gate, onDeath }: Process): void {
     this.#sim.note(name, 'dies');
-    gate.cut();
+    gate.kill();
     onDeath();
   }
 
-  #start(gcOptions: Omit<SweeperOptions, 'waitingMax'>): Process {
+  #start(gcOptions: Omit<PartGcOptions, 'waitingMax'>): Process {
     const { clock } = this.#sim;
     const name = `process ${++this.#startCount}`;
-    const gate = new Lifeline(clock);
+    const gate = new ProcessGate(clock);
     const random = this.#sim.random.fork(name);
     const { promise: died, resolve: onDeath } = Promise.withResolvers<void>();
-    const store = new ObjectStore(
+    const store = new ObjectModel(
       {
         registers: this.#wrapRegisters(gate, random.fork('steps')),
         clock: new ProcessClock(clock, gate, { skewMs: 0 }),
         random: random.fork('store'),
         log: new SimLog((_level, text) => this.#sim.note(name, text), {}),
         owns: () => true,
-        sealer: { seal: (text) => Promise.resolve(text), open: (text) => Promise.resolve(text) },
+        keyWrapper: { encrypt: (text) => Promise.resolve(text), decrypt: (text) => Promise.resolve(text) },
         rules: this.#rules,
       },
-      { sweeper: { ...gcOptions, waitingMax: 1_000 }, lifecycle: { walkMs: 1_000 * HOUR_MS, dayMs: 24 * HOUR_MS } },
+      {
+        garbageCollector: { ...gcOptions, waitingMax: 1_000 },
+        lifecycle: { scanIntervalMs: 1_000 * HOUR_MS, dayMs: 24 * HOUR_MS },
+      },
     );
     store.start();
-    return { name, store, died, lifeline: gate, onDeath };
+    return { name, store, died, gate, onDeath };
   }
 
   /** Wraps the registers for one process, adding faults and latency before and after each operation takes effect. */
-  #wrapRegisters(gate: Lifeline, random: SimRandom): ObjectService {
+  #wrapRegisters(gate: ProcessGate, random: SimRandom): ObjectService {
     const { clock } = this.#sim;
     const registers = this.#registers;
     const delay = (): Promise<void> =>
@@ -159,15 +162,15 @@ export class S3Run {
     const read = async <T>(run: () => Promise<T>, failed: T): Promise<T> => {
       await delay();
       registers.nowMs = clock.wallNow();
-      const outcome = chance(random, this.#faults.isRefused) ? failed : await run();
+      const outcome = chance(random, this.#faults.rejectRate) ? failed : await run();
       await delay();
       return outcome;
     };
     const write = async <T>(name: string, run: () => Promise<T>): Promise<T | typeof REJECTED | typeof UNKNOWN> => {
       await delay();
       registers.nowMs = clock.wallNow();
-      if (chance(random, this.#faults.isRefused)) return REJECTED;
-      if (!chance(random, this.#faults.isUnknown)) {
+      if (chance(random, this.#faults.rejectRate)) return REJECTED;
+      if (!chance(random, this.#faults.unknownRate)) {
         const outcome = await run();
         await delay();
         return outcome;
@@ -204,14 +207,14 @@ export class S3Run {
         };
         return write<PutOutcome>(request.name, () => registers.putStream({ ...request, source: replaySource() }));
       },
-      amend: (request) => write<PutOutcome>(request.name, () => registers.amend(request)),
+      updateMetadata: (request) => write<PutOutcome>(request.name, () => registers.updateMetadata(request)),
       delete: (request) => write<DeleteOutcome>(request.name, () => registers.delete(request)),
     };
   }
 }
 
 /** Returns the linearizability violation in the history, or null. */
-export function explain(history: S3Entries): string | null {
+export function checkS3History(history: S3Entries): string | null {
   const check = checkLinearizability(history, S3_MODEL, MAX_SEARCH_STEPS);
   if (check.kind === 'linearizable') return null;
   if (check.kind === 'undecided') return `the linearizability check of "${check.key}" exceeded its step limit`;
@@ -228,7 +231,7 @@ const TIMED_OUT_PAGE = {
   kind: 'page',
   objects: [],
   commonPrefixes: [],
-  cursor: cursorText({ kind: 'name', text: '\0' }),
+  cursor: encodeCursor({ kind: 'name', text: '\0' }),
 } as const;
 const NO_QUORUM = { code: 'DHT_ERR_NO_QUORUM', detail: 'replicas are down' } as const;
 const REJECTED = { kind: 'not-applied', ...NO_QUORUM } as const;

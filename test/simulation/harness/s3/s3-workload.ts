@@ -4,27 +4,27 @@
  * against version-model.ts.
  */
 import { createHash } from 'node:crypto';
-import { decide, type Permit } from '../../../../src/model/access/decision.ts';
-import { owner } from '../../../../src/model/access/principal.ts';
+import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
+import { adminUser } from '../../../../src/model/access/principal.ts';
 import {
   BUCKET_PREFIX,
-  PARTS_PREFIX,
+  MANIFEST_PREFIX,
   PART_PREFIX,
   UPLOAD_PREFIX,
 } from '../../../../src/model/documents/reserved-names.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
-import { attributeOf, attributesMeta, tagsOf, tagsText } from '../../../../src/model/objects/attributes.ts';
+import { getAttribute, encodeAttributes, getTags, encodeTags } from '../../../../src/model/objects/attributes.ts';
 import { listVersions, type ListedVersion, type VersionsRequest } from '../../../../src/model/objects/listing.ts';
-import type { ObjectStore } from '../../../../src/model/objects/object-store.ts';
+import type { ObjectModel } from '../../../../src/model/objects/object-model.ts';
 import type { ReadOutcome } from '../../../../src/model/objects/objects.ts';
-import { collect, sourceOf } from '../../../../src/model/objects/parts.ts';
+import { readAllBytes, bufferSource } from '../../../../src/model/objects/manifests.ts';
 import { S3Error } from '../../../../src/model/objects/s3-error.ts';
-import { isMarker, NULL_VERSION } from '../../../../src/model/objects/versions.ts';
+import { isDeleteMarker, NULL_VERSION } from '../../../../src/model/objects/versions.ts';
 import type { HistoryEntry } from '../checkers/linearizability.ts';
-import { bodyOf } from '../client-body.ts';
+import { generateBody } from '../client-body.ts';
 import type { SimClock } from '../sim-clock.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import {
@@ -39,7 +39,7 @@ import {
 /** A node's object store, as seen by a client. */
 export interface S3Entry {
   readonly name: string;
-  readonly store: ObjectStore;
+  readonly store: ObjectModel;
   /** Resolves when the node dies, which breaks the client's connection. */
   readonly died: Promise<void>;
 }
@@ -127,7 +127,7 @@ export class S3Workload {
   }
 
   /** Records the full state of each key and verifies every version's body. Requires that no client is active. */
-  async look(): Promise<void> {
+  async inspectAll(): Promise<void> {
     for (const target of KEYS) {
       const number = this.#invoke('checker', target, { kind: 'inspect' });
       const snapshot = await this.#retry((store) => this.#inspect(store, target));
@@ -139,26 +139,26 @@ export class S3Workload {
   async abortUploads(): Promise<void> {
     for (const { bucket } of KEYS)
       await this.#retry(async ({ uploads }) => {
-        for await (const upload of uploads.all(bucket, '', '')) await uploads.discard(upload);
+        for await (const upload of uploads.list(bucket, '', '')) await uploads.discard(upload);
       });
   }
 
   /** Returns the registers that no object, version or multipart upload references. */
-  async leftovers(): Promise<readonly string[]> {
+  async findOrphans(): Promise<readonly string[]> {
     return await this.#retry(async (store) => {
       const used = new Set<string>();
       for (const { bucket } of KEYS)
         for (const { record } of await listAllVersions(store, bucket, 100)) {
-          const id = attributeOf(record, 'parts');
-          const list = id === null ? null : await store.parts.read(id);
+          const id = getAttribute(record, 'parts');
+          const list = id === null ? null : await store.manifests.read(id);
           if (id === null || list === null) continue;
-          used.add(PARTS_PREFIX + id);
+          used.add(MANIFEST_PREFIX + id);
           for (const { number, unique } of list.parts)
             used.add(`${PART_PREFIX}${id}/${String(number).padStart(5, '0')}/${unique}`);
         }
       const found: string[] = [];
-      for (const prefix of [PARTS_PREFIX, PART_PREFIX, UPLOAD_PREFIX])
-        found.push(...(await store.documents.names(prefix)).map((name) => prefix + name));
+      for (const prefix of [MANIFEST_PREFIX, PART_PREFIX, UPLOAD_PREFIX])
+        found.push(...(await store.documents.listNames(prefix)).map((name) => prefix + name));
       return found.filter((name) => !used.has(name)).map((name) => JSON.stringify(name));
     });
   }
@@ -223,7 +223,7 @@ export class S3Workload {
     const versioning = this.#versioning.get(target.bucket) ?? 'off';
     const condition = this.#drawCondition(target, random);
     const number = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
-    const body = bodyOf(tag, pick(random, this.#options.bodyBytes));
+    const body = generateBody(tag, pick(random, this.#options.bodyBytes));
     const isStreamed = body.length > 100 || chance(random, 0.4);
     const identity = { opId: random.hex(16) as OpId, firstSentMs: this.#deps.clock.wallNow() };
     const fields = {
@@ -239,7 +239,7 @@ export class S3Workload {
         return isStreamed
           ? await objects.putStream(authorize(target), {
               ...fields,
-              source: sourceOf(Buffer.from(body)),
+              source: bufferSource(Buffer.from(body)),
               expectedSize: null,
               verify: () => null,
             })
@@ -271,20 +271,20 @@ export class S3Workload {
     const { bucket, key } = target;
     const initiation = await this.#attempt(random, async ({ uploads, buckets }) => {
       if ((await buckets.find(bucket)) === null) return null;
-      const upload = await uploads.begin({
+      const upload = await uploads.create({
         ...{ bucket, key, owner: USER, contentType: '', meta: [[TAG, tag]] },
         ...{ storageClass: null, checksum: null },
       });
       // Only part 1 is included in the completed object.
       for (const number of [1, 2]) {
-        const body = bodyOf(number === 1 ? tag : 'unused', pick(random, this.#options.bodyBytes));
+        const body = generateBody(number === 1 ? tag : 'unused', pick(random, this.#options.bodyBytes));
         const outcome = await uploads.putPart(upload, number, {
           contentType: '',
           meta: [],
-          source: sourceOf(body),
+          source: bufferSource(body),
           expectedSize: null,
           verify: () => null,
-          metaOfBody: () => attributesMeta({ etag: createHash('md5').update(body).digest('hex') }),
+          deriveMeta: () => encodeAttributes({ etag: createHash('md5').update(body).digest('hex') }),
         });
         if (outcome.kind !== 'stored') return null;
       }
@@ -363,14 +363,16 @@ export class S3Workload {
     const label = `label ${this.#newTag()}`;
     const number = this.#invoke(client, target, { kind: 'label', tag, label });
     const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.amend(authorize(target), this.#getVersionId(tag), () => ({ tags: tagsText([['label', label]]) })),
+      objects.updateAttributes(authorize(target), this.#getVersionId(tag), () => ({
+        tags: encodeTags([['label', label]]),
+      })),
     );
     this.#count('label', attempt);
     if (attempt.kind === 'response') this.#recordResult(number, { kind: attempt.value === null ? 'rejected' : 'done' });
   }
 
   async #inspect(
-    store: ObjectStore,
+    store: ObjectModel,
     target: Key,
   ): Promise<{ readonly hasBucket: boolean; readonly versions: readonly SeenVersion[] }> {
     const { bucket, key } = target;
@@ -379,7 +381,7 @@ export class S3Workload {
     for (const { versionId, record, isLatest } of listed) {
       const found = await store.objects.get(authorize(target), readOptions, isLatest ? null : versionId);
       if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-      if (isMarker(record)) continue;
+      if (isDeleteMarker(record)) continue;
       if (found.kind === 'absent')
         this.#deps.fail(`version ${getTag(record)} of ${bucket}/${key} is listed but not readable`);
       else this.#checkBody(target, found.record, await this.#readBody(found));
@@ -387,8 +389,8 @@ export class S3Workload {
     return {
       hasBucket: (await store.documents.read(BUCKET_PREFIX + bucket)) !== null,
       versions: listed.map(({ record, versionId }) => ({
-        tag: isMarker(record) ? this.#markerTag(versionId) : getTag(record),
-        isMarker: isMarker(record),
+        tag: isDeleteMarker(record) ? this.#markerTag(versionId) : getTag(record),
+        isMarker: isDeleteMarker(record),
         label: getLabel(record),
       })),
     };
@@ -401,12 +403,12 @@ export class S3Workload {
   }
 
   #readBody({ body, open, size }: Extract<ReadOutcome, { kind: 'found' }>): Promise<Buffer> {
-    return body === null ? collect(open({ offset: 0, length: size })) : Promise.resolve(body);
+    return body === null ? readAllBytes(open({ offset: 0, length: size })) : Promise.resolve(body);
   }
 
   #checkBody({ bucket, key }: Key, record: LiveRecord, body: Buffer): void {
     const tag = getTag(record);
-    if (!body.equals(bodyOf(tag, body.length)) || !this.#options.bodyBytes.includes(body.length))
+    if (!body.equals(generateBody(tag, body.length)) || !this.#options.bodyBytes.includes(body.length))
       this.#deps.fail(`${bucket}/${key} returned different bytes than ${tag} wrote`);
   }
 
@@ -446,12 +448,12 @@ export class S3Workload {
     return `t${++this.#tags}`;
   }
 
-  async #attemptAfterDelay<T>(random: SimRandom, run: (store: ObjectStore) => Promise<T>): Promise<Attempt<T>> {
+  async #attemptAfterDelay<T>(random: SimRandom, run: (store: ObjectModel) => Promise<T>): Promise<Attempt<T>> {
     await this.#deps.clock.sleep(random.float() * 50);
     return await this.#attempt(random, run);
   }
 
-  async #attempt<T>(random: SimRandom, run: (store: ObjectStore) => Promise<T>): Promise<Attempt<T>> {
+  async #attempt<T>(random: SimRandom, run: (store: ObjectModel) => Promise<T>): Promise<Attempt<T>> {
     const entries = this.#deps.entries();
     if (entries.length === 0) return { kind: 'broken' };
     const entry = pick(random, entries);
@@ -469,7 +471,7 @@ export class S3Workload {
   }
 
   /** Retries until the operation succeeds. */
-  async #retry<T>(run: (store: ObjectStore) => Promise<T>): Promise<T> {
+  async #retry<T>(run: (store: ObjectModel) => Promise<T>): Promise<T> {
     const { clock, random } = this.#deps;
     let last = '';
     for (let i = 0; i < 100; i++) {
@@ -523,11 +525,11 @@ function canRetry({ bucket }: Key): boolean {
   return bucket !== RECREATED_BUCKET;
 }
 
-function authorize({ bucket, key }: Key): Permit {
-  const request = { principal: owner(USER), action: 's3:PutObject', bucket, key, settings: null } as const;
-  const decision = decide({ ...request, valuesOf: () => [] });
+function authorize({ bucket, key }: Key): Authorization {
+  const request = { principal: adminUser(USER), action: 's3:PutObject', bucket, key, settings: null } as const;
+  const decision = decide({ ...request, conditionValues: () => [] });
   if (decision.kind !== 'granted') throw new Error('the bucket owner must be authorized');
-  return decision.permit;
+  return decision.authorization;
 }
 
 function getTag({ meta }: LiveRecord): string {
@@ -535,7 +537,7 @@ function getTag({ meta }: LiveRecord): string {
 }
 
 function getLabel(record: LiveRecord): string | null {
-  return tagsOf(record)[0]?.[1] ?? null;
+  return getTags(record)[0]?.[1] ?? null;
 }
 
 function toWriteCondition(condition: S3Condition): WriteCondition {
@@ -544,11 +546,11 @@ function toWriteCondition(condition: S3Condition): WriteCondition {
   return {
     kind: 'judged',
     id: tag,
-    holds: (current) => current?.kind === 'object' && !isMarker(current) && getTag(current) === tag,
+    holds: (current) => current?.kind === 'object' && !isDeleteMarker(current) && getTag(current) === tag,
   };
 }
 
-async function listAllVersions(store: ObjectStore, bucket: string, limit: number): Promise<readonly ListedVersion[]> {
+async function listAllVersions(store: ObjectModel, bucket: string, limit: number): Promise<readonly ListedVersion[]> {
   const versions: ListedVersion[] = [];
   let after: VersionsRequest['after'] = null;
   do {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { signatureOf, type ChunkChain } from '../../../../src/api/http/signature.ts';
+import { parseSignature, type ChunkChain } from '../../../../src/api/http/signature.ts';
 import { AwsChunkedDecoder } from '../../../../src/api/s3/aws-chunked.ts';
 import { fc } from '../../../support/property-testing.ts';
 
@@ -21,7 +21,7 @@ function createChain(signature: string, extraHeaders: Readonly<Record<string, st
   const authorization = `AWS4-HMAC-SHA256 Credential=${scope},SignedHeaders=${names},Signature=${signature}`;
   const path = '/examplebucket/chunkObject.txt';
   const request = { method: 'PUT', path, query: '', headers: { ...headers, authorization }, hostBucket: '' };
-  const payload = signatureOf(request, Date.UTC(2013, 4, 24))?.verify(SECRET);
+  const payload = parseSignature(request, Date.UTC(2013, 4, 24))?.verify(SECRET);
   if (payload?.kind !== 'chunked' || payload.chain === null) throw new Error('seed signature mismatch');
   return payload.chain;
 }
@@ -69,7 +69,7 @@ function decode(
 }
 const decodeStatus = (text: string, chain: ChunkChain | null): string => {
   try {
-    return decode(text, chain).isOver ? 'complete' : 'incomplete';
+    return decode(text, chain).isComplete ? 'complete' : 'incomplete';
   } catch (error) {
     return (error as { readonly code: string }).code;
   }
@@ -86,7 +86,7 @@ describe('signed chunks', () => {
     ],
   ])('accepts %s', (_name, { chain, text }, trailers) => {
     const result = decode(text, chain(), [1, 70, 65_700, 65_720]);
-    expect(result.isOver).toBe(true);
+    expect(result.isComplete).toBe(true);
     expect(result.text === 'a'.repeat(66_560)).toBe(true);
     expect([...result.trailers]).toEqual(trailers);
   });
@@ -116,7 +116,7 @@ describe('unsigned chunks', () => {
       fc.property(chunks, splits, (texts, at) => {
         const result = decode(`${encode(texts)}X-Amz-Checksum-Crc32: AAAA \r\n\r\n`, null, at);
         expect(result.text).toBe(texts.join(''));
-        expect(result.isOver).toBe(true);
+        expect(result.isComplete).toBe(true);
         expect([...result.trailers]).toEqual([['x-amz-checksum-crc32', 'AAAA']]);
       }),
     );
@@ -124,7 +124,7 @@ describe('unsigned chunks', () => {
 
   test.each(['\r\n\r\n', '\n\r\n\r\n', '\n\r\n', '\n\n'])('accepts a trailer that ends in %j', (end) => {
     const result = decode(`${encode(['abc'])}a:b${end}`, null);
-    expect([result.isOver, [...result.trailers]]).toEqual([true, [['a', 'b']]]);
+    expect([result.isComplete, [...result.trailers]]).toEqual([true, [['a', 'b']]]);
   });
 
   test('merges one-byte chunks', () => {

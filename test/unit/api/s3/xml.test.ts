@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { parseXml, xmlText, type XmlNode } from '../../../../src/api/s3/xml.ts';
+import { parseXml, serializeXml, type XmlNode } from '../../../../src/api/s3/xml.ts';
 import type { XmlDocumentName } from '../../../../src/api/s3/xml-schemas.ts';
 import type { S3Error } from '../../../../src/model/objects/s3-error.ts';
 import { fc } from '../../../support/property-testing.ts';
@@ -21,8 +21,12 @@ test('namespace prefixes, entities, CDATA and indentation are handled', () => {
   const root = parseDelete(`<?xml version="1.0"?><s3:Delete xmlns:s3="x">
     <s3:Object><Key>1 &lt; <![CDATA[<2>]]></Key><VersionId>\n null </VersionId></s3:Object>
     <Quiet> True </Quiet></s3:Delete>`);
-  const object = root.need('Object');
-  expect([object.textOf('Key'), object.textOf('VersionId'), root.textOf('Quiet')]).toEqual(['1 < <2>', 'null', 'true']);
+  const object = root.requireChild('Object');
+  expect([object.childText('Key'), object.childText('VersionId'), root.childText('Quiet')]).toEqual([
+    '1 < <2>',
+    'null',
+    'true',
+  ]);
 });
 
 test('keys round-trip exactly, including surrounding whitespace', () => {
@@ -35,7 +39,7 @@ test('keys round-trip exactly, including surrounding whitespace', () => {
     fc.property(key, ([space, ...texts]) => {
       const text = (space + texts.join('') + space).replace(/[\x00-\x08\x0b\x0c\x0e-\x1f]/g, '');
       const document: XmlNode = ['Delete', [['Object', [['Key', text]]]]];
-      expect(parseXml(xmlText(document), 'Delete').need('Object').textOf('Key')).toBe(text);
+      expect(parseXml(serializeXml(document), 'Delete').requireChild('Object').childText('Key')).toBe(text);
     }),
   );
 });
@@ -87,7 +91,7 @@ test('long markup and long attribute lists are rejected, while long text is kept
   const text = 'a😀'.repeat(100_000);
   expect(
     parseDelete(deleteRequest(`<Key>${text}</Key>`))
-      .need('Object')
-      .textOf('Key') === text,
+      .requireChild('Object')
+      .childText('Key') === text,
   ).toBe(true);
 });

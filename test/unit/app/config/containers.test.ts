@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { parse } from 'yaml';
-import { interfaces, parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import { getBindInterfaces, parseSettings } from '../../../../src/app/config/parse-settings.ts';
 
 interface Compose {
   readonly services: Readonly<Record<string, { readonly environment: Readonly<Record<string, string>> }>>;
@@ -30,7 +30,7 @@ test.each(environments)(
     if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
     expect(outcome.settings).toMatchObject({ host: name, rootAccessKey: 'root', bootstrapExpect: 1 });
     expect(outcome.settings.join.map(({ host }) => host)).toEqual(environments.map(([host]) => host));
-    expect(interfaces(outcome.settings)).toMatchObject({ listen: '::', httpListen: '::' });
+    expect(getBindInterfaces(outcome.settings)).toMatchObject({ listen: '::', httpListen: '::' });
   },
 );
 
@@ -42,5 +42,5 @@ test('the image exposes the gateway even without a host name', () => {
   ]);
   const outcome = parseSettings([], Object.fromEntries(environment) as Record<string, string>);
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
-  expect(interfaces(outcome.settings)).toMatchObject({ listen: '127.0.0.1', httpListen: '::' });
+  expect(getBindInterfaces(outcome.settings)).toMatchObject({ listen: '127.0.0.1', httpListen: '::' });
 });

@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
+import { DEFAULT_SETTINGS, SETTINGS, settingsSchema, type NodeSettings } from '../../../../src/app/config/settings.ts';
 import {
-  DEFAULT_SETTINGS,
-  SETTINGS,
-  settingsSchema,
-  type NodeSettings,
-} from '../../../../src/app/config/settings-catalogue.ts';
-import { advertised, interfaces, parseSettings, type Environment } from '../../../../src/app/config/parse-settings.ts';
-import { settingsDocument, settingsHelp } from '../../../../src/app/config/settings-help.ts';
+  getAdvertisedAddress,
+  getBindInterfaces,
+  parseSettings,
+  type Environment,
+} from '../../../../src/app/config/parse-settings.ts';
+import { formatSettingsDocument, formatSettingsHelp } from '../../../../src/app/config/settings-help.ts';
 
 function parseValid(args: readonly string[], environment: Environment = {}): NodeSettings {
   const outcome = parseSettings(args, environment);
@@ -150,19 +150,19 @@ describe('parseSettings', () => {
   });
 
   test('binds all interfaces for a non-loopback host, except for the admin port', () => {
-    expect(interfaces(parseValid([]))).toEqual({
+    expect(getBindInterfaces(parseValid([]))).toEqual({
       listen: '127.0.0.1',
       httpListen: '127.0.0.1',
       adminListen: '127.0.0.1',
     });
     const remote = ['--host', 'n1', '--cluster-secret-file', '/s'];
-    expect(interfaces(parseValid(remote))).toEqual({ listen: '::', httpListen: '::', adminListen: '127.0.0.1' });
-    expect(interfaces(parseValid([...remote, '--admin-listen', '0.0.0.0'])).adminListen).toBe('0.0.0.0');
+    expect(getBindInterfaces(parseValid(remote))).toEqual({ listen: '::', httpListen: '::', adminListen: '127.0.0.1' });
+    expect(getBindInterfaces(parseValid([...remote, '--admin-listen', '0.0.0.0'])).adminListen).toBe('0.0.0.0');
   });
 
   test('advertises host:port unless --advertise is set', () => {
-    expect(advertised(parseValid(['--port', '1']))).toEqual({ host: 'localhost', port: 1 });
-    expect(advertised(parseValid(['--advertise', 'x:2']))).toEqual({ host: 'x', port: 2 });
+    expect(getAdvertisedAddress(parseValid(['--port', '1']))).toEqual({ host: 'localhost', port: 1 });
+    expect(getAdvertisedAddress(parseValid(['--advertise', 'x:2']))).toEqual({ host: 'x', port: 2 });
   });
 
   test('recognizes --help', () => {
@@ -183,14 +183,14 @@ describe('settings schema', () => {
     const names = SETTINGS.map(({ environment }) => environment);
     expect(new Set(flags).size).toBe(flags.length);
     expect(new Set(names).size).toBe(names.length);
-    const help = settingsHelp();
+    const help = formatSettingsHelp();
     for (const flag of flags) expect(help).toContain(`--${flag}`);
     for (const name of names) expect(help).toContain(name);
   });
 
   test('matches docs/reference/settings.md', () => {
     expect(readFileSync(path.resolve(import.meta.dirname, '../../../../docs/reference/settings.md'), 'utf8')).toBe(
-      settingsDocument(),
+      formatSettingsDocument(),
     );
   });
 });

@@ -1,48 +1,59 @@
 /** Tests the commands that the console displays for adding and removing nodes. */
 import { expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
-import type { Hosting } from '../../../../src/api/admin/ring-changes.ts';
-import { hostingOf } from '../../../../src/app/program/hosting.ts';
+import type { Hosting } from '../../../../src/api/admin/membership-changes.ts';
+import { createHosting } from '../../../../src/app/program/hosting.ts';
 
 function createFromArgs(args: readonly string[], environment: Readonly<Record<string, string>> = {}): Hosting {
   const outcome = parseSettings(args, environment);
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
-  return hostingOf(outcome.settings, ['dht'], () => 7400);
+  return createHosting(outcome.settings, ['dht'], () => 7400);
 }
 
 test('a local node gets the next port and the path of the secret file', () => {
-  const { next, removal } = createFromArgs(['--data-dir', '/my data', '--cluster-secret-file', '/s']);
+  const { describeNextNode, describeRemoval } = createFromArgs([
+    '--data-dir',
+    '/my data',
+    '--cluster-secret-file',
+    '/s',
+  ]);
   const members = ['localhost:7400', 'localhost:7403', 'other:7500'];
-  expect(next('', members)).toEqual({
+  expect(describeNextNode('', members)).toEqual({
     name: 'localhost:7404',
     command:
       "dht node --host localhost --port 7404 --http-port 0 --admin-port 0 --data-dir '/my data' " +
       '--cluster-secret-file /s --join localhost:7400',
     isElsewhere: false,
   });
-  expect(removal('localhost:7400', members)).toBeNull();
+  expect(describeRemoval('localhost:7400', members)).toBeNull();
 });
 
 test('the command for a remote node includes a seed address but never the secret', () => {
   const secret = 'a8d0e6c1b2f34957a8d0e6c1b2f34957';
-  const { next } = createFromArgs(['--host', 'a.example'], { DHT_CLUSTER_SECRET: secret });
-  expect(next('b.example', ['a.example:7400'])).toEqual({
+  const { describeNextNode } = createFromArgs(['--host', 'a.example'], { DHT_CLUSTER_SECRET: secret });
+  expect(describeNextNode('b.example', ['a.example:7400'])).toEqual({
     name: 'b.example:7400',
     command: 'npx dht node --host b.example --cluster-secret-file secret --join a.example:7400',
     isElsewhere: true,
   });
-  expect(next("b'; rm -rf", []).command).toContain(`--host 'b'\\''; rm -rf'`);
+  expect(describeNextNode("b'; rm -rf", []).command).toContain(`--host 'b'\\''; rm -rf'`);
 });
 
 test('pods are added and removed by scaling, highest ordinal first', () => {
-  const { next, removal } = createFromArgs(['--host', 'dht-0'], {
+  const { describeNextNode, describeRemoval } = createFromArgs(['--host', 'dht-0'], {
     DHT_KUBERNETES_NAMESPACE: 'files',
     DHT_KUBERNETES_STATEFUL_SET: 'dht',
     DHT_KUBERNETES_SECRET: 'dht-cluster',
   });
   const members = ['dht-0:7400', 'dht-2:7400', 'dht-1:7400'];
   const scaleCommand = 'helm upgrade dht ./charts/dht --namespace files --reset-then-reuse-values --set replicaCount=';
-  expect(next('', members)).toEqual({ name: 'dht-3:7400', command: `${scaleCommand}4`, isElsewhere: false });
-  expect(removal('dht-2:7400', members)).toEqual({ command: `${scaleCommand}2` });
-  expect(removal('dht-0:7400', members)).toMatchObject({ refusal: expect.stringContaining('highest ordinal, dht-2,') });
+  expect(describeNextNode('', members)).toEqual({
+    name: 'dht-3:7400',
+    command: `${scaleCommand}4`,
+    isElsewhere: false,
+  });
+  expect(describeRemoval('dht-2:7400', members)).toEqual({ command: `${scaleCommand}2` });
+  expect(describeRemoval('dht-0:7400', members)).toMatchObject({
+    refusal: expect.stringContaining('highest ordinal, dht-2,'),
+  });
 });

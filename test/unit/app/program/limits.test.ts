@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
-import { wantedConnections } from '../../../../src/app/program/limits.ts';
+import { getConfiguredConnectionLimits } from '../../../../src/app/program/limits.ts';
 import type { ConnectionLimits } from '../../../../src/platform/runtime/connection-limits.ts';
 
 const TLS = ['--tls-cert-file', 'tls.crt', '--tls-key-file', 'tls.key'];
@@ -8,7 +8,7 @@ const TLS = ['--tls-cert-file', 'tls.crt', '--tls-key-file', 'tls.key'];
 function limitsFor(args: readonly string[]): ConnectionLimits {
   const outcome = parseSettings(args, {});
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
-  return wantedConnections(outcome.settings);
+  return getConfiguredConnectionLimits(outcome.settings);
 }
 
 test("by default, stalled TLS handshakes on all ports fit in half of the chart's 1 GiB", () => {

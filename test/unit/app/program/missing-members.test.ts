@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { warnWhenAlone } from '../../../../src/app/program/missing-members.ts';
+import { warnIfMembersMissing } from '../../../../src/app/program/missing-members.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
 import { FakeAdapters } from '../../cli/commands/fake-adapters.ts';
 
@@ -12,8 +12,8 @@ describe('missing member warning', () => {
 
   const collectWarnings = async (...liveness: readonly string[]): Promise<unknown> => {
     const members = liveness.map((state, index) => ({ nodeId: `${index}`, name: `n:${index}`, liveness: state }));
-    const { clock } = new FakeAdapters().deps();
-    warnWhenAlone({ view: () => ({ nodeId: '0' }), ring: () => ({ members }) }, { clock, log }, './data');
+    const { clock } = new FakeAdapters().createDeps();
+    warnIfMembersMissing({ view: () => ({ nodeId: '0' }), ring: () => ({ members }) }, { clock, log }, './data');
     await new Promise((resolve) => {
       setImmediate(resolve);
     });

@@ -3,12 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { NO_FINDINGS, type Findings } from '../../../../src/cli/canary/canary-state.ts';
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
-import { cleanUpBucket } from '../../../../src/cli/canary/clean-up.ts';
+import { cleanUpBucket } from '../../../../src/cli/canary/cleanup.ts';
 import { S3Client } from '../../../../src/cli/canary/s3-client.ts';
 import { UPLOAD_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import {
-  NoAnswer,
+  NoResponseError,
   type HttpClient,
   type HttpRequest,
   type HttpResponse,
@@ -52,7 +52,7 @@ function start(options: Partial<CanaryOptions> = {}): { readonly canary: Canary;
   const meter = new PromMeter({ version: '1', revision: '1', nodeVersion: '1' });
   const [clock, random, http] = [new NodeClock(), new NodeRandom(), { send } as HttpClient];
   const canary = new Canary(
-    { clock, random, http, meter, note: (line) => logLines.push(line) },
+    { clock, random, http, meter, log: (line) => logLines.push(line) },
     {
       ...{ api: 'auto', bucket: BUCKET, prefix: 'canary/', seed: 'abc', objects: OBJECTS, rate: 1000, sizeMax: 2000 },
       ...{ gateways: [`http://${gateway.host}`], token: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, timeoutMs: 60_000 },
@@ -141,7 +141,7 @@ test('reports nothing when requests fail, lose their response or apply late, acr
     if (/state$|versioning|canary$/.test(request.url) || ++requestCount % 7 !== 0) return await sendRequest(request);
     if (requestCount % 3 === 0) await sendRequest(request);
     if (requestCount % 3 === 1) delayedRequests.push(sleep(requestCount % 50).then(() => sendRequest(request)));
-    throw new NoAnswer('injected', true);
+    throw new NoResponseError('injected', true);
   };
   for (let i = 0; i < 4; i++) {
     const { canary } = start();
@@ -252,7 +252,7 @@ test('deletes nothing when it cannot save its state', async () => {
   const isListing = (): boolean => countRequests('GET', /\?versions/) > 0;
   intercept = (request) =>
     request.url.endsWith('/state') && isListing()
-      ? Promise.reject(new NoAnswer('injected', false))
+      ? Promise.reject(new NoResponseError('injected', false))
       : sendRequest(request);
   await until(() => countRequests('GET', /\?uploads/) > 0 && countRequests('PUT', /state$/) > 20);
   await stop(first);

@@ -1,13 +1,13 @@
 /** The canary against a fake cluster in virtual time. It must tolerate legal faults and detect every injected bug. */
 import { describe, expect, test } from '@jest/globals';
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
-import { CanaryRequests } from '../../../../src/cli/canary/canary-requests.ts';
-import { NO_FINDINGS, stateName, type Findings } from '../../../../src/cli/canary/canary-state.ts';
-import { cleanUp } from '../../../../src/cli/canary/clean-up.ts';
+import { V1Requests } from '../../../../src/cli/canary/v1-requests.ts';
+import { NO_FINDINGS, getStateKey, type Findings } from '../../../../src/cli/canary/canary-state.ts';
+import { cleanUpV1Objects } from '../../../../src/cli/canary/cleanup.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
-import { FakeRing, type Stored } from './fake-ring.ts';
+import { FakeCanaryCluster, type FakeStoredObject } from './fake-cluster.ts';
 
 const OPTIONS: CanaryOptions = {
   api: 'v1',
@@ -24,16 +24,16 @@ const OPTIONS: CanaryOptions = {
 
 interface World {
   readonly simulation: Simulation;
-  readonly ring: FakeRing;
-  readonly notes: string[];
+  readonly cluster: FakeCanaryCluster;
+  readonly logLines: string[];
   start(options?: Partial<CanaryOptions>, http?: HttpClient): { readonly canary: Canary; readonly meter: PromMeter };
-  minutes(count: number): Promise<void>;
+  waitMinutes(count: number): Promise<void>;
 }
 
 async function runInWorld(seed: number, scenario: (world: World) => Promise<void>): Promise<void> {
   const simulation = new Simulation({ seed, durationMsMax: 100 * 3_600_000, eventsMax: 10_000_000, linesMax: 100 });
-  const cluster = new FakeRing(simulation.clock, simulation.random.fork('ring'));
-  const notes: string[] = [];
+  const cluster = new FakeCanaryCluster(simulation.clock, simulation.random.fork('ring'));
+  const logLines: string[] = [];
   let starts = 0;
   let failure: unknown = null;
   const fail = (message: string): never => {
@@ -44,8 +44,8 @@ async function runInWorld(seed: number, scenario: (world: World) => Promise<void
     try {
       await scenario({
         simulation,
-        ring: cluster,
-        notes,
+        cluster,
+        logLines,
         start: (options = {}, http = cluster) => {
           const meter = new PromMeter({ version: '1', revision: '1', nodeVersion: '1' });
           const random = simulation.random.fork(`canary ${(starts += 1)}`);
@@ -54,13 +54,13 @@ async function runInWorld(seed: number, scenario: (world: World) => Promise<void
           random.below = (bound) =>
             Number.isInteger(bound) && bound > 0 ? below(bound) : fail(`Invalid bound ${bound}`);
           const canary = new Canary(
-            { clock: simulation.clock, random, http, meter, note: (line) => notes.push(line) },
+            { clock: simulation.clock, random, http, meter, log: (line) => logLines.push(line) },
             { ...OPTIONS, ...options },
           );
           canary.start();
           return { canary, meter };
         },
-        minutes: (count) => simulation.clock.sleep(count * 60_000),
+        waitMinutes: (count) => simulation.clock.sleep(count * 60_000),
       });
     } catch (error) {
       failure = error;
@@ -71,33 +71,33 @@ async function runInWorld(seed: number, scenario: (world: World) => Promise<void
 }
 
 /** Runs for five minutes, injects the bug, and returns the findings after five more minutes. */
-async function collectFindings(seed: number, injectBug: (cluster: FakeRing) => void): Promise<Findings> {
+async function collectFindings(seed: number, injectBug: (cluster: FakeCanaryCluster) => void): Promise<Findings> {
   let findings = NO_FINDINGS;
-  await runInWorld(seed, async ({ ring: cluster, start, minutes }) => {
+  await runInWorld(seed, async ({ cluster, start, waitMinutes }) => {
     const { canary } = start();
-    await minutes(5);
+    await waitMinutes(5);
     injectBug(cluster);
-    await minutes(5);
+    await waitMinutes(5);
     findings = canary.findings;
     canary.stop();
   });
   return findings;
 }
 
-function pickObject(cluster: FakeRing): readonly [string, Stored] {
-  const entry = [...cluster.objects].find(([name]) => name !== stateName('canary/'));
+function pickObject(cluster: FakeCanaryCluster): readonly [string, FakeStoredObject] {
+  const entry = [...cluster.objects].find(([name]) => name !== getStateKey('canary/'));
   if (entry === undefined) throw new Error('No objects are stored');
   return entry;
 }
 
 describe('a canary', () => {
   test.each([1, 2, 3, 4])('reports nothing for rejections, timeouts and delayed writes (seed %d)', async (seed) => {
-    await runInWorld(seed, async ({ ring: cluster, start, minutes }) => {
-      cluster.troubleRate = [0, 0.05, 0.2, 0.5][seed % 4] ?? 0;
+    await runInWorld(seed, async ({ cluster, start, waitMinutes }) => {
+      cluster.faultRate = [0, 0.05, 0.2, 0.5][seed % 4] ?? 0;
       const { canary, meter } = start();
       for (let i = 0; i < 3; i++) {
-        cluster.troubleRate = i % 2 === 0 ? cluster.troubleRate : 0.1;
-        await minutes(15);
+        cluster.faultRate = i % 2 === 0 ? cluster.faultRate : 0.1;
+        await waitMinutes(15);
       }
       expect(canary.findings).toEqual(NO_FINDINGS);
       const text = await meter.text();
@@ -108,23 +108,23 @@ describe('a canary', () => {
   });
 
   test('reports nothing across restarts at random times', async () => {
-    await runInWorld(7, async ({ simulation, ring: cluster, start, minutes, notes }) => {
-      cluster.troubleRate = 0.1;
+    await runInWorld(7, async ({ simulation, cluster, start, waitMinutes, logLines }) => {
+      cluster.faultRate = 0.1;
       for (let i = 0; i < 25; i++) {
         const { canary } = start();
         await simulation.clock.sleep(1000 + simulation.random.below(90_000));
         expect(canary.findings).toEqual(NO_FINDINGS);
         canary.stop();
         // In-flight requests may still apply after the stop.
-        if (i % 3 === 0) await minutes(2);
+        if (i % 3 === 0) await waitMinutes(2);
       }
-      expect(notes.filter((line) => line.startsWith('FOUND'))).toEqual([]);
+      expect(logLines.filter((line) => line.startsWith('FOUND'))).toEqual([]);
     });
   });
 
   test.each([1, 2, 3])('reports nothing when killed right after a write was applied (seed %d)', async (seed) => {
-    await runInWorld(seed, async ({ simulation, ring: cluster, start, notes }) => {
-      cluster.troubleRate = 0.4;
+    await runInWorld(seed, async ({ simulation, cluster, start, logLines }) => {
+      cluster.faultRate = 0.4;
       for (let i = 0; i < 60; i++) {
         let isKilled = false;
         let writesLeft = 1 + simulation.random.below(30);
@@ -132,7 +132,7 @@ describe('a canary', () => {
           const response = isKilled ? null : await cluster.send(request);
           return isKilled || response === null ? await new Promise<never>(() => undefined) : response;
         };
-        cluster.keeps = (name) => {
+        cluster.shouldPersist = (name) => {
           if (!name.endsWith('state') && --writesLeft === 0) isKilled = true;
           return true;
         };
@@ -143,14 +143,14 @@ describe('a canary', () => {
         while (!isKilled) await simulation.clock.sleep(1000);
         canary.stop();
       }
-      expect(notes.filter((line) => line.startsWith('FOUND'))).toEqual([]);
+      expect(logLines.filter((line) => line.startsWith('FOUND'))).toEqual([]);
     });
   });
 
   test('detects a lost acknowledged write', async () => {
     let isDropped = false;
     const findings = await collectFindings(8, (cluster) => {
-      cluster.keeps = (name, { method }) => {
+      cluster.shouldPersist = (name, { method }) => {
         if (isDropped || name.endsWith('state') || method !== 'PUT' || !cluster.objects.has(name)) return true;
         isDropped = true;
         return false;
@@ -165,16 +165,16 @@ describe('a canary', () => {
   });
 
   test('reports transient old reads as stale, not as lost', async () => {
-    const previousVersions = new Map<string, Stored>();
+    const previousVersions = new Map<string, FakeStoredObject>();
     let staleCount = 0;
     const findings = await collectFindings(10, (cluster) => {
       const random = { float: () => (((staleCount + previousVersions.size) * 7) % 10) / 10 };
-      cluster.keeps = (name) => {
+      cluster.shouldPersist = (name) => {
         const stored = cluster.objects.get(name);
         if (stored !== undefined && !name.endsWith('state')) previousVersions.set(name, stored);
         return true;
       };
-      cluster.shows = (name, stored) => {
+      cluster.interceptRead = (name, stored) => {
         const previous = previousVersions.get(name);
         const isStale =
           previous !== undefined &&
@@ -192,7 +192,7 @@ describe('a canary', () => {
   test('detects a bit flip and counts each corrupt version at most once', async () => {
     const corruptEtags = new Set<string>();
     const findings = await collectFindings(11, (cluster) => {
-      cluster.shows = (name, stored) => {
+      cluster.interceptRead = (name, stored) => {
         if (stored === null || name !== 'canary/3') return stored;
         const flipped = Buffer.from(stored.body);
         flipped.writeUInt8(flipped.readUInt8(flipped.length >> 1) ^ 4, flipped.length >> 1);
@@ -208,7 +208,7 @@ describe('a canary', () => {
   test('detects a resurrected object', async () => {
     let isResurrected = false;
     const findings = await collectFindings(12, (cluster) => {
-      cluster.keeps = (_name, { method }) => {
+      cluster.shouldPersist = (_name, { method }) => {
         if (method !== 'DELETE' || isResurrected) return true;
         isResurrected = true;
         return false;
@@ -218,20 +218,20 @@ describe('a canary', () => {
   });
 
   test('detects a loss during its downtime and keeps the count across restarts', async () => {
-    await runInWorld(13, async ({ simulation, ring: cluster, start, minutes }) => {
+    await runInWorld(13, async ({ simulation, cluster, start, waitMinutes }) => {
       const first = start();
-      await minutes(5);
+      await waitMinutes(5);
       first.canary.stop();
       await first.canary.ended;
       // Pick an object that exists, because the last write may have been a delete.
       cluster.objects.delete(pickObject(cluster)[0]);
       const second = start();
-      await minutes(5);
+      await waitMinutes(5);
       expect(second.canary.findings).toEqual({ ...NO_FINDINGS, lost: 1 });
       second.canary.stop();
       await simulation.clock.sleep(60_000);
       const third = start();
-      await minutes(1);
+      await waitMinutes(1);
       expect(third.canary.findings).toEqual({ ...NO_FINDINGS, lost: 1 });
       expect(await third.meter.text()).toContain('dht_canary_lost_objects_total 1\n');
       third.canary.stop();
@@ -239,25 +239,25 @@ describe('a canary', () => {
   });
 
   test('stops writing when another canary takes over', async () => {
-    await runInWorld(14, async ({ ring: cluster, start, minutes }) => {
+    await runInWorld(14, async ({ cluster, start, waitMinutes }) => {
       const first = start();
-      await minutes(2);
+      await waitMinutes(2);
       const second = start();
-      await minutes(2);
+      await waitMinutes(2);
       expect(await first.canary.ended).toBe('superseded');
       expect([first.canary.findings, second.canary.findings]).toEqual([NO_FINDINGS, NO_FINDINGS]);
       second.canary.stop();
       await second.canary.ended;
       const count = cluster.requests.length;
-      await minutes(1);
+      await waitMinutes(1);
       expect(cluster.requests.length).toBe(count);
     });
   });
 
   test('respects its rate and object count, and sends its token', async () => {
-    await runInWorld(15, async ({ ring: cluster, start, minutes }) => {
+    await runInWorld(15, async ({ cluster, start, waitMinutes }) => {
       const { canary } = start({ rate: 2, objects: 3 });
-      await minutes(10);
+      await waitMinutes(10);
       canary.stop();
       const operations = cluster.requests.filter(({ url }) => !url.endsWith('/state'));
       expect(operations.length).toBeGreaterThan(1000);
@@ -286,18 +286,18 @@ describe('a canary', () => {
   });
 
   test('exits when cleanup deletes its objects', async () => {
-    await runInWorld(17, async ({ simulation, ring: cluster, start, minutes }) => {
+    await runInWorld(17, async ({ simulation, cluster, start, waitMinutes }) => {
       cluster.objects.set('other', { body: Buffer.from('x'), etag: '"x"' });
       const { canary } = start();
-      await minutes(2);
-      const requests = new CanaryRequests(
+      await waitMinutes(2);
+      const requests = new V1Requests(
         { http: cluster, random: simulation.random.fork('clean'), clock: simulation.clock },
         OPTIONS,
       );
-      expect((await cleanUp(requests, OPTIONS.prefix)).kind).toBe('clean');
+      expect((await cleanUpV1Objects(requests, OPTIONS.prefix)).kind).toBe('clean');
       expect(await canary.ended).toBe('superseded');
-      await minutes(1);
-      await cleanUp(requests, OPTIONS.prefix);
+      await waitMinutes(1);
+      await cleanUpV1Objects(requests, OPTIONS.prefix);
       expect([...cluster.objects.keys()]).toEqual(['other']);
       expect(canary.findings.lost).toBe(0);
     });

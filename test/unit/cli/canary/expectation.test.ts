@@ -1,120 +1,120 @@
 import { describe, expect, test } from '@jest/globals';
 import {
   ABSENT,
-  NOTHING_KNOWN,
-  PENDING_MAX,
-  acknowledged,
-  begun,
+  INITIAL_EXPECTATION,
+  MAX_PENDING_WRITES,
+  acknowledgeWrite,
+  beginWrite,
   isWritable,
-  observed,
-  possible,
-  refused,
+  checkRead,
+  getValidVersions,
+  discardWrite,
   type Expectation,
-  type Verdict,
-  type Write,
+  type ReadCheck,
+  type CanaryWrite,
 } from '../../../../src/cli/canary/expectation.ts';
 
-const THRESHOLDS = { readsMin: 3, forMs: 1000 };
+const THRESHOLDS = { minReads: 3, minDurationMs: 1000 };
 
 const confirmedAt = (version: number, next = version + 1): Expectation => ({
-  ...NOTHING_KNOWN,
-  settled: version,
+  ...INITIAL_EXPECTATION,
+  confirmed: version,
   next,
 });
 
-function read(expectation: Expectation, seen: number, nowMs = 0): readonly [Expectation, Verdict['kind']] {
-  const { expectation: after, verdict } = observed(expectation, seen, nowMs, THRESHOLDS);
+function read(expectation: Expectation, seen: number, nowMs = 0): readonly [Expectation, ReadCheck['kind']] {
+  const { expectation: after, verdict } = checkRead(expectation, seen, nowMs, THRESHOLDS);
   return [after, verdict.kind];
 }
 
 /** Repeats an anomalous read until it is confirmed, and returns its classification. */
-function confirmAnomaly(expectation: Expectation, seen: number): Verdict['kind'] {
+function confirmAnomaly(expectation: Expectation, seen: number): ReadCheck['kind'] {
   const [afterOneRead, first] = read(expectation, seen, 0);
   const [afterTwoReads, second] = read(afterOneRead, seen, 500);
   expect([first, second]).toEqual(['anomalous', 'anomalous']);
   return read(afterTwoReads, seen, 1000)[1];
 }
 
-function beginPut(expectation: Expectation): readonly [Expectation, Write] {
-  const { expectation: after, write } = begun(expectation, 'store');
+function beginPut(expectation: Expectation): readonly [Expectation, CanaryWrite] {
+  const { expectation: after, write } = beginWrite(expectation, 'store');
   return [after, write];
 }
 
 describe('the expectation for an object', () => {
   test('accepts any version on the first read', () => {
-    expect(read(NOTHING_KNOWN, 7)).toEqual([{ ...confirmedAt(7), doubt: null }, 'expected']);
-    expect(read(NOTHING_KNOWN, ABSENT)[1]).toBe('expected');
-    expect(isWritable(NOTHING_KNOWN)).toBe(false);
+    expect(read(INITIAL_EXPECTATION, 7)).toEqual([{ ...confirmedAt(7), anomaly: null }, 'expected']);
+    expect(read(INITIAL_EXPECTATION, ABSENT)[1]).toBe('expected');
+    expect(isWritable(INITIAL_EXPECTATION)).toBe(false);
   });
 
   test('expects only the acknowledged version', () => {
     const [writing, write] = beginPut(confirmedAt(1));
-    const after = acknowledged(writing, write);
-    expect(possible(after)).toEqual(new Set([2]));
+    const after = acknowledgeWrite(writing, write);
+    expect(getValidVersions(after)).toEqual(new Set([2]));
     expect(confirmAnomaly(after, 1)).toBe('lost');
     expect(confirmAnomaly(after, ABSENT)).toBe('lost');
   });
 
   test('allows the old or new version until a write with an unknown outcome is observed', () => {
     const [unknown] = beginPut(confirmedAt(1));
-    expect(possible(unknown)).toEqual(new Set([1, 2]));
+    expect(getValidVersions(unknown)).toEqual(new Set([1, 2]));
     const [seen] = read(unknown, 2);
-    expect(possible(seen)).toEqual(new Set([2]));
+    expect(getValidVersions(seen)).toEqual(new Set([2]));
     // After reading the old version, the write may still apply.
     const [unseen] = read(unknown, 1);
-    expect(possible(unseen)).toEqual(new Set([1, 2]));
+    expect(getValidVersions(unseen)).toEqual(new Set([1, 2]));
   });
 
   test('drops a pending write once another write has replaced its base version', () => {
     const [unknown] = beginPut(confirmedAt(1));
     const [second, write] = beginPut(unknown);
-    const after = acknowledged(second, write);
-    expect(possible(after)).toEqual(new Set([3]));
+    const after = acknowledgeWrite(second, write);
+    expect(getValidVersions(after)).toEqual(new Set([3]));
     expect(confirmAnomaly(after, 2)).toBe('lost');
   });
 
   test('ignores a rejected write', () => {
     const [writing, write] = beginPut(confirmedAt(1));
-    expect(possible(refused(writing, write))).toEqual(new Set([1]));
+    expect(getValidVersions(discardWrite(writing, write))).toEqual(new Set([1]));
   });
 
   test('keeps the first of two identical deletes pending when the second is rejected', () => {
-    const { expectation: unknown } = begun(confirmedAt(1), 'delete');
-    const { expectation: deleting, write } = begun(read(unknown, 1)[0], 'delete');
-    expect(possible(refused(deleting, write))).toEqual(new Set([1, ABSENT]));
+    const { expectation: unknown } = beginWrite(confirmedAt(1), 'delete');
+    const { expectation: deleting, write } = beginWrite(read(unknown, 1)[0], 'delete');
+    expect(getValidVersions(discardWrite(deleting, write))).toEqual(new Set([1, ABSENT]));
   });
 
   test('classifies a persistent read of a deleted version as resurrected', () => {
-    const { expectation, write } = begun(confirmedAt(1), 'delete');
-    const deleted = acknowledged(expectation, write);
-    expect(possible(deleted)).toEqual(new Set([ABSENT]));
+    const { expectation, write } = beginWrite(confirmedAt(1), 'delete');
+    const deleted = acknowledgeWrite(expectation, write);
+    expect(getValidVersions(deleted)).toEqual(new Set([ABSENT]));
     expect(confirmAnomaly(deleted, 1)).toBe('resurrected');
   });
 
   test('allows a pending create to apply once after a later delete', () => {
     const [unknown] = beginPut({ ...confirmedAt(ABSENT), next: 1 });
     const [secondCreate, create] = beginPut(unknown);
-    const created = acknowledged(secondCreate, create);
-    expect(possible(created)).toEqual(new Set([2]));
-    const { expectation: deleting, write } = begun(created, 'delete');
-    const deleted = acknowledged(deleting, write);
-    expect(possible(deleted)).toEqual(new Set([ABSENT, 1]));
+    const created = acknowledgeWrite(secondCreate, create);
+    expect(getValidVersions(created)).toEqual(new Set([2]));
+    const { expectation: deleting, write } = beginWrite(created, 'delete');
+    const deleted = acknowledgeWrite(deleting, write);
+    expect(getValidVersions(deleted)).toEqual(new Set([ABSENT, 1]));
     const [late, verdict] = read(deleted, 1);
     expect(verdict).toBe('expected');
-    const { expectation: deletingAgain, write: secondDelete } = begun(late, 'delete');
-    expect(confirmAnomaly(acknowledged(deletingAgain, secondDelete), 1)).toBe('resurrected');
+    const { expectation: deletingAgain, write: secondDelete } = beginWrite(late, 'delete');
+    expect(confirmAnomaly(acknowledgeWrite(deletingAgain, secondDelete), 1)).toBe('resurrected');
   });
 
   test('classifies anomalous reads as stale when a valid read follows', () => {
     const [afterOneRead] = read(confirmedAt(5), 4, 0);
     const [afterTwoReads] = read(afterOneRead, ABSENT, 200);
-    expect(observed(afterTwoReads, 5, 400, THRESHOLDS).verdict).toEqual({ kind: 'stale', reads: 2 });
+    expect(checkRead(afterTwoReads, 5, 400, THRESHOLDS).verdict).toEqual({ kind: 'stale', reads: 2 });
   });
 
   test('confirms an anomaly only after the minimum duration, and counts it once', () => {
     let expectation = confirmedAt(5);
-    for (let i = 0; i < 10; i++) expectation = observed(expectation, ABSENT, i * 10, THRESHOLDS).expectation;
-    expect(expectation.doubt?.reads).toBe(10);
+    for (let i = 0; i < 10; i++) expectation = checkRead(expectation, ABSENT, i * 10, THRESHOLDS).expectation;
+    expect(expectation.anomaly?.reads).toBe(10);
     expect(isWritable(expectation)).toBe(false);
     const [after, verdict] = read(expectation, ABSENT, 1000);
     expect(verdict).toBe('lost');
@@ -124,12 +124,12 @@ describe('the expectation for an object', () => {
   test('reports a version that it never wrote as unexpected, and continues from it', () => {
     const [after, verdict] = read(confirmedAt(5), 9);
     expect(verdict).toBe('unexpected');
-    expect(begun(after, 'store').write).toEqual({ result: 10, replaces: 9 });
+    expect(beginWrite(after, 'store').write).toEqual({ result: 10, replaces: 9 });
   });
 
   test('blocks writes at the limit of pending writes', () => {
     let expectation: Expectation = { ...confirmedAt(ABSENT), next: 1 };
-    for (let i = 0; i < PENDING_MAX; i++) expectation = begun(expectation, 'store').expectation;
+    for (let i = 0; i < MAX_PENDING_WRITES; i++) expectation = beginWrite(expectation, 'store').expectation;
     expect(isWritable(expectation)).toBe(false);
   });
 });

@@ -12,12 +12,12 @@ const QUOTA = {
 
 async function run(response: object, ...args: string[]): Promise<{ code: number; printed: string; sent: unknown }> {
   const adapters = new FakeAdapters();
-  adapters.answers = [jsonResponse(200, response)];
+  adapters.responses = [jsonResponse(200, response)];
   const options = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
-  const code = await runCommandLine(['bucket', 'quota', 'photos', ...args], adapters.deps(), options);
+  const code = await runCommandLine(['bucket', 'quota', 'photos', ...args], adapters.createDeps(), options);
   const [request] = adapters.requests;
   const body = request?.body instanceof Uint8Array ? (JSON.parse(request.body.toString()) as unknown) : null;
-  return { code, printed: adapters.printed, sent: request && [request.method, new URL(request.url).pathname, body] };
+  return { code, printed: adapters.stdout, sent: request && [request.method, new URL(request.url).pathname, body] };
 }
 
 test.each([

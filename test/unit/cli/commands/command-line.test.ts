@@ -7,7 +7,7 @@ import { createProgram, runCommandLine } from '../../../../src/cli/commands/comm
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import { encodeObjectPath } from '../../../../src/cli/commands/node-client.ts';
 import { escapeControlCharacters, formatBytes } from '../../../../src/cli/commands/output.ts';
-import { NoAnswer, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
+import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
 let adapters: FakeAdapters;
@@ -17,14 +17,19 @@ beforeEach(() => {
 });
 
 const run = (args: readonly string[], environment: Record<string, string> = {}): Promise<number> =>
-  runCommandLine(args, adapters.deps(), {
+  runCommandLine(args, adapters.createDeps(), {
     environment,
     program: ['node', './bin/dht.js'],
     version: '1.2.3',
     nodeFlags: ['host', 'port'],
   });
 
-const PROGRAM = createProgram(new FakeAdapters().deps(), { environment: {}, program: [], version: '', nodeFlags: [] });
+const PROGRAM = createProgram(new FakeAdapters().createDeps(), {
+  environment: {},
+  program: [],
+  version: '',
+  nodeFlags: [],
+});
 const COMMAND_NAMES = PROGRAM.commands.map((command) => command.name());
 
 const sha256 = (text: string, encoding: 'hex' | 'base64' = 'hex'): string =>
@@ -56,11 +61,11 @@ const NOT_FOUND = jsonResponse(404, {
 describe('dht', () => {
   test('prints the help and exits with a usage error when no command is given', async () => {
     expect(await run([])).toBe(EXIT.USAGE);
-    const help = adapters.printed;
+    const help = adapters.stdout;
     expect(help).toMatch(/^Usage: dht [^]*Exit codes:/);
     expect(await run(['help'])).toBe(EXIT.OK);
     expect(await run(['--help'])).toBe(EXIT.OK);
-    expect(adapters.printed).toBe(help.repeat(3));
+    expect(adapters.stdout).toBe(help.repeat(3));
   });
 
   test.each([
@@ -71,9 +76,9 @@ describe('dht', () => {
     ['--url', 'http://h:1', 'help', 'put'],
   ])("%s %s prints only that command's help", async (...args) => {
     expect(await run(args)).toBe(EXIT.OK);
-    expect(adapters.printed).toContain('Usage: dht put [options] <files...>');
-    expect(adapters.printed).toContain('-r, --recursive');
-    expect(adapters.printed).not.toMatch(/dht get|dht dev/);
+    expect(adapters.stdout).toContain('Usage: dht put [options] <files...>');
+    expect(adapters.stdout).toContain('-r, --recursive');
+    expect(adapters.stdout).not.toMatch(/dht get|dht dev/);
   });
 
   test('has help for each command', async () => {
@@ -81,13 +86,13 @@ describe('dht', () => {
   });
 
   test('accepts global flags before the command', async () => {
-    adapters.answers = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
+    adapters.responses = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
     expect(await run(['--url', 'http://h:1', '--token=t', '--json', 'ls', 'p'])).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
       url: 'http://h:1/v1/objects?prefix=p',
       headers: { authorization: 'Bearer t' },
     });
-    expect(adapters.printed).toBe('[]\n');
+    expect(adapters.stdout).toBe('[]\n');
   });
 
   test('prints the version as text or JSON', async () => {
@@ -95,7 +100,7 @@ describe('dht', () => {
     await run(['version', '--json']);
     await run(['--version']);
     await run(['--json', '--version']);
-    expect(adapters.printed).toBe('dht 1.2.3\n{"version":"1.2.3"}\n'.repeat(2));
+    expect(adapters.stdout).toBe('dht 1.2.3\n{"version":"1.2.3"}\n'.repeat(2));
   });
 
   test.each([
@@ -133,7 +138,7 @@ describe('dht', () => {
     [['dev', 'five'], 'unexpected argument "five"'],
   ])('rejects %j with a usage error', async (args, message) => {
     expect(await run(args)).toBe(EXIT.USAGE);
-    expect(adapters.noted).toContain(message);
+    expect(adapters.stderr).toContain(message);
     expect(adapters.requests).toEqual([]);
   });
 
@@ -148,8 +153,8 @@ describe('dht', () => {
 
 describe('dht put', () => {
   test('uploads a file under its base name with an idempotency key', async () => {
-    adapters.stored.set('dir/ä b.txt', Buffer.from('hello'));
-    adapters.answers = [jsonResponse(201, putResult('ä b.txt', 'hello'))];
+    adapters.inputFiles.set('dir/ä b.txt', Buffer.from('hello'));
+    adapters.responses = [jsonResponse(201, putResult('ä b.txt', 'hello'))];
     expect(await run(['put', 'dir/ä b.txt'], { DHT_URL: 'http://h:1/', DHT_TOKEN: 't' })).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
       method: 'PUT',
@@ -157,12 +162,12 @@ describe('dht put', () => {
       headers: { authorization: 'Bearer t' },
     });
     expect(adapters.requests[0]?.headers['idempotency-key']).toMatch(/^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-/);
-    expect(adapters.printed).toBe('ä b.txt  5 B  3 of 3 replicas durable  owner localhost:7401\n');
+    expect(adapters.stdout).toBe('ä b.txt  5 B  3 of 3 replicas durable  owner localhost:7401\n');
   });
 
   test('retries with the same idempotency key', async () => {
-    adapters.stored.set('a', Buffer.from('x'));
-    adapters.answers = [
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    adapters.responses = [
       jsonResponse(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true }),
       jsonResponse(200, putResult('a', 'x')),
     ];
@@ -178,67 +183,67 @@ describe('dht put', () => {
     [jsonResponse(413, { code: 'DHT_ERR_TOO_LARGE', retryable: false }), EXIT.ERROR],
     [{ status: 502, headers: new Map<string, string>(), body: Buffer.from('<html>') }, EXIT.UNKNOWN],
     [{ status: 404, headers: new Map<string, string>(), body: Buffer.from('<html>') }, EXIT.ERROR],
-    [new NoAnswer('no response from http://x (connect ECONNREFUSED 127.0.0.1:1)', false), EXIT.UNAVAILABLE],
-    [new NoAnswer('no response from http://x (socket hang up)', true), EXIT.UNKNOWN],
+    [new NoResponseError('no response from http://x (connect ECONNREFUSED 127.0.0.1:1)', false), EXIT.UNAVAILABLE],
+    [new NoResponseError('no response from http://x (socket hang up)', true), EXIT.UNKNOWN],
   ])('maps %j to its exit code', async (response, exitCode) => {
-    adapters.stored.set('a', Buffer.from('x'));
-    adapters.answers = [response];
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    adapters.responses = [response];
     expect(await run(['put', 'a'])).toBe(exitCode);
-    expect(adapters.noted).toMatch(/^dht: .+\n$/);
+    expect(adapters.stderr).toMatch(/^dht: .+\n$/);
   });
 
   test('sends no request for a missing file', async () => {
     expect(await run(['put', 'none'])).toBe(EXIT.ERROR);
-    expect(adapters.noted).toBe("dht: none: ENOENT: no such file or directory, open 'none'\n");
+    expect(adapters.stderr).toBe("dht: none: ENOENT: no such file or directory, open 'none'\n");
     expect(adapters.requests).toEqual([]);
   });
 
   test('shows a progress bar only on a terminal', async () => {
-    adapters.stored.set('a', Buffer.from('x'));
-    adapters.answers = [jsonResponse(201, putResult('a', 'x'))];
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    adapters.responses = [jsonResponse(201, putResult('a', 'x'))];
     await run(['put', 'a']);
-    expect(adapters.noted).toBe('');
+    expect(adapters.stderr).toBe('');
     adapters.isInteractive = true;
     await run(['put', 'a']);
-    expect(adapters.noted).toContain('100%');
+    expect(adapters.stderr).toContain('100%');
   });
 });
 
 describe('dht get', () => {
   test('uses the key as a path relative to the current directory', async () => {
-    adapters.answers = [objectResponse('hello')];
+    adapters.responses = [objectResponse('hello')];
     expect(await run(['get', 'etc/passwd'])).toBe(EXIT.OK);
-    expect([...adapters.saved.keys()]).toEqual(['etc/passwd']);
+    expect([...adapters.outputFiles.keys()]).toEqual(['etc/passwd']);
   });
 
   test.each(['./etc', 'etc/../passwd'])('rejects the dot segment in %j without a request', async (name) => {
     expect(await run(['get', name])).toBe(EXIT.ERROR);
     expect(await run(['get', name, '-o', 'x'])).toBe(EXIT.USAGE);
-    expect([adapters.saved.size, adapters.requests.length]).toEqual([0, 0]);
+    expect([adapters.outputFiles.size, adapters.requests.length]).toEqual([0, 0]);
   });
 
   test.each(['/etc/passwd', 'etc//passwd'])(
     'requires -o for %j, whose path could collide with another key',
     async (name) => {
-      adapters.answers = [objectResponse('hello')];
+      adapters.responses = [objectResponse('hello')];
       expect(await run(['get', name])).toBe(EXIT.ERROR);
-      expect([adapters.saved.size, adapters.requests.length]).toEqual([0, 0]);
-      expect(adapters.noted).toContain(`${name}: the key is not a valid relative path`);
+      expect([adapters.outputFiles.size, adapters.requests.length]).toEqual([0, 0]);
+      expect(adapters.stderr).toContain(`${name}: the key is not a valid relative path`);
       expect(await run(['get', name, '-o', 'x'])).toBe(EXIT.OK);
       expect(adapters.requests[0]?.url).toBe(`http://localhost:8080/v1/objects/${name}`);
     },
   );
 
   test('supports -o FILE, -o - and --json', async () => {
-    adapters.answers = [objectResponse('hello')];
+    adapters.responses = [objectResponse('hello')];
     expect(await run(['get', 'a', '-o', '../b'])).toBe(EXIT.OK);
-    expect(adapters.saved.get('../b')?.toString()).toBe('hello');
-    adapters.printed = '';
+    expect(adapters.outputFiles.get('../b')?.toString()).toBe('hello');
+    adapters.stdout = '';
     await run(['get', 'a', '-o', '-']);
-    expect(adapters.printed).toBe('hello');
-    adapters.printed = '';
+    expect(adapters.stdout).toBe('hello');
+    adapters.stdout = '';
     await run(['get', 'a', '--json']);
-    expect(JSON.parse(adapters.printed)).toEqual({
+    expect(JSON.parse(adapters.stdout)).toEqual({
       name: 'a',
       file: 'a',
       size: 5,
@@ -252,33 +257,33 @@ describe('dht get', () => {
       ['etag', '"1"'],
       ['x-dht-version', '1'],
     ]);
-    adapters.answers = [{ ...objectResponse('hello'), headers }];
+    adapters.responses = [{ ...objectResponse('hello'), headers }];
     expect(await run(['get', 'photos/a'])).toBe(EXIT.OK);
-    expect(adapters.saved.get('photos/a')?.toString()).toBe('hello');
+    expect(adapters.outputFiles.get('photos/a')?.toString()).toBe('hello');
     headers.delete('x-dht-version');
     expect(await run(['get', 'photos/b'])).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('did not come from a dht node');
+    expect(adapters.stderr).toContain('did not come from a dht node');
   });
 
   test('exits with 4 and saves nothing if the object does not exist', async () => {
-    adapters.answers = [NOT_FOUND];
+    adapters.responses = [NOT_FOUND];
     expect(await run(['get', 'a', '--json'])).toBe(EXIT.ABSENT);
-    expect(adapters.saved.size).toBe(0);
-    expect(adapters.noted).toContain('Object not found');
-    expect(JSON.parse(adapters.printed)).toMatchObject({ error: { code: 'DHT_ERR_NOT_FOUND', exitCode: 4 } });
+    expect(adapters.outputFiles.size).toBe(0);
+    expect(adapters.stderr).toContain('Object not found');
+    expect(JSON.parse(adapters.stdout)).toMatchObject({ error: { code: 'DHT_ERR_NOT_FOUND', exitCode: 4 } });
   });
 
   test('saves nothing on a checksum mismatch', async () => {
-    adapters.answers = [{ ...objectResponse('hello'), body: Buffer.from('hellO') }];
+    adapters.responses = [{ ...objectResponse('hello'), body: Buffer.from('hellO') }];
     expect(await run(['get', 'a'])).toBe(EXIT.ERROR);
-    expect(adapters.saved.size).toBe(0);
+    expect(adapters.outputFiles.size).toBe(0);
   });
 });
 
 describe('cluster commands', () => {
   test('join and leave send the admin token only if a cluster secret is configured', async () => {
-    adapters.stored.set('s', Buffer.from('secret'));
-    adapters.answers = [jsonResponse(200, { host: 'h', port: 1, state: 'serving', epoch: 2 })];
+    adapters.inputFiles.set('s', Buffer.from('secret'));
+    adapters.responses = [jsonResponse(200, { host: 'h', port: 1, state: 'serving', epoch: 2 })];
     expect(await run(['join', 'a:1', 'b:2', '--cluster-secret-file', 's'])).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
       method: 'POST',
@@ -286,7 +291,7 @@ describe('cluster commands', () => {
       headers: { authorization: 'Bearer token-of-secret' },
     });
     expect(adapters.requests[0]?.body?.toString()).toBe('{"seeds":["a:1","b:2"]}');
-    expect(adapters.printed).toBe('h:1 is serving in layout 2.\n');
+    expect(adapters.stdout).toBe('h:1 is serving in layout 2.\n');
     await run(['leave'], { DHT_ADMIN_URL: 'http://x:5' });
     expect(adapters.requests[1]).toMatchObject({ url: 'http://x:5/v1/node/leave', headers: {} });
   });
@@ -301,18 +306,18 @@ describe('cluster commands', () => {
       seconds: 1.5,
       risks: ['Each object keeps 3 replicas.'],
     };
-    adapters.answers = [
+    adapters.responses = [
       jsonResponse(200, preview),
       jsonResponse(200, { ...preview, refusal: 'Too few nodes.' }),
       jsonResponse(202, { members: [] }),
     ];
     expect(await run(['leave', 'b:2', '--dry-run'])).toBe(EXIT.OK);
-    expect(adapters.printed).toBe(
+    expect(adapters.stdout).toBe(
       'Removing b:2 would move about 2.0 KiB in 3 token ranges and take about 2 s:\n' +
         '  to a:1  2.0 KiB  3 token ranges\nEach object keeps 3 replicas.\n',
     );
     await run(['leave', 'b:2', '--dry-run']);
-    expect(adapters.printed).toContain('b:2 cannot leave now. Too few nodes.\n');
+    expect(adapters.stdout).toContain('b:2 cannot leave now. Too few nodes.\n');
     await run(['leave', 'b:2']);
     expect(adapters.requests.map(({ method, url }) => [method, url.replace(/.*9464/, '')])).toEqual([
       ['GET', '/v1/ring/preview?remove=b%3A2'],
@@ -331,7 +336,7 @@ describe('cluster commands', () => {
       requestId: 'r',
     });
     const environment = { DHT_TOKEN: 'gateway-token', DHT_CLUSTER_SECRET: 'secret' };
-    adapters.answers = [unauthorized];
+    adapters.responses = [unauthorized];
     for (const command of [['status'], ['explain', 'a']]) {
       adapters.requests.length = 0;
       expect(await run(command, environment)).toBe(EXIT.ERROR);
@@ -344,9 +349,9 @@ describe('cluster commands', () => {
     expect(await run(['status'])).toBe(EXIT.ERROR);
     expect(adapters.requests.map(({ headers }) => headers)).toEqual([{}]);
     // A missing secret file must not matter when the request needs no admin token.
-    adapters.answers = [jsonResponse(200, { members: [], arcs: {} })];
+    adapters.responses = [jsonResponse(200, { members: [], arcs: {} })];
     await run(['status'], { DHT_CLUSTER_SECRET_FILE: 'none' });
-    expect(adapters.noted).not.toContain('DHT_CLUSTER_SECRET_FILE');
+    expect(adapters.stderr).not.toContain('DHT_CLUSTER_SECRET_FILE');
   });
 
   test('status prints health, members in ring order, rebalance progress and warnings', async () => {
@@ -359,7 +364,7 @@ describe('cluster commands', () => {
       ownedShare: 0.25,
       heldShare: 1,
     };
-    adapters.answers = [
+    adapters.responses = [
       jsonResponse(200, {
         epoch: 4,
         phase: 'moving',
@@ -376,7 +381,7 @@ describe('cluster commands', () => {
       }),
     ];
     expect(await run(['status'])).toBe(EXIT.OK);
-    expect(adapters.printed).toBe(
+    expect(adapters.stdout).toBe(
       `Degraded: 1 of 2 nodes is down.
 
 NODE  STATE   LIVENESS  KEY  OWNS   STORES  VOTER  ZONE
@@ -393,7 +398,7 @@ Warning: A two-node cluster cannot tolerate a failure.
 
   test('explain prints each replica with its version and placement reason', async () => {
     const holds = { version: 'a-b-c', kind: 'object', size: 5, sha256: 'f'.repeat(64), durable: true };
-    adapters.answers = [
+    adapters.responses = [
       jsonResponse(200, {
         name: 'a b',
         hash: '00',
@@ -411,9 +416,9 @@ Warning: A two-node cluster cannot tolerate a failure.
     ];
     expect(await run(['explain', 'a b&c'])).toBe(EXIT.OK);
     expect(adapters.requests[0]?.url).toBe('http://localhost:9464/v1/ring/lookup?name=a%20b%26c');
-    expect(adapters.printed).toContain('ring position       7, in token range (5, 9] of layout 4');
-    expect(adapters.printed).toMatch(/1 {2}x:1 +alive +5 B, sha256 ffffffffffff, version a-b +first token clockwise/);
-    expect(adapters.printed).toMatch(/2 {2}y:1 +down +no response +next node/);
+    expect(adapters.stdout).toContain('ring position       7, in token range (5, 9] of layout 4');
+    expect(adapters.stdout).toMatch(/1 {2}x:1 +alive +5 B, sha256 ffffffffffff, version a-b +first token clockwise/);
+    expect(adapters.stdout).toMatch(/2 {2}y:1 +down +no response +next node/);
   });
 });
 
@@ -440,13 +445,13 @@ describe('dht dev', () => {
 
   test('starts all nodes with the same seeds and secret, and stops them on a signal', async () => {
     let isFirst = true;
-    adapters.answer = (request) => {
+    adapters.handler = (request) => {
       if (!isFirst) return fakeCluster(7400, 7401, 7402)(request);
       isFirst = false;
       return jsonResponse(503, {});
     };
     const exitCode = run(['dev', '--nodes', '3', '--', '--key-bits', '16'], { DHT_PORT: '1', PATH: '/bin' });
-    await until(() => adapters.printed !== '');
+    await until(() => adapters.stdout !== '');
     expect(adapters.children).toHaveLength(3);
     const second = adapters.children[1]?.options;
     expect(second).toMatchObject({
@@ -459,15 +464,15 @@ describe('dht dev', () => {
         '--data-dir ./data --cluster-secret-file ./data/cluster-secret ' +
         '--join localhost:7400,localhost:7401,localhost:7402 --bootstrap-expect 3 --key-bits 16',
     );
-    expect(adapters.saved.get('./data/cluster-secret')?.toString()).toMatch(/^[0-9a-f]{64}\n$/);
-    expect(adapters.printed).toContain('http://localhost:8082');
-    expect(adapters.printed).toContain(
+    expect(adapters.outputFiles.get('./data/cluster-secret')?.toString()).toMatch(/^[0-9a-f]{64}\n$/);
+    expect(adapters.stdout).toContain('http://localhost:8082');
+    expect(adapters.stdout).toContain(
       'A cluster of 3 nodes is ready. Open the console:\n\n  http://localhost:9080\n\nOr upload',
     );
 
     adapters.children[1]?.end('SIGKILL');
-    await until(() => adapters.noted !== '');
-    expect(adapters.noted).toContain(
+    await until(() => adapters.stderr !== '');
+    expect(adapters.stderr).toContain(
       'localhost:7401 exited (SIGKILL); 2 of 3 nodes are running. Restart it with:\n\n  node ' +
         './bin/dht.js node --host localhost --port 7401',
     );
@@ -483,10 +488,10 @@ describe('dht dev', () => {
     [null, 'http://localhost:9080\n\nSign in with your access key.\n'],
   ])('prints sign-in instructions when authentication is enabled (%j)', async (path, text) => {
     signInPath = path;
-    adapters.answer = fakeCluster(7400, 7401);
+    adapters.handler = fakeCluster(7400, 7401);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.printed !== '');
-    expect(adapters.printed).toContain(text);
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stdout).toContain(text);
     signInPath = '/';
     adapters.stop();
     for (const child of adapters.children) child.end('exit code 0');
@@ -494,48 +499,48 @@ describe('dht dev', () => {
   });
 
   test('stops the other nodes and reports the cause when a node fails to start', async () => {
-    adapters.answers = [jsonResponse(503, {})];
+    adapters.responses = [jsonResponse(503, {})];
     const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.children.length === 2);
     adapters.children[0]?.end('exit code 1');
     await until(() => (adapters.children[1]?.signals.length ?? 0) > 0);
     adapters.children[1]?.end('exit code 0');
     expect(await exitCode).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('localhost:7400 exited (exit code 1); see ./data/logs/localhost_7400.log');
+    expect(adapters.stderr).toContain('localhost:7400 exited (exit code 1); see ./data/logs/localhost_7400.log');
   });
 
   test('starts nothing if ports are in use, and reports the owning processes', async () => {
-    adapters.answers = [jsonResponse(200, {})];
+    adapters.responses = [jsonResponse(200, {})];
     adapters.busyPorts = [
       { port: 7400, code: 'EADDRINUSE', holder: { pid: 41, program: 'node' } },
       { port: 8080, code: 'EADDRINUSE', holder: { pid: 41, program: 'node' } },
       { port: 9465, code: 'EADDRINUSE', holder: null },
     ];
     expect(await run(['dev', '--nodes', '2'])).toBe(EXIT.ERROR);
-    expect([adapters.children, adapters.printed, adapters.saved.size]).toEqual([[], '', 0]);
-    expect(adapters.noted).toContain(
+    expect([adapters.children, adapters.stdout, adapters.outputFiles.size]).toEqual([[], '', 0]);
+    expect(adapters.stderr).toContain(
       'ports are in use: 7400 (node, PID 41), 8080 (node, PID 41), 9465. If a cluster is already running',
     );
-    expect(adapters.noted).toContain('"kill 41". To run a second cluster');
+    expect(adapters.stderr).toContain('"kill 41". To run a second cluster');
   });
 
   test('fails if all nodes exit after startup', async () => {
-    adapters.answer = fakeCluster(7400, 7401);
+    adapters.handler = fakeCluster(7400, 7401);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.printed !== '');
-    adapters.stored.set(
+    await until(() => adapters.stdout !== '');
+    adapters.inputFiles.set(
       './data/logs/localhost_7400.log',
       Buffer.from('{"level":"error","message":"The node failed","detail":"the disk \\"x\\" is gone"}\n'),
     );
     for (const child of adapters.children) child.end('exit code 1');
     expect(await exitCode).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('localhost:7400 exited (exit code 1: the disk "x" is gone); 0 of 2 nodes');
+    expect(adapters.stderr).toContain('localhost:7400 exited (exit code 1: the disk "x" is gone); 0 of 2 nodes');
   });
 
   test('sends SIGKILL to a node that ignores SIGTERM', async () => {
-    adapters.answer = fakeCluster(7400);
+    adapters.handler = fakeCluster(7400);
     const exitCode = run(['dev', '--nodes', '1']);
-    await until(() => adapters.printed !== '');
+    await until(() => adapters.stdout !== '');
     adapters.stop();
     await until(() => adapters.children[0]?.signals.includes('SIGKILL') === true);
     adapters.children[0]?.end('SIGKILL');
@@ -550,27 +555,29 @@ describe('dht dev', () => {
 
   test('also starts existing members beyond --nodes', async () => {
     for (const port of [7400, 7401, 7402, 7403])
-      adapters.stored.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
-    adapters.answer = fakeCluster(7400, 7401, 7402, 7403);
+      adapters.inputFiles.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
+    adapters.handler = fakeCluster(7400, 7401, 7402, 7403);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.printed !== '');
-    expect(adapters.noted).toContain('the cluster in ./data has 4 nodes; also starting localhost:7402, localhost:7403');
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stderr).toContain(
+      'the cluster in ./data has 4 nodes; also starting localhost:7402, localhost:7403',
+    );
     expect(adapters.children.map(({ options }) => options.outputFile)).toEqual(
       [7400, 7401, 7402, 7403].map((port) => `./data/logs/localhost_${port}.log`),
     );
-    expect(adapters.printed).toContain('A cluster of 4 nodes is ready');
+    expect(adapters.stdout).toContain('A cluster of 4 nodes is ready');
     expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 
   test('warns if the data directory contains a cluster on other ports', async () => {
     for (const port of [7400, 7401]) {
-      adapters.stored.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
-      adapters.stored.set(`./data/logs/localhost_${port}.log`, Buffer.from('x'));
+      adapters.inputFiles.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
+      adapters.inputFiles.set(`./data/logs/localhost_${port}.log`, Buffer.from('x'));
     }
-    adapters.answer = fakeCluster(7500);
+    adapters.handler = fakeCluster(7500);
     const exitCode = run(['dev', '--nodes', '1', '--port', '7500']);
-    await until(() => adapters.printed !== '');
-    expect(adapters.noted).toBe(
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stderr).toBe(
       'dht: starting a new, empty cluster. ./data also contains a cluster of 2 nodes; ' +
         'use --port 7400 to start that one.\n',
     );
@@ -578,23 +585,23 @@ describe('dht dev', () => {
   });
 
   test('reports members that it cannot start', async () => {
-    adapters.answer = fakeCluster(7399, 7400, 7401, 9000);
+    adapters.handler = fakeCluster(7399, 7400, 7401, 9000);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.printed !== '');
-    expect(adapters.printed).toContain('2 of 4 nodes are ready');
-    expect(adapters.printed).toContain('not running: localhost:7399, localhost:9000. Start them with');
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stdout).toContain('2 of 4 nodes are ready');
+    expect(adapters.stdout).toContain('not running: localhost:7399, localhost:9000. Start them with');
     expect(adapters.children).toHaveLength(2);
     expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 
   test('waits until all nodes have joined', async () => {
     const members = [7400];
-    adapters.answer = (request) => fakeCluster(...members)(request);
+    adapters.handler = (request) => fakeCluster(...members)(request);
     const exitCode = run(['dev', '--nodes', '2']);
     await until(() => adapters.requests.filter(({ url }) => url.endsWith('/v1/ring')).length > 3);
-    expect(adapters.printed).toBe('');
+    expect(adapters.stdout).toBe('');
     members.push(7401);
-    await until(() => adapters.printed !== '');
+    await until(() => adapters.stdout !== '');
     expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 });
@@ -623,7 +630,7 @@ describe('dht canary', () => {
   const emptyListing = jsonResponse(200, { objects: [], commonPrefixes: [] });
 
   test('serves metrics, uses every gateway and prints its findings on exit', async () => {
-    adapters.answer = ({ method, url }) => {
+    adapters.handler = ({ method, url }) => {
       if (adapters.requests.length > 60) adapters.stop();
       if (method === 'GET') return NOT_FOUND;
       return {
@@ -651,18 +658,18 @@ describe('dht canary', () => {
       ]),
     ).toBe(EXIT.OK);
     expect(new Set(adapters.requests.map(({ url }) => new URL(url).host))).toEqual(new Set(['a:1', 'b:2']));
-    expect(adapters.noted).toContain('serving metrics on port 7');
-    expect(adapters.published).toEqual([]);
-    expect(JSON.parse(adapters.printed)).toMatchObject({ stale: 0, corrupt: 0 });
+    expect(adapters.stderr).toContain('serving metrics on port 7');
+    expect(adapters.metricsListeners).toEqual([]);
+    expect(JSON.parse(adapters.stdout)).toMatchObject({ stale: 0, corrupt: 0 });
   });
 
   test('reads the gateways and token from the environment', async () => {
-    adapters.answer = ({ method }) => (method === 'DELETE' ? { ...emptyListing, status: 204 } : emptyListing);
+    adapters.handler = ({ method }) => (method === 'DELETE' ? { ...emptyListing, status: 204 } : emptyListing);
     expect(await run(['canary', '--clean', '--api', 'v1'], { DHT_URL: 'http://a:1, http://b:2', DHT_TOKEN: 't' })).toBe(
       EXIT.OK,
     );
     expect(adapters.requests.every(({ headers }) => headers['authorization'] === 'Bearer t')).toBe(true);
-    expect(adapters.printed).toBe('1 objects removed\n');
+    expect(adapters.stdout).toBe('1 objects removed\n');
   });
 
   test.each([
@@ -678,7 +685,7 @@ describe('dht canary', () => {
     [['canary', '--prefix', '../x/'], 'invalid --prefix "../x/"'],
   ])('rejects %j with a usage error', async (args, message) => {
     expect(await run(args)).toBe(EXIT.USAGE);
-    expect(adapters.noted).toContain(message);
+    expect(adapters.stderr).toContain(message);
     expect(adapters.requests).toEqual([]);
   });
 });
@@ -703,34 +710,34 @@ describe('dht completion', () => {
 
   test('completes commands and their flags in bash', async () => {
     expect(await run(['completion', 'bash'])).toBe(EXIT.OK);
-    expect(getCompletions(adapters.printed, ['dht', 'l'])).toEqual(['leave', 'ls']);
-    expect(getCompletions(adapters.printed, ['dht', 'ls', '--d'])).toEqual(['--delimiter']);
-    expect(getCompletions(adapters.printed, ['dht', 'get', '--d'])).toEqual([]);
-    expect(getCompletions(adapters.printed, ['dht', 'get', '--re'])).toEqual(['--recursive']);
-    expect(getCompletions(adapters.printed, ['dht', 'node', '--'])).toEqual(['--help', '--host', '--port']);
-    expect(getCompletions(adapters.printed, ['dht', 'put', 'fi'])).toEqual([]);
+    expect(getCompletions(adapters.stdout, ['dht', 'l'])).toEqual(['leave', 'ls']);
+    expect(getCompletions(adapters.stdout, ['dht', 'ls', '--d'])).toEqual(['--delimiter']);
+    expect(getCompletions(adapters.stdout, ['dht', 'get', '--d'])).toEqual([]);
+    expect(getCompletions(adapters.stdout, ['dht', 'get', '--re'])).toEqual(['--recursive']);
+    expect(getCompletions(adapters.stdout, ['dht', 'node', '--'])).toEqual(['--help', '--host', '--port']);
+    expect(getCompletions(adapters.stdout, ['dht', 'put', 'fi'])).toEqual([]);
   });
 
   test.each(['bash', 'zsh', 'fish'])('includes every command in the %s script', async (shell) => {
     expect(await run(['completion', shell])).toBe(EXIT.OK);
-    for (const command of COMMAND_NAMES) expect(adapters.printed).toMatch(new RegExp(`\\b${command}\\b`));
-    expect(adapters.printed).toContain('accept-data-loss');
+    for (const command of COMMAND_NAMES) expect(adapters.stdout).toMatch(new RegExp(`\\b${command}\\b`));
+    expect(adapters.stdout).toContain('accept-data-loss');
   });
 
   test.each([[['completion']], [['completion', 'csh']], [['completion', 'bash', 'zsh']]])(
     '%j is a usage error',
     async (args) => {
       expect(await run(args)).toBe(EXIT.USAGE);
-      expect(adapters.noted).toMatch(/missing required argument|bash, zsh, fish|too many arguments/);
+      expect(adapters.stderr).toMatch(/missing required argument|bash, zsh, fish|too many arguments/);
     },
   );
 });
 
 test('dht key add does not print an imported secret', async () => {
-  adapters.stored.set('anna.key', Buffer.from('anna:imported-secret\n'));
-  adapters.answer = () => jsonResponse(200, { user: 'anna', accessKey: 'anna', secretKey: 'imported-secret' });
+  adapters.inputFiles.set('anna.key', Buffer.from('anna:imported-secret\n'));
+  adapters.handler = () => jsonResponse(200, { user: 'anna', accessKey: 'anna', secretKey: 'imported-secret' });
   expect(await run(['key', 'add', 'anna', '--key-file', 'anna.key'])).toBe(EXIT.OK);
-  expect(adapters.printed).toBe('access key  anna\n');
+  expect(adapters.stdout).toBe('access key  anna\n');
 });
 
 describe('dht user', () => {
@@ -745,12 +752,12 @@ describe('dht user', () => {
     const buckets = Buffer.from(
       '<ListAllMyBucketsResult><Bucket><Name>photos</Name></Bucket></ListAllMyBucketsResult>',
     );
-    adapters.answer = ({ url }) =>
+    adapters.handler = ({ url }) =>
       url.endsWith('/') ? { status: 200, headers: new Map(), body: buckets } : jsonResponse(200, { users: [anna] });
   });
 
   test('add accepts role names and their deprecated aliases', async () => {
-    adapters.answer = () => jsonResponse(200, { user: 'bob', accessKey: 'id', secretKey: 'secret' });
+    adapters.handler = () => jsonResponse(200, { user: 'bob', accessKey: 'id', secretKey: 'secret' });
     expect(await run(['user', 'add', 'bob', '--role', 'viewer', '--role', 'own'])).toBe(EXIT.OK);
     expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject({ roles: ['see', 'own'] });
   });
@@ -758,9 +765,9 @@ describe('dht user', () => {
   test('grant warns if the bucket does not exist', async () => {
     expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'read'])).toBe(EXIT.OK);
     expect(await run(['user', 'grant', 'anna', '*', 'read'])).toBe(EXIT.OK);
-    expect(adapters.noted).toBe('');
+    expect(adapters.stderr).toBe('');
     expect(await run(['user', 'grant', 'anna', 'photso', 'read'])).toBe(EXIT.OK);
-    expect(adapters.noted).toMatch(/bucket photso does not exist.*dht user revoke anna photso/);
+    expect(adapters.stderr).toMatch(/bucket photso does not exist.*dht user revoke anna photso/);
   });
 
   test.each([
@@ -769,13 +776,13 @@ describe('dht user', () => {
     ['<Status>Enabled</Status>', false],
   ])('grant of backup with versioning status "%s" (warns: %s)', async (status, warns) => {
     const xml = (text: string): HttpResponse => ({ status: 200, headers: new Map(), body: Buffer.from(text) });
-    adapters.answer = ({ url }) => {
+    adapters.handler = ({ url }) => {
       if (url.endsWith('/photos?versioning'))
         return xml(`<VersioningConfiguration>${status}</VersioningConfiguration>`);
       return url.endsWith('/') ? xml('<Name>photos</Name>') : jsonResponse(200, { users: [anna] });
     };
     expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'backup'])).toBe(EXIT.OK);
-    expect(adapters.noted.includes('read-only until you enable versioning')).toBe(warns);
+    expect(adapters.stderr.includes('read-only until you enable versioning')).toBe(warns);
   });
 
   test('revoke exits with 4 if there is no such grant', async () => {

@@ -9,11 +9,11 @@ let adapters: FakeAdapters;
 
 beforeEach(() => {
   adapters = new FakeAdapters();
-  adapters.answer = ({ method }) => jsonResponse(method === 'DELETE' ? 204 : 200, { objects: [], commonPrefixes: [] });
+  adapters.handler = ({ method }) => jsonResponse(method === 'DELETE' ? 204 : 200, { objects: [], commonPrefixes: [] });
 });
 
 const run = (args: readonly string[], environment: Record<string, string> = {}): Promise<number> =>
-  runCommandLine(args, adapters.deps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
+  runCommandLine(args, adapters.createDeps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
 const getLastAuthorization = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
 
 describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s %s', (...command) => {
@@ -22,7 +22,7 @@ describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s 
   test.each([`${TOKEN}\n`, `${TOKEN}\r\n`, ` ${TOKEN} \n\n`, `\ufeff${TOKEN}`])(
     'ignores surrounding whitespace in %j',
     async (text) => {
-      adapters.stored.set('t', Buffer.from(text));
+      adapters.inputFiles.set('t', Buffer.from(text));
       for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }, { DHT_TOKEN_FILE: 't\n' }]) {
         expect(await run(args, environment)).toBe(EXIT.OK);
         expect(getLastAuthorization()).toBe(`Bearer ${TOKEN}`);
@@ -41,7 +41,7 @@ describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s 
     'is the first entry of a large token file starting with %j',
     async (first) => {
       const text = `${first}\n`.padEnd(60_000, 'web:one-of-many-tokens-of-a-file\n');
-      adapters.stored.set('t', Buffer.from(text));
+      adapters.inputFiles.set('t', Buffer.from(text));
       for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }]) {
         expect(await run(args, environment)).toBe(EXIT.OK);
         expect(getLastAuthorization()).toBe(`Bearer ci:${TOKEN}`);
@@ -52,16 +52,16 @@ describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s 
   test.each([`${TOKEN}\n${TOKEN}`, `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
     'is rejected without being sent or printed if it is %j',
     async (text) => {
-      adapters.stored.set('t', Buffer.from(text));
+      adapters.inputFiles.set('t', Buffer.from(text));
       for (const [flags, environment, source] of [
         [['--token', text], {}, '--token'],
         [[], { DHT_TOKEN: text }, 'DHT_TOKEN'],
         [['--token-file', 't'], {}, 't'],
       ] as const) {
-        adapters.noted = '';
+        adapters.stderr = '';
         expect(await run([...args, ...flags], environment)).toBe(EXIT.USAGE);
-        expect(adapters.noted).toContain(`dht: invalid token in ${source};`);
-        expect(adapters.noted).not.toContain(text.slice(0, 4));
+        expect(adapters.stderr).toContain(`dht: invalid token in ${source};`);
+        expect(adapters.stderr).not.toContain(text.slice(0, 4));
       }
       expect(adapters.requests).toEqual([]);
     },
@@ -82,10 +82,10 @@ test.each([
   [['recover', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
 ])('%j with %j names the setting whose file is missing or empty', async (args, environment, source) => {
   expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
-  expect(adapters.noted).toContain(`dht: cannot read ${source}: ENOENT: no such file or directory, open 'none'`);
-  adapters.stored.set('none', Buffer.from('\n'));
+  expect(adapters.stderr).toContain(`dht: cannot read ${source}: ENOENT: no such file or directory, open 'none'`);
+  adapters.inputFiles.set('none', Buffer.from('\n'));
   expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
-  expect(adapters.noted).toContain(`dht: ${source} refers to an empty file: none`);
+  expect(adapters.stderr).toContain(`dht: ${source} refers to an empty file: none`);
   expect(adapters.requests).toEqual([]);
 });
 

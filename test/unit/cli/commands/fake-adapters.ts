@@ -1,10 +1,10 @@
 /** In-memory CommandDeps that record all calls. */
 import type { CommandDeps } from '../../../../src/cli/commands/command-context.ts';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
-import type { ChildEnd, ChildProcessOptions } from '../../../../src/common/ports/child-processes.ts';
+import type { ChildExitStatus, ChildProcessOptions } from '../../../../src/common/ports/child-processes.ts';
 import type { HttpClient, HttpRequest, HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import type {
-  FilePlace,
+  FileTarget,
   FoundFile,
   OpenFile,
   OutputStream,
@@ -18,21 +18,21 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 export interface FakeChild {
   readonly options: ChildProcessOptions;
   readonly signals: string[];
-  end(mode: ChildEnd): void;
+  end(mode: ChildExitStatus): void;
 }
 
 /** If `failAfterBytes` is set, the download fails after that many bytes of the body. */
-export type FakeAnswer = HttpResponse & { readonly failAfterBytes?: number };
+export type FakeResponse = HttpResponse & { readonly failAfterBytes?: number };
 
 const CHUNK_BYTES = 256 * 1024;
 
 export class FakeAdapters {
-  printed = '';
-  noted = '';
-  readonly stored = new Map<string, Buffer>();
-  readonly saved = new Map<string, Buffer>();
+  stdout = '';
+  stderr = '';
+  readonly inputFiles = new Map<string, Buffer>();
+  readonly outputFiles = new Map<string, Buffer>();
   /** Partial downloads, keyed by "PATH TAG". */
-  readonly parts = new Map<string, Buffer>();
+  readonly partialFiles = new Map<string, Buffer>();
   /** Data written to pipes, by path. */
   readonly streams = new Map<string, Buffer>();
   readonly requests: HttpRequest[] = [];
@@ -40,13 +40,13 @@ export class FakeAdapters {
   input: AsyncIterable<Uint8Array> = (async function* () {})();
   busyPorts: readonly BusyPort[] = [];
   /** Addresses on which a metrics server is listening. */
-  readonly published: { readonly host: string; readonly port: number }[] = [];
+  readonly metricsListeners: { readonly host: string; readonly port: number }[] = [];
   isInteractive = false;
   stop: () => void = () => undefined;
   /** Queued responses. The last one repeats, and an Error is thrown. */
-  answers: (FakeAnswer | Error)[] = [];
+  responses: (FakeResponse | Error)[] = [];
   /** Overrides `responses`. */
-  answer: ((request: HttpRequest) => FakeAnswer | Error) | null = null;
+  handler: ((request: HttpRequest) => FakeResponse | Error) | null = null;
 
   readonly http: HttpClient = {
     send: async (request) => await this.#respond(request),
@@ -80,40 +80,45 @@ export class FakeAdapters {
     },
   };
 
-  #respond(request: HttpRequest): Promise<FakeAnswer> {
+  #respond(request: HttpRequest): Promise<FakeResponse> {
     this.requests.push(request);
     const response =
-      this.answer !== null ? this.answer(request) : this.answers.length > 1 ? this.answers.shift() : this.answers[0];
+      this.handler !== null
+        ? this.handler(request)
+        : this.responses.length > 1
+          ? this.responses.shift()
+          : this.responses[0];
     return response === undefined || response instanceof Error
       ? Promise.reject(response ?? new Error('No response configured'))
       : Promise.resolve(response);
   }
 
-  #createPlace(path: string): FilePlace {
+  #createPlace(path: string): FileTarget {
     const parseTag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
     return {
       path,
-      unfinished: () => Promise.resolve([...this.parts.keys()].map(parseTag).find((tag) => tag !== null) ?? null),
+      findPartialTag: () =>
+        Promise.resolve([...this.partialFiles.keys()].map(parseTag).find((tag) => tag !== null) ?? null),
       begin: (tag): Promise<PartFile> => {
-        for (const key of this.parts.keys())
-          if (parseTag(key) !== null && parseTag(key) !== tag) this.parts.delete(key);
+        for (const key of this.partialFiles.keys())
+          if (parseTag(key) !== null && parseTag(key) !== tag) this.partialFiles.delete(key);
         const key = `${path} ${tag}`;
-        let bytes = this.parts.get(key) ?? Buffer.alloc(0);
+        let bytes = this.partialFiles.get(key) ?? Buffer.alloc(0);
         const size = bytes.length;
         return Promise.resolve({
           size,
-          kept: () => Promise.resolve(openFile(bytes)),
+          openExisting: () => Promise.resolve(openFile(bytes)),
           append: (chunk) => {
             bytes = Buffer.concat([bytes, chunk]);
-            this.parts.set(key, bytes);
+            this.partialFiles.set(key, bytes);
             return Promise.resolve();
           },
           finish: () => {
-            this.parts.delete(key);
-            this.saved.set(path, bytes);
+            this.partialFiles.delete(key);
+            this.outputFiles.set(path, bytes);
             return Promise.resolve();
           },
-          abandon: (mode) => Promise.resolve(mode === 'drop' ? void this.parts.delete(key) : undefined),
+          abandon: (mode) => Promise.resolve(mode === 'drop' ? void this.partialFiles.delete(key) : undefined),
         });
       },
     };
@@ -128,7 +133,7 @@ export class FakeAdapters {
   }
 
   async *#walk(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
-    for (const [path, bytes] of this.stored) {
+    for (const [path, bytes] of this.inputFiles) {
       if (!path.startsWith(`${directory}/`)) continue;
       if (bytes.toString() === 'pipe') yield { path, skipped: 'not a regular file', isMissing: true };
       else if (bytes.toString() === 'node data') yield { path, skipped: 'node data', isMissing: false };
@@ -137,20 +142,20 @@ export class FakeAdapters {
   }
 
   #open(path: string): Promise<OpenFile> {
-    const bytes = this.stored.get(path);
+    const bytes = this.inputFiles.get(path);
     return bytes === undefined
       ? Promise.reject(new Error(`ENOENT: no such file or directory, open '${path}'`))
       : Promise.resolve(openFile(bytes));
   }
 
-  deps(http: HttpClient = this.http): CommandDeps {
+  createDeps(http: HttpClient = this.http): CommandDeps {
     let nowMs = 0;
     return {
       http,
       terminal: {
-        print: (content) => void (this.printed += content),
-        pour: (bytes) => Promise.resolve(void (this.printed += Buffer.from(bytes).toString())),
-        note: (text) => void (this.noted += text),
+        print: (content) => void (this.stdout += content),
+        writeChunk: (bytes) => Promise.resolve(void (this.stdout += Buffer.from(bytes).toString())),
+        note: (text) => void (this.stderr += text),
         isInteractive: this.isInteractive,
         columns: 100,
         onStop: (fn) => void (this.stop = fn),
@@ -158,7 +163,7 @@ export class FakeAdapters {
       input: () => this.input,
       files: {
         read: (path, bytesMax) => {
-          const bytes = this.stored.get(path);
+          const bytes = this.inputFiles.get(path);
           if (bytes === undefined)
             return Promise.reject(new Error(`ENOENT: no such file or directory, open '${path}'`));
           return bytes.length > bytesMax
@@ -166,29 +171,29 @@ export class FakeAdapters {
             : Promise.resolve(bytes);
         },
         open: (path) => this.#open(path),
-        isDirectory: (path) => Promise.resolve([...this.stored.keys()].some((file) => file.startsWith(`${path}/`))),
+        isDirectory: (path) => Promise.resolve([...this.inputFiles.keys()].some((file) => file.startsWith(`${path}/`))),
         walk: (directory) => this.#walk(directory),
         destination: (path) =>
           Promise.resolve(
             this.streams.has(path)
               ? { kind: 'stream', open: () => Promise.resolve(this.#createStream(path)) }
-              : { kind: 'file', place: this.#createPlace(path) },
+              : { kind: 'file', target: this.#createPlace(path) },
           ),
-        placeBelow: (segments) =>
+        resolveTarget: (segments) =>
           segments.some((segment) => ['', '.', '..'].includes(segment))
             ? Promise.reject(new Error(`"${segments.join('/')}" is not a valid path`))
             : Promise.resolve(this.#createPlace(segments.join('/'))),
         makeDirectory: () => Promise.resolve(),
-        createSecret: (path, text) => Promise.resolve(void this.saved.set(path, Buffer.from(text))),
+        createSecret: (path, text) => Promise.resolve(void this.outputFiles.set(path, Buffer.from(text))),
       },
       ports: { busy: () => Promise.resolve(this.busyPorts) },
       processes: {
         start: (options) => {
-          let end: (mode: ChildEnd) => void = () => undefined;
-          const ended = new Promise<ChildEnd>((resolve) => (end = resolve));
+          let end: (mode: ChildExitStatus) => void = () => undefined;
+          const exited = new Promise<ChildExitStatus>((resolve) => (end = resolve));
           const child: FakeChild = { options, signals: [], end };
           this.children.push(child);
-          return { pid: 100 + this.children.length, ended, signal: (name) => void child.signals.push(name) };
+          return { pid: 100 + this.children.length, exited, signal: (name) => void child.signals.push(name) };
         },
       },
       // Timers fire on the next event-loop tick and advance the fake time.
@@ -209,8 +214,8 @@ export class FakeAdapters {
       metricsServer: () => ({
         meter: SIM_METER,
         listen: (offset) => {
-          this.published.push(offset);
-          return Promise.resolve({ port: offset.port, close: () => Promise.resolve(void this.published.pop()) });
+          this.metricsListeners.push(offset);
+          return Promise.resolve({ port: offset.port, close: () => Promise.resolve(void this.metricsListeners.pop()) });
         },
       }),
       adminToken: (secret) => `token-of-${secret}`,

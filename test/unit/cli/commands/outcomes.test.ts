@@ -3,24 +3,24 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
-import { NoAnswer } from '../../../../src/common/ports/http-client.ts';
-import { FakeAdapters, jsonResponse, type FakeAnswer } from './fake-adapters.ts';
+import { NoResponseError } from '../../../../src/common/ports/http-client.ts';
+import { FakeAdapters, jsonResponse, type FakeResponse } from './fake-adapters.ts';
 
 let adapters: FakeAdapters;
 
 beforeEach(() => {
   adapters = new FakeAdapters();
-  adapters.stored.set('a', Buffer.from('x'));
+  adapters.inputFiles.set('a', Buffer.from('x'));
 });
 
 const run = (...args: string[]): Promise<number> =>
-  runCommandLine(args, adapters.deps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
-const htmlResponse = (status: number): FakeAnswer => ({
+  runCommandLine(args, adapters.createDeps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
+const htmlResponse = (status: number): FakeResponse => ({
   status,
   headers: new Map([['content-type', 'text/html']]),
   body: Buffer.from('<html>'),
 });
-const json = (status: number, value: unknown): FakeAnswer => jsonResponse(status, value);
+const json = (status: number, value: unknown): FakeResponse => jsonResponse(status, value);
 
 const CREATED = json(201, {
   name: 'a',
@@ -33,8 +33,8 @@ const CREATED = json(201, {
 const UNKNOWN = json(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true });
 const NOT_APPLIED = json(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied', retryable: true });
 const FULL = json(507, { code: 'DHT_ERR_DISK_FULL', outcome: 'not-applied', retryable: false });
-const CONNECTION_RESET = new NoAnswer('no response from http://x (socket hang up)', true);
-const REFUSED = new NoAnswer('no response from http://x (connect ECONNREFUSED)', false);
+const CONNECTION_RESET = new NoResponseError('no response from http://x (socket hang up)', true);
+const REFUSED = new NoResponseError('no response from http://x (connect ECONNREFUSED)', false);
 const getIdempotencyKeys = (): readonly (string | undefined)[] =>
   adapters.requests.map(({ headers }) => headers['idempotency-key']);
 
@@ -66,17 +66,17 @@ describe('an unexpected response', () => {
     [200, 'ls', EXIT.ERROR],
     [200, 'put', EXIT.ERROR],
   ])('with status %d makes dht %s exit with %d', async (status, command, exitCode) => {
-    adapters.answers = [htmlResponse(status)];
+    adapters.responses = [htmlResponse(status)];
     expect(await run(command, 'a')).toBe(exitCode);
-    expect(adapters.noted).toContain('check the URL');
-    expect([adapters.printed, adapters.saved.size]).toEqual(['', 0]);
+    expect(adapters.stderr).toContain('check the URL');
+    expect([adapters.stdout, adapters.outputFiles.size]).toEqual(['', 0]);
   });
 
   test.each([null, [], 'text', 5, {}, { code: 404 }, { code: 'NOT_FOUND' }, { status: 404, message: 'x' }])(
     'with the JSON body %j is an error',
     async (value) => {
       for (const command of ['get', 'rm', 'put', 'ls']) {
-        adapters.answers = [json(404, value)];
+        adapters.responses = [json(404, value)];
         expect(await run(command, 'a')).toBe(EXIT.ERROR);
       }
       for (const [command, ...args] of [
@@ -88,27 +88,27 @@ describe('an unexpected response', () => {
         ['leave'],
         ['recover'],
       ]) {
-        adapters.answers = [json(200, value)];
+        adapters.responses = [json(200, value)];
         expect(await run(command ?? '', ...args)).toBe(EXIT.ERROR);
       }
-      expect(adapters.printed).toBe('');
+      expect(adapters.stdout).toBe('');
     },
   );
 
   test('for an unknown route is not reported as a missing object', async () => {
-    adapters.answers = [json(404, { code: 'DHT_ERR_ROUTE_NOT_FOUND', title: 'Route not found' })];
+    adapters.responses = [json(404, { code: 'DHT_ERR_ROUTE_NOT_FOUND', title: 'Route not found' })];
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
   });
 
   test('from an incompatible version is reported without a stack trace', async () => {
-    adapters.answers = [json(200, { members: [{}] })];
+    adapters.responses = [json(200, { members: [{}] })];
     expect(await run('status')).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain("check the URL and the node's version");
+    expect(adapters.stderr).toContain("check the URL and the node's version");
   });
 });
 
 describe('a write', () => {
-  test.each<readonly [string, readonly (FakeAnswer | Error)[], number]>([
+  test.each<readonly [string, readonly (FakeResponse | Error)[], number]>([
     ['unknown, then not applied', [UNKNOWN, NOT_APPLIED], EXIT.UNKNOWN],
     ['unknown, then a permanent rejection', [UNKNOWN, FULL], EXIT.UNKNOWN],
     ['unknown, then connection refused', [UNKNOWN, REFUSED], EXIT.UNKNOWN],
@@ -120,35 +120,35 @@ describe('a write', () => {
     ['unknown, then stored', [UNKNOWN, CREATED], EXIT.OK],
     ['a broken connection, then stored', [CONNECTION_RESET, CREATED], EXIT.OK],
   ])('reuses its idempotency key and reports the overall outcome: %s', async (_scenario, responses, exitCode) => {
-    adapters.answers = [...responses];
+    adapters.responses = [...responses];
     expect(await run('put', 'a')).toBe(exitCode);
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
-    adapters.answers = responses.map((response) => (response === CREATED ? { ...CREATED, status: 204 } : response));
+    adapters.responses = responses.map((response) => (response === CREATED ? { ...CREATED, status: 204 } : response));
     expect(await run('rm', 'a')).toBe(exitCode);
   });
 
   test('remains unknown if the file is deleted before the retry', async () => {
-    adapters.answer = () => {
-      adapters.stored.delete('a');
+    adapters.handler = () => {
+      adapters.inputFiles.delete('a');
       return UNKNOWN;
     };
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
-    expect(adapters.noted).toMatch(/no such file.*an earlier attempt may have been applied/);
+    expect(adapters.stderr).toMatch(/no such file.*an earlier attempt may have been applied/);
   });
 
-  test.each<readonly [string, FakeAnswer | Error, boolean, number]>([
+  test.each<readonly [string, FakeResponse | Error, boolean, number]>([
     ['a broken connection', CONNECTION_RESET, false, EXIT.UNAVAILABLE],
     ['a broken connection', CONNECTION_RESET, true, EXIT.UNKNOWN],
     ["a proxy's 502", htmlResponse(502), false, EXIT.UNAVAILABLE],
     ["a proxy's 502", htmlResponse(502), true, EXIT.UNKNOWN],
   ])('is unknown only if fully sent: %s, fully sent: %j', async (_scenario, outcome, isFullySent, exitCode) => {
-    adapters.stored.set('large', Buffer.alloc(1_000_000));
+    adapters.inputFiles.set('large', Buffer.alloc(1_000_000));
     const upload: typeof adapters.http.upload = async ({ source }) => {
       for (let bytes = 0; bytes < (isFullySent ? 1_000_000 : 1);) bytes += (await source.next())?.length ?? 0;
       if (outcome instanceof Error) throw outcome;
       return outcome;
     };
-    const deps = adapters.deps({ ...adapters.http, upload });
+    const deps = adapters.createDeps({ ...adapters.http, upload });
     expect(
       await runCommandLine(['put', 'large'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
     ).toBe(exitCode);
@@ -156,7 +156,7 @@ describe('a write', () => {
 });
 
 describe("an idempotency key that is ahead of the node's clock", () => {
-  const KEY_AHEAD: FakeAnswer = jsonResponse(
+  const KEY_AHEAD: FakeResponse = jsonResponse(
     400,
     { code: 'DHT_ERR_KEY_TIME_AHEAD', outcome: 'not-applied', retryable: false },
     { date: 'Thu, 01 Jan 1970 00:01:00 GMT' },
@@ -165,12 +165,12 @@ describe("an idempotency key that is ahead of the node's clock", () => {
     Math.floor(Number.parseInt(key?.replace('-', '').slice(0, 12) ?? '', 16) / 1000);
 
   test("is regenerated from the node's time, as are later keys", async () => {
-    for (const name of ['b', 'c']) adapters.stored.set(name, Buffer.from('x'));
+    for (const name of ['b', 'c']) adapters.inputFiles.set(name, Buffer.from('x'));
     const deps = {
-      ...adapters.deps(),
-      clock: { ...adapters.deps().clock, wallNow: () => Date.UTC(2100, 0, 1) as WallMs },
+      ...adapters.createDeps(),
+      clock: { ...adapters.createDeps().clock, wallNow: () => Date.UTC(2100, 0, 1) as WallMs },
     };
-    adapters.answer = ({ headers }) =>
+    adapters.handler = ({ headers }) =>
       getKeySeconds(headers['idempotency-key']) > 65 ? KEY_AHEAD : { ...CREATED, status: 204 };
     expect(
       await runCommandLine(['rm', 'a', 'b', 'c'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
@@ -179,14 +179,14 @@ describe("an idempotency key that is ahead of the node's clock", () => {
   });
 
   test('is kept after an attempt with an unknown outcome', async () => {
-    adapters.answers = [UNKNOWN, KEY_AHEAD];
+    adapters.responses = [UNKNOWN, KEY_AHEAD];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
   test('fails if the response has no Date header or the new key is also rejected', async () => {
     for (const response of [KEY_AHEAD, { ...KEY_AHEAD, headers: new Map<string, string>() }]) {
-      adapters.answers = [response];
+      adapters.responses = [response];
       expect(await run('put', 'a')).toBe(EXIT.ERROR);
     }
     expect(adapters.requests).toHaveLength(4);
@@ -197,19 +197,19 @@ describe('an idempotency key rejected with DHT_ERR_EARLIER_TRY_UNKNOWN', () => {
   const REFUSED = jsonResponse(409, { code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', outcome: 'unknown', retryable: false });
 
   test('is omitted on retry if there was no earlier attempt', async () => {
-    adapters.answer = ({ headers }) => (headers['idempotency-key'] === undefined ? CREATED : REFUSED);
+    adapters.handler = ({ headers }) => (headers['idempotency-key'] === undefined ? CREATED : REFUSED);
     expect(await run('put', 'a')).toBe(EXIT.OK);
     expect(adapters.requests).toHaveLength(2);
   });
 
   test('is kept after an attempt with an unknown outcome', async () => {
-    adapters.answers = [UNKNOWN, REFUSED];
+    adapters.responses = [UNKNOWN, REFUSED];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
   test('is followed by at most one attempt with an unknown outcome', async () => {
-    adapters.answers = [REFUSED, UNKNOWN];
+    adapters.responses = [REFUSED, UNKNOWN];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(adapters.requests).toHaveLength(2);
   });

@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
-import { NoAnswer, type HttpRequest } from '../../../../src/common/ports/http-client.ts';
-import { FakeAdapters, jsonResponse, type FakeAnswer } from './fake-adapters.ts';
+import { NoResponseError, type HttpRequest } from '../../../../src/common/ports/http-client.ts';
+import { FakeAdapters, jsonResponse, type FakeResponse } from './fake-adapters.ts';
 
 let adapters: FakeAdapters;
 
@@ -12,14 +12,14 @@ beforeEach(() => {
 });
 
 const run = (...args: string[]): Promise<number> =>
-  runCommandLine(args, adapters.deps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
+  runCommandLine(args, adapters.createDeps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
 const sha256 = (bytes: Uint8Array, encoding: 'hex' | 'base64'): string =>
   createHash('sha256').update(bytes).digest(encoding);
 const getObjectKey = (request: HttpRequest): string =>
   decodeURIComponent(request.url.slice('http://localhost:8080/v1/objects/'.length));
 
 /** Accepts any upload and returns its correct SHA-256. */
-function acceptUpload(request: HttpRequest): FakeAnswer {
+function acceptUpload(request: HttpRequest): FakeResponse {
   const body = request.body ?? new Uint8Array();
   return jsonResponse(201, {
     name: getObjectKey(request),
@@ -36,7 +36,7 @@ function serveObject(
   body: Buffer,
   etag: string,
   options: { readonly failAfterBytes?: number; readonly digestSource?: Buffer } = {},
-): (request: HttpRequest) => FakeAnswer {
+): (request: HttpRequest) => FakeResponse {
   return ({ headers }) => {
     const isRange = headers['range'] !== undefined && headers['if-range'] === etag;
     const from = isRange ? Number(/^bytes=(\d+)-$/.exec(headers['range'] ?? '')?.[1]) : 0;
@@ -66,15 +66,15 @@ describe('dht put', () => {
     [['-', '--name', 'b.json'], 'application/json'],
     [['json'], 'application/octet-stream'],
   ])('%j sets Content-Type to %s', async (args, contentType) => {
-    for (const path of ['a.JPG', 'json']) adapters.stored.set(path, Buffer.from('x'));
-    adapters.answer = acceptUpload;
+    for (const path of ['a.JPG', 'json']) adapters.inputFiles.set(path, Buffer.from('x'));
+    adapters.handler = acceptUpload;
     expect(await run('put', ...args)).toBe(EXIT.OK);
     expect(adapters.requests[0]?.headers['content-type']).toBe(contentType);
   });
 
   test('-r uploads a directory with its name as the prefix', async () => {
-    for (const path of ['x/dir/a', 'x/dir/sub/b', 'x/dir/sub/ü']) adapters.stored.set(path, Buffer.from(path));
-    adapters.answer = acceptUpload;
+    for (const path of ['x/dir/a', 'x/dir/sub/b', 'x/dir/sub/ü']) adapters.inputFiles.set(path, Buffer.from(path));
+    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'x/dir')).toBe(EXIT.OK);
     expect(adapters.requests.map(getObjectKey).sort()).toEqual(['dir/a', 'dir/sub/b', 'dir/sub/ü']);
     expect(adapters.requests.find((request) => getObjectKey(request) === 'dir/sub/b')?.body?.toString()).toBe(
@@ -83,29 +83,29 @@ describe('dht put', () => {
   });
 
   test('-r uses --name as the prefix, and no prefix for "."', async () => {
-    adapters.stored.set('dir/a', Buffer.from('1'));
-    adapters.stored.set('./b', Buffer.from('2'));
-    adapters.answer = acceptUpload;
+    adapters.inputFiles.set('dir/a', Buffer.from('1'));
+    adapters.inputFiles.set('./b', Buffer.from('2'));
+    adapters.handler = acceptUpload;
     await run('put', '-r', 'dir', '--name', 'other');
     await run('put', '-r', '.');
     expect(adapters.requests.map(getObjectKey)).toEqual(['other/a', 'b']);
   });
 
   test('uploads the remaining files and fails if one is skipped', async () => {
-    adapters.stored.set('dir/a', Buffer.from('1'));
-    adapters.stored.set('dir/p', Buffer.from('pipe'));
-    adapters.answer = acceptUpload;
+    adapters.inputFiles.set('dir/a', Buffer.from('1'));
+    adapters.inputFiles.set('dir/p', Buffer.from('pipe'));
+    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'dir')).toBe(EXIT.ERROR);
-    expect(adapters.noted).toBe('dht: skipped dir/p: not a regular file\ndht: 1 skipped, 1 uploaded\n');
+    expect(adapters.stderr).toBe('dht: skipped dir/p: not a regular file\ndht: 1 skipped, 1 uploaded\n');
     expect(adapters.requests).toHaveLength(1);
   });
 
   test('skips node data directories without failing', async () => {
-    adapters.stored.set('dir/a', Buffer.from('1'));
-    adapters.stored.set('dir/data', Buffer.from('node data'));
-    adapters.answer = acceptUpload;
+    adapters.inputFiles.set('dir/a', Buffer.from('1'));
+    adapters.inputFiles.set('dir/data', Buffer.from('node data'));
+    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'dir')).toBe(EXIT.OK);
-    expect(adapters.noted).toBe('dht: skipped dir/data: node data\n');
+    expect(adapters.stderr).toBe('dht: skipped dir/data: node data\n');
     expect(adapters.requests.map(getObjectKey)).toEqual(['dir/a']);
   });
 
@@ -116,51 +116,52 @@ describe('dht put', () => {
     [['-r', 'a/.', 'b/.'], 'a/. and b/. both map to key "."'],
     [['-r', '.', 'a/dir'], '"." cannot be combined with other paths'],
   ])('rejects the key collision in %j before uploading', async (args, message) => {
-    for (const path of ['a/x', 'b/x', 'a/dir/x', 'b/dir/x', './dir/x']) adapters.stored.set(path, Buffer.from(path));
+    for (const path of ['a/x', 'b/x', 'a/dir/x', 'b/dir/x', './dir/x'])
+      adapters.inputFiles.set(path, Buffer.from(path));
     expect(await run('put', ...args)).toBe(EXIT.USAGE);
-    expect(adapters.noted).toContain(message);
+    expect(adapters.stderr).toContain(message);
     expect(adapters.requests).toEqual([]);
   });
 
   test('uploads a repeated path once', async () => {
-    adapters.stored.set('a/x', Buffer.from('1'));
-    adapters.answer = acceptUpload;
+    adapters.inputFiles.set('a/x', Buffer.from('1'));
+    adapters.handler = acceptUpload;
     expect(await run('put', 'a/x', 'a//x', 'a/x')).toBe(EXIT.OK);
     expect(adapters.requests).toHaveLength(1);
   });
 
   test('-r uploads the other paths if one is missing', async () => {
-    for (const path of ['a/x', 'c/x']) adapters.stored.set(path, Buffer.from(path));
-    adapters.answer = acceptUpload;
+    for (const path of ['a/x', 'c/x']) adapters.inputFiles.set(path, Buffer.from(path));
+    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'a', 'b', 'c')).toBe(EXIT.ERROR);
     expect(adapters.requests.map(getObjectKey).sort()).toEqual(['a/x', 'c/x']);
   });
 
   test('continues after a failed file and reports every failure', async () => {
-    for (const name of ['a', 'c']) adapters.stored.set(name, Buffer.from(name));
-    adapters.answer = (request) =>
+    for (const name of ['a', 'c']) adapters.inputFiles.set(name, Buffer.from(name));
+    adapters.handler = (request) =>
       getObjectKey(request) === 'c'
         ? jsonResponse(507, { code: 'DHT_ERR_DISK_FULL', title: 'Full', retryable: false })
         : acceptUpload(request);
     expect(await run('put', 'a', 'b', 'c', '--json')).toBe(EXIT.ERROR);
-    expect(adapters.printed).toMatch(/^\[\{"name":"a".*\}\]\n\{"error":\{"message":"2 of 3 failed".*\}\n$/);
-    expect(adapters.noted).toContain("dht: b: ENOENT: no such file or directory, open 'b'\n");
-    expect(adapters.noted).toContain('dht: c: Full');
-    const { error } = JSON.parse(adapters.printed.split('\n')[1] ?? '') as { error: { failures: { name: string }[] } };
+    expect(adapters.stdout).toMatch(/^\[\{"name":"a".*\}\]\n\{"error":\{"message":"2 of 3 failed".*\}\n$/);
+    expect(adapters.stderr).toContain("dht: b: ENOENT: no such file or directory, open 'b'\n");
+    expect(adapters.stderr).toContain('dht: c: Full');
+    const { error } = JSON.parse(adapters.stdout.split('\n')[1] ?? '') as { error: { failures: { name: string }[] } };
     expect(error.failures.map(({ name }) => name).sort()).toEqual(['b', 'c']);
   });
 
   test('prints the results for several files as one JSON array', async () => {
-    for (let i = 0; i < 20; i++) adapters.stored.set(`d/${i}`, Buffer.from(`${i}`));
-    adapters.answer = acceptUpload;
+    for (let i = 0; i < 20; i++) adapters.inputFiles.set(`d/${i}`, Buffer.from(`${i}`));
+    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'd', '--json')).toBe(EXIT.OK);
-    expect((JSON.parse(adapters.printed) as { name: string }[]).map(({ name }) => name).sort()).toEqual(
+    expect((JSON.parse(adapters.stdout) as { name: string }[]).map(({ name }) => name).sort()).toEqual(
       [...Array(20).keys()].map((i) => `d/${i}`).sort(),
     );
   });
 
   test('runs at most eight uploads concurrently', async () => {
-    for (let i = 0; i < 50; i++) adapters.stored.set(`d/${i}`, Buffer.from(`${i}`));
+    for (let i = 0; i < 50; i++) adapters.inputFiles.set(`d/${i}`, Buffer.from(`${i}`));
     let inFlight = 0;
     let maxInFlight = 0;
     const http = {
@@ -174,9 +175,9 @@ describe('dht put', () => {
         return await adapters.http.upload(request);
       },
     };
-    adapters.answer = acceptUpload;
+    adapters.handler = acceptUpload;
     expect(
-      await runCommandLine(['put', '-r', 'd'], adapters.deps(http), {
+      await runCommandLine(['put', '-r', 'd'], adapters.createDeps(http), {
         environment: {},
         program: [],
         version: '',
@@ -187,9 +188,9 @@ describe('dht put', () => {
   });
 
   test('rereads the file on retry', async () => {
-    adapters.stored.set('a', LARGE);
+    adapters.inputFiles.set('a', LARGE);
     let count = 0;
-    adapters.answer = (request) =>
+    adapters.handler = (request) =>
       count++ === 0
         ? jsonResponse(503, { code: 'DHT_ERR_OVERLOADED', retryable: true, outcome: 'not-applied' })
         : acceptUpload(request);
@@ -198,14 +199,14 @@ describe('dht put', () => {
   });
 
   test('reports a checksum mismatch', async () => {
-    adapters.stored.set('a', Buffer.from('x'));
-    adapters.answer = (request) => acceptUpload({ ...request, body: Buffer.from('y') });
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    adapters.handler = (request) => acceptUpload({ ...request, body: Buffer.from('y') });
     expect(await run('put', 'a')).toBe(EXIT.ERROR);
-    expect(adapters.noted).toContain('checksum mismatch');
+    expect(adapters.stderr).toContain('checksum mismatch');
   });
 
   test('-r reports an empty directory', async () => {
-    const deps = adapters.deps();
+    const deps = adapters.createDeps();
     const files = { ...deps.files, isDirectory: () => Promise.resolve(true) };
     expect(
       await runCommandLine(
@@ -214,7 +215,7 @@ describe('dht put', () => {
         { environment: {}, program: [], version: '', nodeFlags: [] },
       ),
     ).toBe(EXIT.OK);
-    expect(adapters.noted).toBe('dht: no files found in empty\n');
+    expect(adapters.stderr).toBe('dht: no files found in empty\n');
   });
 
   test('uploads stdin and replays it on retry', async () => {
@@ -222,7 +223,7 @@ describe('dht put', () => {
       yield Buffer.from('one ');
       yield Buffer.from('two');
     })();
-    adapters.answer = (request) =>
+    adapters.handler = (request) =>
       adapters.requests.length === 1
         ? jsonResponse(503, { code: 'DHT_ERR_OVERLOADED', retryable: true, outcome: 'not-applied' })
         : acceptUpload(request);
@@ -234,7 +235,7 @@ describe('dht put', () => {
   });
 
   test('warns once about a slow response and keeps waiting', async () => {
-    for (const name of ['a', 'b']) adapters.stored.set(name, Buffer.from(name));
+    for (const name of ['a', 'b']) adapters.inputFiles.set(name, Buffer.from(name));
     const { upload } = adapters.http;
     const slow: typeof upload = async (request) => {
       for (let ticks = 0; ticks < 3; ticks++)
@@ -243,12 +244,12 @@ describe('dht put', () => {
         });
       return await upload(request);
     };
-    adapters.answer = acceptUpload;
-    const deps = adapters.deps({ ...adapters.http, upload: slow });
+    adapters.handler = acceptUpload;
+    const deps = adapters.createDeps({ ...adapters.http, upload: slow });
     expect(
       await runCommandLine(['put', 'a', 'b'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
     ).toBe(EXIT.OK);
-    expect(adapters.noted).toMatch(/^dht: still waiting for http:\/\/localhost:8080 after 5 s; [^\n]+\n$/);
+    expect(adapters.stderr).toMatch(/^dht: still waiting for http:\/\/localhost:8080 after 5 s; [^\n]+\n$/);
   });
 });
 
@@ -258,29 +259,29 @@ describe('dht rm', () => {
   const INTERNAL_ERROR = jsonResponse(500, { code: 'DHT_ERR_INTERNAL', title: 'Broken', outcome: 'not-applied' });
 
   test('reports a missing object without failing', async () => {
-    adapters.answer = (request) => (getObjectKey(request) === 'a' ? DELETED : PRECONDITION_FAILED);
+    adapters.handler = (request) => (getObjectKey(request) === 'a' ? DELETED : PRECONDITION_FAILED);
     expect(await run('rm', 'a', 'b')).toBe(EXIT.OK);
-    expect(adapters.printed).toBe('a  removed\nb  not found\n');
+    expect(adapters.stdout).toBe('a  removed\nb  not found\n');
     expect(adapters.requests.map(({ headers }) => headers['if-match'])).toEqual(['*', '*']);
-    adapters.printed = '';
+    adapters.stdout = '';
     await run('rm', 'b', '--json');
-    expect(adapters.printed).toBe('{"name":"b","removed":false}\n');
+    expect(adapters.stdout).toBe('{"name":"b","removed":false}\n');
   });
 
   test('continues after a failed delete and names the key', async () => {
-    adapters.answer = (request) => (getObjectKey(request) === 'b' ? INTERNAL_ERROR : DELETED);
+    adapters.handler = (request) => (getObjectKey(request) === 'b' ? INTERNAL_ERROR : DELETED);
     expect(await run('rm', 'a', 'b', 'c')).toBe(EXIT.ERROR);
-    expect(adapters.printed).toBe('a  removed\nc  removed\n');
-    expect(adapters.noted).toMatch(/^dht: b: Broken.*\ndht: 1 of 3 failed\n$/);
+    expect(adapters.stdout).toBe('a  removed\nc  removed\n');
+    expect(adapters.stderr).toMatch(/^dht: b: Broken.*\ndht: 1 of 3 failed\n$/);
   });
 
   test('reports an object as removed if an earlier attempt may have deleted it', async () => {
-    adapters.answers = [
+    adapters.responses = [
       jsonResponse(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true }),
       PRECONDITION_FAILED,
     ];
     expect(await run('rm', 'a')).toBe(EXIT.OK);
-    expect(adapters.printed).toBe('a  removed\n');
+    expect(adapters.stdout).toBe('a  removed\n');
   });
 
   test.each([
@@ -294,7 +295,7 @@ describe('dht rm', () => {
       etag: '"1"',
       modified: '2024-01-01T00:00:00Z',
     }));
-    adapters.answer = (request) =>
+    adapters.handler = (request) =>
       request.method === 'GET'
         ? jsonResponse(200, { objects, commonPrefixes: [] })
         : getObjectKey(request) === 'p/b'
@@ -302,17 +303,17 @@ describe('dht rm', () => {
           : DELETED;
     expect(await run('rm', '-r', ...args)).toBe(EXIT.OK);
     expect(adapters.requests[0]?.url).toBe(url);
-    expect(adapters.printed).toBe('p/a  removed\np/b  not found\np/c  removed\n2 objects removed\n');
+    expect(adapters.stdout).toBe('p/a  removed\np/b  not found\np/c  removed\n2 objects removed\n');
   });
 });
 
 describe('dht get', () => {
   test('resumes an interrupted download with a range request', async () => {
     let count = 0;
-    adapters.answer = (request) =>
+    adapters.handler = (request) =>
       serveObject(LARGE, '"1-a"', count++ < 2 ? { failAfterBytes: 1_000_000 } : {})(request);
     expect(await run('get', 'a')).toBe(EXIT.OK);
-    expect(adapters.saved.get('a')?.equals(LARGE)).toBe(true);
+    expect(adapters.outputFiles.get('a')?.equals(LARGE)).toBe(true);
     expect(adapters.requests.map(({ headers }) => headers['range'])).toEqual([
       undefined,
       'bytes=1000000-',
@@ -323,130 +324,130 @@ describe('dht get', () => {
 
   test('fails after three attempts without progress and keeps a large partial file', async () => {
     let count = 0;
-    adapters.answer = (request) =>
+    adapters.handler = (request) =>
       serveObject(LARGE, '"1-a"', { failAfterBytes: count++ === 0 ? 2_000_000 : 0 })(request);
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
     expect(adapters.requests).toHaveLength(4);
-    expect(adapters.saved.size).toBe(0);
-    expect(adapters.parts.get('a 1-a')?.length).toBe(2_000_000);
+    expect(adapters.outputFiles.size).toBe(0);
+    expect(adapters.partialFiles.get('a 1-a')?.length).toBe(2_000_000);
   });
 
   test('resumes a partial file left by an earlier command', async () => {
-    adapters.parts.set('a 1-a', LARGE.subarray(0, 2_000_000));
-    adapters.answer = serveObject(LARGE, '"1-a"');
+    adapters.partialFiles.set('a 1-a', LARGE.subarray(0, 2_000_000));
+    adapters.handler = serveObject(LARGE, '"1-a"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.requests.map(({ headers }) => headers['range'])).toEqual(['bytes=2000000-']);
-    expect(adapters.saved.get('a')?.equals(LARGE)).toBe(true);
-    expect(adapters.parts.size).toBe(0);
+    expect(adapters.outputFiles.get('a')?.equals(LARGE)).toBe(true);
+    expect(adapters.partialFiles.size).toBe(0);
   });
 
   test('restarts if the object was overwritten', async () => {
-    adapters.parts.set('a 1-a', LARGE.subarray(0, 2_000_000));
+    adapters.partialFiles.set('a 1-a', LARGE.subarray(0, 2_000_000));
     const other = Buffer.from(LARGE).reverse();
-    adapters.answer = serveObject(other, '"2-b"');
+    adapters.handler = serveObject(other, '"2-b"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
-    expect(adapters.saved.get('a')?.equals(other)).toBe(true);
-    expect(adapters.parts.size).toBe(0);
+    expect(adapters.outputFiles.get('a')?.equals(other)).toBe(true);
+    expect(adapters.partialFiles.size).toBe(0);
   });
 
   test.each([
     ['is corrupt', Buffer.alloc(2_000_000)],
     ['is longer than the object', Buffer.concat([LARGE, LARGE])],
   ])('restarts if the partial file %s', async (_scenario, partial) => {
-    adapters.parts.set('a 1-a', partial);
-    adapters.answer = serveObject(LARGE, '"1-a"');
+    adapters.partialFiles.set('a 1-a', partial);
+    adapters.handler = serveObject(LARGE, '"1-a"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
-    expect(adapters.saved.get('a')?.equals(LARGE)).toBe(true);
+    expect(adapters.outputFiles.get('a')?.equals(LARGE)).toBe(true);
     expect(adapters.requests).toHaveLength(2);
   });
 
   test('discards the partial file on a checksum mismatch', async () => {
-    adapters.answer = serveObject(LARGE, '"1-a"', { digestSource: Buffer.from('other') });
+    adapters.handler = serveObject(LARGE, '"1-a"', { digestSource: Buffer.from('other') });
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
-    expect([adapters.saved.size, adapters.parts.size, adapters.requests.length]).toEqual([0, 0, 1]);
+    expect([adapters.outputFiles.size, adapters.partialFiles.size, adapters.requests.length]).toEqual([0, 0, 1]);
   });
 
   test('discards a small partial file', async () => {
     let count = 0;
-    adapters.answer = (request) => serveObject(LARGE, '"1-a"', { failAfterBytes: count++ === 0 ? 1000 : 0 })(request);
+    adapters.handler = (request) => serveObject(LARGE, '"1-a"', { failAfterBytes: count++ === 0 ? 1000 : 0 })(request);
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
-    expect(adapters.parts.size).toBe(0);
+    expect(adapters.partialFiles.size).toBe(0);
   });
 
   test('does not retry or create a file after a 404 or a refused connection', async () => {
-    adapters.answers = [NOT_FOUND];
+    adapters.responses = [NOT_FOUND];
     expect(await run('get', 'a')).toBe(EXIT.ABSENT);
-    adapters.answers = [new NoAnswer('no response from http://localhost:8080 (connect ECONNREFUSED)', false)];
+    adapters.responses = [new NoResponseError('no response from http://localhost:8080 (connect ECONNREFUSED)', false)];
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
-    expect([adapters.requests.length, adapters.saved.size, adapters.parts.size]).toEqual([2, 0, 0]);
+    expect([adapters.requests.length, adapters.outputFiles.size, adapters.partialFiles.size]).toEqual([2, 0, 0]);
   });
 
   test('retries a retryable error', async () => {
     let count = 0;
-    adapters.answer = (request) =>
+    adapters.handler = (request) =>
       count++ === 0
         ? jsonResponse(503, { code: 'DHT_ERR_NO_QUORUM', retryable: true })
         : serveObject(Buffer.from('x'), '"1"')(request);
     expect(await run('get', 'a')).toBe(EXIT.OK);
-    expect(adapters.saved.get('a')?.toString()).toBe('x');
+    expect(adapters.outputFiles.get('a')?.toString()).toBe('x');
   });
 
   test('-o - resumes the same version but never mixes two versions', async () => {
     let count = 0;
     const text = Buffer.from('0123456789');
-    adapters.answer = (request) => serveObject(text, '"1-a"', count++ === 0 ? { failAfterBytes: 4 } : {})(request);
+    adapters.handler = (request) => serveObject(text, '"1-a"', count++ === 0 ? { failAfterBytes: 4 } : {})(request);
     expect(await run('get', 'a', '-o', '-')).toBe(EXIT.OK);
-    expect(adapters.printed).toBe('0123456789');
-    adapters.printed = '';
+    expect(adapters.stdout).toBe('0123456789');
+    adapters.stdout = '';
     count = 0;
-    adapters.answer = (request) => serveObject(text, `"${count++}-a"`, { failAfterBytes: 4 })(request);
+    adapters.handler = (request) => serveObject(text, `"${count++}-a"`, { failAfterBytes: 4 })(request);
     expect(await run('get', 'a', '-o', '-')).toBe(EXIT.CONFLICT);
-    expect(adapters.printed).toBe('0123');
+    expect(adapters.stdout).toBe('0123');
   });
 
   test('-o PIPE writes the object to the pipe and the summary to stdout', async () => {
     adapters.streams.set('pipe', Buffer.alloc(0));
-    adapters.answer = serveObject(LARGE, '"1"');
+    adapters.handler = serveObject(LARGE, '"1"');
     expect(await run('get', 'a', '-o', 'pipe')).toBe(EXIT.OK);
-    expect([adapters.streams.get('pipe')?.equals(LARGE), adapters.printed]).toEqual([true, 'pipe  3.0 MiB\n']);
+    expect([adapters.streams.get('pipe')?.equals(LARGE), adapters.stdout]).toEqual([true, 'pipe  3.0 MiB\n']);
   });
 
   test('rejects an unrequested 206 response', async () => {
-    adapters.answer = (request) => ({ ...serveObject(Buffer.from('x'), '"1"')(request), status: 206 });
+    adapters.handler = (request) => ({ ...serveObject(Buffer.from('x'), '"1"')(request), status: 206 });
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
-    expect(adapters.saved.size).toBe(0);
+    expect(adapters.outputFiles.size).toBe(0);
   });
 
   test('-r downloads all pages into subdirectories', async () => {
-    const page = (names: readonly string[], cursor?: string): FakeAnswer =>
+    const page = (names: readonly string[], cursor?: string): FakeResponse =>
       jsonResponse(200, {
         objects: names.map((name) => ({ name, size: 1, etag: '"1"', modified: '2024-01-01T00:00:00.000Z' })),
         commonPrefixes: [],
         cursor,
       });
-    adapters.answer = (request) => {
+    adapters.handler = (request) => {
       if (!request.url.includes('/v1/objects?')) return serveObject(Buffer.from(getObjectKey(request)), '"1"')(request);
       return request.url.endsWith('cursor=C') ? page(['p/b/c', 'p//d']) : page(['p/a', 'p/b/../e'], 'C');
     };
     expect(await run('get', '-r', 'p/')).toBe(EXIT.ERROR);
     expect(adapters.requests[0]?.url).toBe('http://localhost:8080/v1/objects?prefix=p%2F');
-    expect([...adapters.saved].map(([path, bytes]) => [path, bytes.toString()])).toEqual([
+    expect([...adapters.outputFiles].map(([path, bytes]) => [path, bytes.toString()])).toEqual([
       ['p/a', 'p/a'],
       ['p/b/c', 'p/b/c'],
     ]);
-    expect(adapters.noted).toContain('2 of 4 failed');
+    expect(adapters.stderr).toContain('2 of 4 failed');
   });
 
   test('-r exits with 4 if no key matches', async () => {
-    adapters.answers = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
+    adapters.responses = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
     expect(await run('get', '-r', 'p/')).toBe(EXIT.ABSENT);
   });
 
   test('shows a progress bar on a terminal', async () => {
     adapters.isInteractive = true;
-    adapters.answer = serveObject(LARGE, '"1"');
+    adapters.handler = serveObject(LARGE, '"1"');
     await run('get', 'a');
-    expect(adapters.noted).toMatch(/\[===-+\] 8%/);
+    expect(adapters.stderr).toMatch(/\[===-+\] 8%/);
   });
 });
 
@@ -462,9 +463,9 @@ describe('dht ls', () => {
   const second = { objects: [], commonPrefixes: ['d/'] };
 
   test('prints objects and prefixes of all pages in order', async () => {
-    adapters.answers = [jsonResponse(200, first), jsonResponse(200, second)];
+    adapters.responses = [jsonResponse(200, first), jsonResponse(200, second)];
     expect(await run('ls', 'ä', '--delimiter', '/')).toBe(EXIT.OK);
-    expect(adapters.printed).toBe(
+    expect(adapters.stdout).toBe(
       '   1.5 KiB  2024-05-06T07:08:09Z  a\\u{1b}\n' +
         '                                  b/\n' +
         '       5 B  2024-05-06T07:08:09Z  c\n' +
@@ -477,23 +478,23 @@ describe('dht ls', () => {
   });
 
   test('--json prints one array, even if it is empty', async () => {
-    adapters.answers = [jsonResponse(200, first), jsonResponse(200, second)];
+    adapters.responses = [jsonResponse(200, first), jsonResponse(200, second)];
     await run('ls', '--json');
-    expect(JSON.parse(adapters.printed)).toEqual([
+    expect(JSON.parse(adapters.stdout)).toEqual([
       first.objects[0],
       { prefix: 'b/' },
       first.objects[1],
       { prefix: 'd/' },
     ]);
-    adapters.printed = '';
-    adapters.answers = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
+    adapters.stdout = '';
+    adapters.responses = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
     expect(await run('ls', '--json')).toBe(EXIT.OK);
-    expect(adapters.printed).toBe('[]\n');
+    expect(adapters.stdout).toBe('[]\n');
   });
 
   test('closes the array when a later page fails', async () => {
-    adapters.answers = [jsonResponse(200, first), NOT_FOUND];
+    adapters.responses = [jsonResponse(200, first), NOT_FOUND];
     expect(await run('ls', '--json')).toBe(EXIT.ABSENT);
-    expect(adapters.printed).toMatch(/^\[[^]*\]\n\{"error":/);
+    expect(adapters.stdout).toMatch(/^\[[^]*\]\n\{"error":/);
   });
 });

@@ -1,49 +1,54 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { adoption, isNewer } from '../../../../src/cluster/layout/adoption.ts';
-import { layoutOf, memberAt, nodeIdOf, position } from '../ring/ring-fixture.ts';
+import { planAdoption, isNewerLayout } from '../../../../src/cluster/layout/adoption.ts';
+import { buildStableLayout, buildMember, toSortableNodeId, position } from '../ring/ring-fixture.ts';
 
-const a = nodeIdOf('a');
-const ring = layoutOf([memberAt('a', [64]), memberAt('b', [128]), memberAt('c', [192])]);
+const a = toSortableNodeId('a');
+const ring = buildStableLayout([buildMember('a', [64]), buildMember('b', [128]), buildMember('c', [192])]);
 
 function withSince(epoch: number, sinceByRange: readonly (readonly (readonly [NodeId, number])[])[]): Layout {
   const ends = [64, 128, 192];
   return {
     ...ring,
     epoch,
-    arcs: sinceByRange.map((since, i) => ({ end: position(ends[i] ?? 0), old: [a], new: [a], since: new Map(since) })),
+    ranges: sinceByRange.map((since, i) => ({
+      end: position(ends[i] ?? 0),
+      old: [a],
+      new: [a],
+      since: new Map(since),
+    })),
   };
 }
 
 describe('adoption', () => {
-  const next = withSince(9, [[[a, 8]], [[a, 5]], [[nodeIdOf('b'), 9]]]);
+  const next = withSince(9, [[[a, 8]], [[a, 5]], [[toSortableNodeId('b'), 9]]]);
 
   test("discards ranges whose `since` epoch is later than the node's current epoch", () => {
-    expect(adoption({ ...ring, epoch: 7 }, next, a).discards).toEqual([{ from: 192, to: 64 }]);
-    expect(adoption({ ...ring, epoch: 8 }, next, a).discards).toEqual([]);
-    expect(adoption({ ...ring, epoch: 4 }, next, a).discards).toEqual([{ from: 192, to: 128 }]);
+    expect(planAdoption({ ...ring, epoch: 7 }, next, a).discards).toEqual([{ from: 192, to: 64 }]);
+    expect(planAdoption({ ...ring, epoch: 8 }, next, a).discards).toEqual([]);
+    expect(planAdoption({ ...ring, epoch: 4 }, next, a).discards).toEqual([{ from: 192, to: 128 }]);
   });
 
   test('a node without a layout discards every range in which it has a `since` epoch', () => {
-    expect(adoption(null, next, a).discards).toEqual([{ from: 192, to: 128 }]);
-    expect(adoption(null, ring, a).discards).toEqual([]);
+    expect(planAdoption(null, next, a).discards).toEqual([{ from: 192, to: 128 }]);
+    expect(planAdoption(null, ring, a).discards).toEqual([]);
   });
 
   test('merges adjacent discarded ranges, including across position 0', () => {
     const all = withSince(9, [[[a, 8]], [[a, 9]], [[a, 8]]]);
-    expect(adoption({ ...ring, epoch: 7 }, all, a).discards).toEqual([{ from: 192, to: 192 }]);
+    expect(planAdoption({ ...ring, epoch: 7 }, all, a).discards).toEqual([{ from: 192, to: 192 }]);
     const outer = withSince(9, [[[a, 8]], [], [[a, 9]]]);
-    expect(adoption({ ...ring, epoch: 7 }, outer, a).discards).toEqual([{ from: 128, to: 64 }]);
+    expect(planAdoption({ ...ring, epoch: 7 }, outer, a).discards).toEqual([{ from: 128, to: 64 }]);
   });
 
   test('a layout is newer only if it descends from the current one by consensus or recovery', () => {
     const recovery = { epoch: 100, fromEpoch: 1, atMs: 5, by: 'a:1', lost: [] };
-    expect(isNewer({ ...ring, epoch: 100, recoveries: [recovery] }, ring)).toBe(true);
-    expect(isNewer({ ...ring, epoch: 100, recoveries: [recovery] }, { ...ring, epoch: 2 })).toBe(false);
-    expect(isNewer(ring, null)).toBe(true);
-    expect(isNewer({ ...ring, epoch: 2 }, ring)).toBe(true);
-    expect(isNewer(ring, ring)).toBe(false);
-    expect(isNewer({ ...ring, epoch: 2, clusterId: 'f'.repeat(32) as Layout['clusterId'] }, ring)).toBe(false);
+    expect(isNewerLayout({ ...ring, epoch: 100, recoveries: [recovery] }, ring)).toBe(true);
+    expect(isNewerLayout({ ...ring, epoch: 100, recoveries: [recovery] }, { ...ring, epoch: 2 })).toBe(false);
+    expect(isNewerLayout(ring, null)).toBe(true);
+    expect(isNewerLayout({ ...ring, epoch: 2 }, ring)).toBe(true);
+    expect(isNewerLayout(ring, ring)).toBe(false);
+    expect(isNewerLayout({ ...ring, epoch: 2, clusterId: 'f'.repeat(32) as Layout['clusterId'] }, ring)).toBe(false);
   });
 });

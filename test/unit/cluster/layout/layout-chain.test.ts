@@ -3,29 +3,32 @@ import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import {
-  acceptorStep,
+  stepChainAcceptor,
   EMPTY_SLOT,
   type AcceptorState,
   type ChainReply,
   type ChainRequest,
 } from '../../../../src/cluster/layout/chain-acceptor.ts';
 import {
-  chainBallot,
-  proposerStep,
+  createChainBallot,
+  stepChainProposer,
   startProposal,
   type ProposerEffect,
   type ProposerState,
 } from '../../../../src/cluster/layout/chain-proposer.ts';
-import { layoutOf, memberAt, nodeIdOf } from '../ring/ring-fixture.ts';
+import { buildStableLayout, buildMember, toSortableNodeId } from '../ring/ring-fixture.ts';
 
-const [a, b, c] = ['a', 'b', 'c'].map(nodeIdOf) as [NodeId, NodeId, NodeId];
-const layout = layoutOf([memberAt('a', [64]), memberAt('b', [128]), memberAt('c', [192]), memberAt('d', [250])], {
-  epoch: 4,
-});
+const [a, b, c] = ['a', 'b', 'c'].map(toSortableNodeId) as [NodeId, NodeId, NodeId];
+const layout = buildStableLayout(
+  [buildMember('a', [64]), buildMember('b', [128]), buildMember('c', [192]), buildMember('d', [250])],
+  {
+    epoch: 4,
+  },
+);
 const valueX: Layout = { ...layout, epoch: 5, replicas: 2 };
 const valueY: Layout = { ...layout, epoch: 5, replicas: 1 };
-const low = chainBallot(layout, 10, a);
-const high = chainBallot(layout, 20, b);
+const low = createChainBallot(layout, 10, a);
+const high = createChainBallot(layout, 20, b);
 
 const voter = (change: Partial<AcceptorState> = {}): AcceptorState => ({
   self: a,
@@ -44,23 +47,23 @@ describe('layout acceptor', () => {
   test('adopts a newer layout from the request before reading its slot', () => {
     const stale = { ...layout, epoch: 3 };
     const staleSlot = {
-      promised: chainBallot(stale, 99, c),
-      accepted: { ballot: chainBallot(stale, 99, c), value: layout },
+      promised: createChainBallot(stale, 99, c),
+      accepted: { ballot: createChainBallot(stale, 99, c), value: layout },
     };
-    expect(acceptorStep(voter({ layout: stale, slot: staleSlot }), prepare())).toEqual({ kind: 'adopt', layout });
-    expect(acceptorStep(voter({ layout: null }), accept())).toEqual({ kind: 'adopt', layout });
+    expect(stepChainAcceptor(voter({ layout: stale, slot: staleSlot }), prepare())).toEqual({ kind: 'adopt', layout });
+    expect(stepChainAcceptor(voter({ layout: null }), accept())).toEqual({ kind: 'adopt', layout });
   });
 
   test('replies with its own layout if the request has an older one', () => {
     const own = { ...layout, epoch: 5 };
-    expect(acceptorStep(voter({ layout: own }), prepare())).toEqual({
+    expect(stepChainAcceptor(voter({ layout: own }), prepare())).toEqual({
       kind: 'reply',
       reply: { kind: 'layout', layout: own },
     });
   });
 
   test('does not vote unless it is a voter', () => {
-    expect(acceptorStep(voter({ self: nodeIdOf('d') }), prepare())).toEqual({
+    expect(stepChainAcceptor(voter({ self: toSortableNodeId('d') }), prepare())).toEqual({
       kind: 'reply',
       reply: { kind: 'layout', layout },
     });
@@ -69,8 +72,11 @@ describe('layout acceptor', () => {
   test('promises only strictly higher ballots and returns its accepted value', () => {
     const accepted = { ballot: low, value: valueX };
     const state = voter({ slot: { promised: low, accepted } });
-    expect(acceptorStep(state, prepare(low))).toEqual({ kind: 'reply', reply: { kind: 'refused', promised: low } });
-    expect(acceptorStep(state, prepare(high))).toEqual({
+    expect(stepChainAcceptor(state, prepare(low))).toEqual({
+      kind: 'reply',
+      reply: { kind: 'refused', promised: low },
+    });
+    expect(stepChainAcceptor(state, prepare(high))).toEqual({
       kind: 'vote',
       slot: { promised: high, accepted },
       reply: { kind: 'promised', ballot: high, accepted },
@@ -79,24 +85,24 @@ describe('layout acceptor', () => {
 
   test('accepts a ballot at or above its promise, idempotently', () => {
     const slot = { promised: low, accepted: { ballot: low, value: valueX } };
-    expect(acceptorStep(voter({ slot: { promised: low, accepted: null } }), accept(low))).toEqual({
+    expect(stepChainAcceptor(voter({ slot: { promised: low, accepted: null } }), accept(low))).toEqual({
       kind: 'vote',
       slot,
       reply: { kind: 'accepted', ballot: low },
     });
-    expect(acceptorStep(voter({ slot }), accept(low))).toEqual({
+    expect(stepChainAcceptor(voter({ slot }), accept(low))).toEqual({
       kind: 'vote',
       slot,
       reply: { kind: 'accepted', ballot: low },
     });
-    expect(acceptorStep(voter({ slot: { promised: high, accepted: null } }), accept(low))).toEqual({
+    expect(stepChainAcceptor(voter({ slot: { promised: high, accepted: null } }), accept(low))).toEqual({
       kind: 'reply',
       reply: { kind: 'refused', promised: high },
     });
   });
 
   test('asserts that a value is for the next epoch', () => {
-    expect(() => acceptorStep(voter(), accept(low, { ...valueX, epoch: 6 }))).toThrow('next epoch');
+    expect(() => stepChainAcceptor(voter(), accept(low, { ...valueX, epoch: 6 }))).toThrow('next epoch');
   });
 });
 
@@ -109,7 +115,7 @@ function run(
   let { state } = startProposal(layout, ballot, proposal);
   const effects: ProposerEffect[] = [];
   for (const [from, reply] of replies) {
-    const step = proposerStep(state, from, reply);
+    const step = stepChainProposer(state, from, reply);
     state = step.state;
     effects.push(...step.effects);
   }
@@ -146,7 +152,7 @@ describe('layout proposer', () => {
   });
 
   test('proposes the accepted value with the highest ballot without treating it as decided', () => {
-    const older = { ballot: chainBallot(layout, 1, c), value: valueX };
+    const older = { ballot: createChainBallot(layout, 1, c), value: valueX };
     const newer = { ballot: low, value: valueY };
     for (const [first, second] of [
       [older, newer],
@@ -191,7 +197,7 @@ describe('layout proposer', () => {
   });
 
   test('ignores duplicate replies, non-voters and replies for other ballots', () => {
-    const d = nodeIdOf('d');
+    const d = toSortableNodeId('d');
     const other: ChainReply = { kind: 'promised', ballot: low, accepted: null };
     expect(
       run(valueX, [
@@ -212,7 +218,7 @@ describe('layout proposer', () => {
   });
 
   test('stops on a higher promise or a newer layout', () => {
-    const higher = chainBallot(layout, 30, c);
+    const higher = createChainBallot(layout, 30, c);
     const rejection: ChainReply = { kind: 'refused', promised: higher };
     expect(
       run(valueX, [
@@ -224,7 +230,7 @@ describe('layout proposer', () => {
     expect(run(valueX, [[a, { kind: 'refused', promised: high }]]).effects).toEqual([]);
     expect(
       run(valueX, [
-        [nodeIdOf('d'), { kind: 'layout', layout: valueY }],
+        [toSortableNodeId('d'), { kind: 'layout', layout: valueY }],
         [a, promised()],
         [b, promised()],
       ]).effects,
@@ -236,7 +242,7 @@ describe('layout proposer', () => {
     const slots = new Map([a, b, c].map((id) => [id, EMPTY_SLOT]));
     expect(slots.get(a)?.promised).toEqual(ZERO_BALLOT);
     const send = (id: NodeId, request: ChainRequest): ChainReply => {
-      const step = acceptorStep({ self: id, layout, slot: slots.get(id) ?? EMPTY_SLOT }, request);
+      const step = stepChainAcceptor({ self: id, layout, slot: slots.get(id) ?? EMPTY_SLOT }, request);
       if (step.kind === 'adopt') throw new Error('Unexpected layout adoption.');
       if (step.kind === 'vote') slots.set(id, step.slot);
       return step.reply;

@@ -1,43 +1,47 @@
 import { describe, expect, test } from '@jest/globals';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
-import type { Layout, LayoutArc, LayoutMember } from '../../../../src/common/domain/layout.ts';
+import type { Layout, LayoutRange, LayoutMember } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
-import { foundingLayout, type Joiner } from '../../../../src/cluster/layout/founding-layout.ts';
-import { nextArcs } from '../../../../src/cluster/layout/layout-arcs.ts';
-import { moveProgress, nextLayout, type Situation } from '../../../../src/cluster/layout/next-layout.ts';
-import { chooseVoters } from '../../../../src/cluster/layout/voter-choice.ts';
-import { allReplicaSets, memberById, replicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { joinerOf, nodeIdOf, randomIdOf } from '../ring/ring-fixture.ts';
+import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
+import { computeNextRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
+import {
+  getRebalanceProgress,
+  planNextLayout,
+  type LayoutPlanInput,
+} from '../../../../src/cluster/layout/next-layout.ts';
+import { chooseVoters } from '../../../../src/cluster/layout/voter-selection.ts';
+import { getAllReplicaSets, findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../ring/ring-fixture.ts';
 
 const OPTIONS = { abortAfterMs: 10_000, settleMs: 3_000 };
 
 function bootstrapLayout(names: readonly string[], replicas = 3): Layout {
-  return foundingLayout({
-    clusterId: nodeIdOf('cluster') as unknown as ClusterId,
+  return createInitialLayout({
+    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
     keyBits: 16,
     replicas,
     tokensPerNode: 2,
     candidatesPerToken: 2,
-    members: names.map((name) => joinerOf(name)),
+    members: names.map((name) => buildJoiningNode(name)),
   });
 }
 
-const id = randomIdOf;
+const id = toHashedNodeId;
 const ids = (layout: Layout): NodeId[] => layout.members.map((member) => member.nodeId);
 
 /**
  * Builds a steady state: all members are up and have persisted the layout, with no pending changes or catch-up reports.
  */
-function steadyState(layout: Layout, change: Partial<Situation> = {}): Situation {
+function steadyState(layout: Layout, change: Partial<LayoutPlanInput> = {}): LayoutPlanInput {
   return {
     joins: [],
     leaves: new Set(),
-    outs: new Set(),
+    removals: new Set(),
     live: new Set(ids(layout)),
     seen: new Map(ids(layout).map((nodeId) => [nodeId, layout.epoch])),
-    caught: new Map(),
+    caughtUp: new Map(),
     layoutAgeMs: 0,
-    caughtForMs: 0,
+    caughtUpForMs: 0,
     ...change,
   };
 }
@@ -47,17 +51,17 @@ function liveSet(layout: Layout, ...extraIds: NodeId[]): Set<NodeId> {
 }
 
 function caughtUpBy(layout: Layout, nodeIds: readonly NodeId[]): Map<NodeId, ReadonlySet<Position>> {
-  return new Map(nodeIds.map((nodeId) => [nodeId, new Set(layout.arcs.map((arc) => arc.end))]));
+  return new Map(nodeIds.map((nodeId) => [nodeId, new Set(layout.ranges.map((arc) => arc.end))]));
 }
 
-function next(layout: Layout, situation: Situation): Layout {
-  const result = nextLayout(layout, situation, OPTIONS);
+function next(layout: Layout, situation: LayoutPlanInput): Layout {
+  const result = planNextLayout(layout, situation, OPTIONS);
   if (result === null) throw new Error('Expected a next layout.');
   return result;
 }
 
 /** Runs a rebalance to completion with all members up. */
-function rebalance(layout: Layout, change: { joins?: Joiner[]; leaves?: NodeId[] }): Layout {
+function rebalance(layout: Layout, change: { joins?: JoiningNode[]; leaves?: NodeId[] }): Layout {
   const joins = change.joins ?? [];
   const moving = next(
     layout,
@@ -67,37 +71,46 @@ function rebalance(layout: Layout, change: { joins?: Joiner[]; leaves?: NodeId[]
       live: liveSet(layout, ...joins.map((j) => j.nodeId)),
     }),
   );
-  return next(moving, steadyState(moving, { caught: caughtUpBy(moving, ids(moving)) }));
+  return next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, ids(moving)) }));
 }
 
 describe('a stable layout', () => {
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
 
   test('is unchanged when nothing is pending', () => {
-    expect(nextLayout(layout, steadyState(layout), OPTIONS)).toBeNull();
+    expect(planNextLayout(layout, steadyState(layout), OPTIONS)).toBeNull();
   });
 
   test('adds a live joining node to the new replica sets, keeping the old sets and voters', () => {
-    const moving = next(layout, steadyState(layout, { joins: [joinerOf('e:1')], live: liveSet(layout, id('e:1')) }));
+    const moving = next(
+      layout,
+      steadyState(layout, { joins: [buildJoiningNode('e:1')], live: liveSet(layout, id('e:1')) }),
+    );
     expect(moving).toMatchObject({ epoch: 2, phase: 'moving', voters: layout.voters });
-    expect(memberById(moving, id('e:1'))?.state).toBe('joining');
-    for (const sets of allReplicaSets(moving)) {
-      expect(sets.old).toEqual(replicaSets(layout, sets.end).old);
+    expect(findMember(moving, id('e:1'))?.state).toBe('joining');
+    for (const sets of getAllReplicaSets(moving)) {
+      expect(sets.old).toEqual(findReplicaSets(layout, sets.end).old);
       expect(sets.old).not.toContain(id('e:1'));
       expect(sets.new).toHaveLength(3);
     }
-    expect(allReplicaSets(moving).some((sets) => sets.new.includes(id('e:1')))).toBe(true);
+    expect(getAllReplicaSets(moving).some((sets) => sets.new.includes(id('e:1')))).toBe(true);
   });
 
   test('ignores join requests from down nodes and existing members', () => {
-    expect(nextLayout(layout, steadyState(layout, { joins: [joinerOf('e:1'), joinerOf('a:1')] }), OPTIONS)).toBeNull();
+    expect(
+      planNextLayout(
+        layout,
+        steadyState(layout, { joins: [buildJoiningNode('e:1'), buildJoiningNode('a:1')] }),
+        OPTIONS,
+      ),
+    ).toBeNull();
   });
 
   test('batches all pending changes into one rebalance', () => {
     const moving = next(
       layout,
       steadyState(layout, {
-        joins: [joinerOf('e:1'), joinerOf('f:1')],
+        joins: [buildJoiningNode('e:1'), buildJoiningNode('f:1')],
         leaves: new Set([id('a:1')]),
         live: liveSet(layout, id('e:1'), id('f:1')),
       }),
@@ -108,8 +121,8 @@ describe('a stable layout', () => {
         .map((m) => m.name)
         .sort(),
     ).toEqual(['e:1', 'f:1']);
-    expect(memberById(moving, id('a:1'))?.state).toBe('leaving');
-    for (const sets of allReplicaSets(moving)) expect(sets.new).not.toContain(id('a:1'));
+    expect(findMember(moving, id('a:1'))?.state).toBe('leaving');
+    for (const sets of getAllReplicaSets(moving)) expect(sets.new).not.toContain(id('a:1'));
   });
 
   test('applies a feasible subset when the whole batch is infeasible', () => {
@@ -117,7 +130,7 @@ describe('a stable layout', () => {
     const moving = next(
       one,
       steadyState(one, {
-        joins: [joinerOf('b:1')],
+        joins: [buildJoiningNode('b:1')],
         leaves: new Set([id('a:1'), id('z:1')]),
         live: liveSet(one, id('b:1')),
       }),
@@ -130,34 +143,41 @@ describe('a stable layout', () => {
 
   test('defers a rebalance while a moving range would lack a live quorum', () => {
     const live = new Set([id('a:1'), id('b:1'), id('e:1')]);
-    expect(nextLayout(layout, steadyState(layout, { joins: [joinerOf('e:1')], live }), OPTIONS)).toBeNull();
+    expect(planNextLayout(layout, steadyState(layout, { joins: [buildJoiningNode('e:1')], live }), OPTIONS)).toBeNull();
   });
 
   test('defers a rebalance while the only new replica of a range is down', () => {
     const unreplicated = bootstrapLayout(['a:1', 'b:1', 'c:1'], 1);
     const leaves = new Set([id('a:1')]);
-    expect(nextLayout(unreplicated, steadyState(unreplicated, { leaves }), OPTIONS)).not.toBeNull();
+    expect(planNextLayout(unreplicated, steadyState(unreplicated, { leaves }), OPTIONS)).not.toBeNull();
     expect(
-      nextLayout(unreplicated, steadyState(unreplicated, { leaves, live: new Set([id('a:1')]) }), OPTIONS),
+      planNextLayout(unreplicated, steadyState(unreplicated, { leaves, live: new Set([id('a:1')]) }), OPTIONS),
     ).toBeNull();
   });
 
   test('distinguishes leaving members, which stream their data, from lost members', () => {
-    const change = { joins: [joinerOf('e:1')], leaves: new Set([id('a:1')]), outs: new Set([id('a:1'), id('b:1')]) };
+    const change = {
+      joins: [buildJoiningNode('e:1')],
+      leaves: new Set([id('a:1')]),
+      removals: new Set([id('a:1'), id('b:1')]),
+    };
     const moving = next(layout, steadyState(layout, { ...change, live: liveSet(layout, id('e:1')) }));
-    expect(memberById(moving, id('a:1'))?.state).toBe('leaving');
-    expect(memberById(moving, id('b:1'))?.state).toBe('lost');
+    expect(findMember(moving, id('a:1'))?.state).toBe('leaving');
+    expect(findMember(moving, id('b:1'))?.state).toBe('lost');
   });
 
   test('merging ranges preserves the old and new replica sets at every position', () => {
     let current = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
     for (const name of ['e:1', 'f:1', 'g:1']) {
-      const moving = next(current, steadyState(current, { joins: [joinerOf(name)], live: liveSet(current, id(name)) }));
-      const stable = next(moving, steadyState(moving, { caught: caughtUpBy(moving, ids(moving)) }));
-      for (const { end } of [...current.arcs, ...moving.arcs, ...stable.arcs]) {
-        const sets = replicaSets(moving, end);
-        expect(sets.old).toEqual(replicaSets(current, end).old);
-        expect(sets.new).toEqual(replicaSets(stable, end).new);
+      const moving = next(
+        current,
+        steadyState(current, { joins: [buildJoiningNode(name)], live: liveSet(current, id(name)) }),
+      );
+      const stable = next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, ids(moving)) }));
+      for (const { end } of [...current.ranges, ...moving.ranges, ...stable.ranges]) {
+        const sets = findReplicaSets(moving, end);
+        expect(sets.old).toEqual(findReplicaSets(current, end).old);
+        expect(sets.new).toEqual(findReplicaSets(stable, end).new);
       }
       current = stable;
     }
@@ -166,14 +186,14 @@ describe('a stable layout', () => {
   test('does not merge adjacent ranges that differ in `old` or `since`', () => {
     const two = bootstrapLayout(['a:1', 'b:1'], 1);
     const moving = next(two, steadyState(two, { leaves: new Set([id('b:1')]) }));
-    for (const { end } of two.arcs) expect(replicaSets(moving, end).old).toEqual(replicaSets(two, end).old);
+    for (const { end } of two.ranges) expect(findReplicaSets(moving, end).old).toEqual(findReplicaSets(two, end).old);
     const one = bootstrapLayout(['a:1'], 1);
     const [member] = one.members as [LayoutMember];
     for (const epochs of [
       [5, 6],
       [5, null],
     ]) {
-      const arcs = member.tokens.map((end, i): LayoutArc => {
+      const ranges = member.tokens.map((end, i): LayoutRange => {
         const epoch = epochs[i] ?? null;
         return {
           end,
@@ -182,35 +202,35 @@ describe('a stable layout', () => {
           since: new Map(epoch === null ? [] : [[member.nodeId, epoch]]),
         };
       });
-      expect(nextArcs({ ...one, epoch: 9, arcs }, { before: one.members, after: one.members }, new Map())).toEqual(
-        arcs,
-      );
+      expect(
+        computeNextRanges({ ...one, epoch: 9, ranges }, { before: one.members, after: one.members }, new Map()),
+      ).toEqual(ranges);
     }
   });
 
   test('never removes the last member', () => {
     const one = bootstrapLayout(['a:1']);
-    expect(nextLayout(one, steadyState(one, { leaves: new Set(ids(one)) }), OPTIONS)).toBeNull();
+    expect(planNextLayout(one, steadyState(one, { leaves: new Set(ids(one)) }), OPTIONS)).toBeNull();
   });
 
   test("transfers a member's tokens to a new node ID with the same name", () => {
-    const wiped = joinerOf('b:1', '', id('b replacement'));
+    const wiped = buildJoiningNode('b:1', '', id('b replacement'));
     const moving = next(
       layout,
       steadyState(layout, { joins: [wiped], live: new Set([id('a:1'), id('c:1'), id('d:1'), wiped.nodeId]) }),
     );
-    expect(memberById(moving, wiped.nodeId)).toMatchObject({
+    expect(findMember(moving, wiped.nodeId)).toMatchObject({
       state: 'joining',
-      tokens: memberById(layout, id('b:1'))?.tokens,
+      tokens: findMember(layout, id('b:1'))?.tokens,
     });
-    expect(memberById(moving, id('b:1'))?.state).toBe('leaving');
+    expect(findMember(moving, id('b:1'))?.state).toBe('leaving');
     const replaced = (list: readonly NodeId[]): NodeId[] =>
       list.map((nodeId) => (nodeId === id('b:1') ? wiped.nodeId : nodeId));
-    for (const sets of allReplicaSets(moving)) expect(sets.new).toEqual(replaced(sets.old));
+    for (const sets of getAllReplicaSets(moving)) expect(sets.new).toEqual(replaced(sets.old));
   });
 
   test('admits only the first live node of two that join under the same name', () => {
-    const [first, second] = [joinerOf('e:1', '', id('1')), joinerOf('e:1', '', id('2'))];
+    const [first, second] = [buildJoiningNode('e:1', '', id('1')), buildJoiningNode('e:1', '', id('2'))];
     const moving = next(layout, steadyState(layout, { joins: [first, second], live: liveSet(layout, second.nodeId) }));
     expect(ids(moving)).toContain(second.nodeId);
     const both = next(
@@ -225,40 +245,46 @@ describe('a transitional layout', () => {
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
   const moving = next(
     layout,
-    steadyState(layout, { joins: [joinerOf('e:1')], leaves: new Set([id('a:1')]), live: liveSet(layout, id('e:1')) }),
+    steadyState(layout, {
+      joins: [buildJoiningNode('e:1')],
+      leaves: new Set([id('a:1')]),
+      live: liveSet(layout, id('e:1')),
+    }),
   );
   const after = ids(moving).filter((nodeId) => nodeId !== id('a:1'));
 
   test('waits until a quorum of `new` has caught up on every moving range', () => {
-    expect(nextLayout(moving, steadyState(moving, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
-    expect(moveProgress(moving, steadyState(moving, { caught: caughtUpBy(moving, [after[0] as NodeId]) }))).toBe(
-      'waiting',
-    );
+    expect(planNextLayout(moving, steadyState(moving, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
+    expect(
+      getRebalanceProgress(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, [after[0] as NodeId]) })),
+    ).toBe('waiting');
     const incomplete = caughtUpBy(moving, after);
-    const lastMovingRange = allReplicaSets(moving).findLast((sets) => sets.isMoving);
+    const lastMovingRange = getAllReplicaSets(moving).findLast((sets) => sets.isMoving);
     for (const [nodeId, ends] of incomplete)
       incomplete.set(nodeId, new Set([...ends].filter((end) => end !== lastMovingRange?.end)));
-    expect(nextLayout(moving, steadyState(moving, { caught: incomplete, caughtForMs: 60_000 }), OPTIONS)).toBeNull();
+    expect(
+      planNextLayout(moving, steadyState(moving, { caughtUp: incomplete, caughtUpForMs: 60_000 }), OPTIONS),
+    ).toBeNull();
   });
 
   test('completes immediately when every live member of `new` has caught up', () => {
-    const stable = next(moving, steadyState(moving, { caught: caughtUpBy(moving, after) }));
+    const stable = next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, after) }));
     expect(stable).toMatchObject({ epoch: 3, phase: 'stable' });
     expect(ids(stable)).toEqual(after);
     expect(stable.members.every((m) => m.state === 'member')).toBe(true);
-    for (const sets of allReplicaSets(moving)) expect(replicaSets(stable, sets.end).old).toEqual(sets.new);
+    for (const sets of getAllReplicaSets(moving)) expect(findReplicaSets(stable, sets.end).old).toEqual(sets.new);
     const withoutOne = steadyState(moving, {
-      caught: caughtUpBy(moving, after.slice(1)),
+      caughtUp: caughtUpBy(moving, after.slice(1)),
       live: new Set(ids(moving).filter((n) => n !== after[0])),
     });
     expect(next(moving, withoutOne).phase).toBe('stable');
   });
 
   test('waits settleMs for live stragglers', () => {
-    const quorumCaughtUp = steadyState(moving, { caught: caughtUpBy(moving, after.slice(1)), caughtForMs: 2_999 });
-    expect(moveProgress(moving, quorumCaughtUp)).toBe('quorum');
-    expect(nextLayout(moving, quorumCaughtUp, OPTIONS)).toBeNull();
-    expect(next(moving, { ...quorumCaughtUp, caughtForMs: 3_000 }).phase).toBe('stable');
+    const quorumCaughtUp = steadyState(moving, { caughtUp: caughtUpBy(moving, after.slice(1)), caughtUpForMs: 2_999 });
+    expect(getRebalanceProgress(moving, quorumCaughtUp)).toBe('quorum');
+    expect(planNextLayout(moving, quorumCaughtUp, OPTIONS)).toBeNull();
+    expect(next(moving, { ...quorumCaughtUp, caughtUpForMs: 3_000 }).phase).toBe('stable');
   });
 
   test('waits for every joining node to report the epoch, since a join request may be stale', () => {
@@ -267,10 +293,10 @@ describe('a transitional layout', () => {
     const situation = steadyState(moving, {
       seen,
       live: new Set(others),
-      caught: caughtUpBy(moving, others),
-      caughtForMs: 60_000,
+      caughtUp: caughtUpBy(moving, others),
+      caughtUpForMs: 60_000,
     });
-    expect(nextLayout(moving, situation, OPTIONS)).toBeNull();
+    expect(planNextLayout(moving, situation, OPTIONS)).toBeNull();
     expect(ids(next(moving, { ...situation, layoutAgeMs: 10_000 }))).not.toContain(id('e:1'));
   });
 
@@ -278,8 +304,8 @@ describe('a transitional layout', () => {
     const stable = next(
       moving,
       steadyState(moving, {
-        caught: caughtUpBy(moving, after),
-        joins: [joinerOf('f:1')],
+        caughtUp: caughtUpBy(moving, after),
+        joins: [buildJoiningNode('f:1')],
         live: liveSet(moving, id('f:1')),
       }),
     );
@@ -288,26 +314,26 @@ describe('a transitional layout', () => {
 
   test('is aborted after 10 s if the joining node is down', () => {
     const live = new Set(ids(layout));
-    expect(nextLayout(moving, steadyState(moving, { live, layoutAgeMs: 9_999 }), OPTIONS)).toBeNull();
+    expect(planNextLayout(moving, steadyState(moving, { live, layoutAgeMs: 9_999 }), OPTIONS)).toBeNull();
     const others = new Set(ids(moving).filter((nodeId) => nodeId !== id('a:1')));
-    expect(nextLayout(moving, steadyState(moving, { live: others, layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
+    expect(planNextLayout(moving, steadyState(moving, { live: others, layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
     const aborted = next(moving, steadyState(moving, { live, layoutAgeMs: 10_000 }));
     expect(aborted).toMatchObject({ epoch: 3, phase: 'stable', voters: layout.voters });
     expect(ids(aborted)).toEqual(ids(layout));
-    for (const sets of allReplicaSets(moving)) expect(replicaSets(aborted, sets.end).old).toEqual(sets.old);
+    for (const sets of getAllReplicaSets(moving)) expect(findReplicaSets(aborted, sets.end).old).toEqual(sets.old);
   });
 
   test('is aborted if a moving range lacks a live quorum of `old` or `new`', () => {
     const leaving = next(layout, steadyState(layout, { leaves: new Set([id('a:1')]) }));
-    expect(nextLayout(leaving, steadyState(leaving, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
+    expect(planNextLayout(leaving, steadyState(leaving, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
     const live = new Set([id('c:1'), id('d:1')]);
     expect(next(leaving, steadyState(leaving, { live, layoutAgeMs: 10_000 })).members).toHaveLength(4);
   });
 
   test('completes only if a majority of the next voters is up and has the current layout', () => {
     const seen = new Map<NodeId, Epoch>(ids(moving).map((nodeId) => [nodeId, moving.epoch - 1]));
-    const situation = steadyState(moving, { caught: caughtUpBy(moving, after), seen });
-    expect(nextLayout(moving, situation, OPTIONS)).toBeNull();
+    const situation = steadyState(moving, { caughtUp: caughtUpBy(moving, after), seen });
+    expect(planNextLayout(moving, situation, OPTIONS)).toBeNull();
     for (const nodeId of after.slice(0, 3)) seen.set(nodeId, moving.epoch);
     expect(next(moving, situation).phase).toBe('stable');
   });
@@ -342,7 +368,7 @@ describe('voters', () => {
     const counts: number[] = [layout.voters.length];
     for (let i = 1; i < 8; i++) {
       const before = layout.voters;
-      layout = rebalance(layout, { joins: [joinerOf(`n${i}:1`)] });
+      layout = rebalance(layout, { joins: [buildJoiningNode(`n${i}:1`)] });
       counts.push(layout.voters.length);
       expect(layout.voters).toEqual(expect.arrayContaining([...before]));
       expect(layout.voters).toEqual([...layout.voters].sort());
@@ -354,13 +380,13 @@ describe('voters', () => {
     const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
     const [leavingNode, other] = layout.voters as [NodeId, NodeId, NodeId];
     expect(rebalance(layout, { leaves: [leavingNode] }).voters).not.toContain(leavingNode);
-    const expanded = rebalance(layout, { joins: [joinerOf('e:1')] });
+    const expanded = rebalance(layout, { joins: [buildJoiningNode('e:1')] });
     const moving = next(
       expanded,
-      steadyState(expanded, { joins: [joinerOf('f:1')], live: liveSet(expanded, id('f:1')) }),
+      steadyState(expanded, { joins: [buildJoiningNode('f:1')], live: liveSet(expanded, id('f:1')) }),
     );
     const live = new Set(ids(moving).filter((nodeId) => nodeId !== other));
-    expect(next(moving, steadyState(moving, { live, caught: caughtUpBy(moving, ids(moving)) })).voters).not.toContain(
+    expect(next(moving, steadyState(moving, { live, caughtUp: caughtUpBy(moving, ids(moving)) })).voters).not.toContain(
       other,
     );
   });
@@ -369,17 +395,17 @@ describe('voters', () => {
 describe('the effective replication factor', () => {
   test('follows min(n, members): 1, 2, 3, 2, 1', () => {
     let layout = bootstrapLayout(['a:1']);
-    const replicaCount = (): number[] => [...new Set(layout.arcs.map((arc) => arc.old.length))];
+    const replicaCount = (): number[] => [...new Set(layout.ranges.map((arc) => arc.old.length))];
     expect(replicaCount()).toEqual([1]);
-    layout = rebalance(layout, { joins: [joinerOf('b:1')] });
+    layout = rebalance(layout, { joins: [buildJoiningNode('b:1')] });
     expect(replicaCount()).toEqual([2]);
-    layout = rebalance(layout, { joins: [joinerOf('c:1')] });
+    layout = rebalance(layout, { joins: [buildJoiningNode('c:1')] });
     expect(replicaCount()).toEqual([3]);
     layout = rebalance(layout, { leaves: [id('a:1')] });
     expect(replicaCount()).toEqual([2]);
     const moving = next(layout, steadyState(layout, { leaves: new Set([id('b:1')]) }));
-    for (const sets of allReplicaSets(moving)) expect(sets.new).toEqual([id('c:1')]);
-    layout = next(moving, steadyState(moving, { caught: caughtUpBy(moving, [id('c:1')]) }));
+    for (const sets of getAllReplicaSets(moving)) expect(sets.new).toEqual([id('c:1')]);
+    layout = next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, [id('c:1')]) }));
     expect(replicaCount()).toEqual([1]);
     expect(layout.epoch).toBe(9);
   });
@@ -387,7 +413,11 @@ describe('the effective replication factor', () => {
   test('drops from 2 to 1 only if both members are up', () => {
     const layout = bootstrapLayout(['a:1', 'b:1']);
     expect(
-      nextLayout(layout, steadyState(layout, { leaves: new Set([id('a:1')]), live: new Set([id('b:1')]) }), OPTIONS),
+      planNextLayout(
+        layout,
+        steadyState(layout, { leaves: new Set([id('a:1')]), live: new Set([id('b:1')]) }),
+        OPTIONS,
+      ),
     ).toBeNull();
   });
 });
@@ -396,13 +426,13 @@ describe('since', () => {
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
   const e = id('e:1');
   const start = (seen: ReadonlyMap<NodeId, Epoch>): Layout =>
-    next(layout, steadyState(layout, { joins: [joinerOf('e:1')], live: liveSet(layout, e), seen }));
+    next(layout, steadyState(layout, { joins: [buildJoiningNode('e:1')], live: liveSet(layout, e), seen }));
 
   test('is the transitional epoch for a new replica and unset for existing replicas', () => {
     const moving = start(new Map(ids(layout).map((nodeId) => [nodeId, 1])));
-    for (const arc of moving.arcs) {
+    for (const arc of moving.ranges) {
       for (const nodeId of new Set([...arc.old, ...arc.new])) {
-        const wasReplica = replicaSets(layout, arc.end).all.includes(nodeId);
+        const wasReplica = findReplicaSets(layout, arc.end).all.includes(nodeId);
         expect(arc.since.get(nodeId)).toBe(wasReplica ? undefined : 2);
       }
     }
@@ -414,13 +444,13 @@ describe('since', () => {
     const seenExceptB = (source: Layout): Map<NodeId, Epoch> =>
       new Map(ids(source).map((nodeId) => [nodeId, nodeId === b ? 1 : source.epoch]));
     const moving = next(layout, steadyState(layout, { leaves: new Set([id('a:1')]) }));
-    const caught = caughtUpBy(moving, ids(moving));
-    const unreported = next(moving, steadyState(moving, { caught, seen: seenExceptB(moving) }));
-    expect(unreported.arcs.some((arc) => arc.since.get(b) === 2)).toBe(true);
-    for (const arc of unreported.arcs)
-      expect(arc.since).toEqual(new Map(replicaSets(layout, arc.end).all.includes(b) ? [] : [[b, 2]]));
-    const reported = next(moving, steadyState(moving, { caught }));
-    expect(reported.arcs.every((arc) => arc.since.size === 0)).toBe(true);
+    const caughtUp = caughtUpBy(moving, ids(moving));
+    const unreported = next(moving, steadyState(moving, { caughtUp, seen: seenExceptB(moving) }));
+    expect(unreported.ranges.some((arc) => arc.since.get(b) === 2)).toBe(true);
+    for (const arc of unreported.ranges)
+      expect(arc.since).toEqual(new Map(findReplicaSets(layout, arc.end).all.includes(b) ? [] : [[b, 2]]));
+    const reported = next(moving, steadyState(moving, { caughtUp }));
+    expect(reported.ranges.every((arc) => arc.since.size === 0)).toBe(true);
   });
 
   test('is reset for a node that rejoins', () => {
@@ -432,9 +462,9 @@ describe('since', () => {
     );
     const rejoined = next(
       aborted,
-      steadyState(aborted, { joins: [joinerOf('e:1')], live: liveSet(aborted, e), seen: new Map([[e, 3]]) }),
+      steadyState(aborted, { joins: [buildJoiningNode('e:1')], live: liveSet(aborted, e), seen: new Map([[e, 3]]) }),
     );
-    const sinceEpochs = new Set(rejoined.arcs.flatMap((arc) => (arc.since.has(e) ? [arc.since.get(e)] : [])));
+    const sinceEpochs = new Set(rejoined.ranges.flatMap((arc) => (arc.since.has(e) ? [arc.since.get(e)] : [])));
     expect(sinceEpochs).toEqual(new Set([4]));
   });
 
@@ -442,11 +472,11 @@ describe('since', () => {
     const b = id('b:1');
     const moving = next(layout, steadyState(layout, { leaves: new Set([id('a:1')]) }));
     const seen = new Map<NodeId, Epoch>(ids(moving).map((nodeId) => [nodeId, nodeId === b ? 1 : 2]));
-    const unreported = next(moving, steadyState(moving, { caught: caughtUpBy(moving, ids(moving)), seen }));
+    const unreported = next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, ids(moving)), seen }));
     // With three members and three replicas, ranges differ only in `since` and replica order.
-    const others = next(moving, steadyState(moving, { caught: caughtUpBy(moving, ids(moving)) }));
-    expect(unreported.arcs.length).toBeGreaterThan(others.arcs.length);
-    const later = rebalance(rebalance(unreported, { joins: [joinerOf('e:1')] }), { leaves: [e] });
-    expect(later.arcs.map((arc) => arc.end)).toEqual(others.arcs.map((arc) => arc.end));
+    const others = next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, ids(moving)) }));
+    expect(unreported.ranges.length).toBeGreaterThan(others.ranges.length);
+    const later = rebalance(rebalance(unreported, { joins: [buildJoiningNode('e:1')] }), { leaves: [e] });
+    expect(later.ranges.map((arc) => arc.end)).toEqual(others.ranges.map((arc) => arc.end));
   });
 });

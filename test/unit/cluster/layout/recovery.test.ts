@@ -6,30 +6,30 @@ import type { Layout, RecoveryRecord } from '../../../../src/common/domain/layou
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
-import { adoption } from '../../../../src/cluster/layout/adoption.ts';
-import { descentOf } from '../../../../src/cluster/layout/descent.ts';
-import { foundingLayout } from '../../../../src/cluster/layout/founding-layout.ts';
-import { isMajority, nextLayout } from '../../../../src/cluster/layout/next-layout.ts';
+import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
+import { compareLineage } from '../../../../src/cluster/layout/lineage.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { isMajority, planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import {
   assessRecovery,
-  costInWords,
-  recoveredLayout,
-  servesWithout,
+  describeRecoveryCost,
+  buildRecoveryLayout,
+  hasQuorumWithout,
 } from '../../../../src/cluster/layout/recovery.ts';
-import { allReplicaSets, replicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { joinerOf, nodeIdOf, randomIdOf as id } from '../ring/ring-fixture.ts';
+import { getAllReplicaSets, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../ring/ring-fixture.ts';
 
 const RECORD: RecoveryRecord = { epoch: 1_000_001, fromEpoch: 1, atMs: 5, by: 'n0:1', lost: ['n1:1'] };
 const OPTIONS = { abortAfterMs: 10_000, settleMs: 0 };
 
 function createLayout(count: number, replicas: number): Layout {
-  return foundingLayout({
-    clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
+  return createInitialLayout({
+    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
     keyBits: 16,
     replicas,
     tokensPerNode: 2,
     candidatesPerToken: 2,
-    members: Array.from({ length: count }, (_, i) => joinerOf(`n${i}:1`)),
+    members: Array.from({ length: count }, (_, i) => buildJoiningNode(`n${i}:1`)),
   });
 }
 
@@ -48,18 +48,18 @@ const cases = fc
 /** Returns the next layout once all survivors are up, have this layout and have caught up. */
 function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutAgeMs = 0): Layout | null {
   const survivors = layout.members.map((member) => member.nodeId).filter((nodeId) => !lostIds.has(nodeId));
-  const caught = new Map(survivors.map((nodeId) => [nodeId, new Set(layout.arcs.map((arc) => arc.end))]));
-  return nextLayout(
+  const caughtUp = new Map(survivors.map((nodeId) => [nodeId, new Set(layout.ranges.map((arc) => arc.end))]));
+  return planNextLayout(
     layout,
     {
       joins: [],
       leaves: new Set(),
-      outs: new Set(),
+      removals: new Set(),
       live: new Set(survivors),
       seen: new Map(survivors.map((nodeId) => [nodeId, layout.epoch])),
-      caught,
+      caughtUp,
       layoutAgeMs,
-      caughtForMs: 0,
+      caughtUpForMs: 0,
     },
     OPTIONS,
   );
@@ -69,12 +69,12 @@ describe('a recovery layout', () => {
   test('reads every surviving replica and places each range on survivors only (property)', () => {
     fc.assert(
       fc.property(cases, ({ layout, gone: lostIds }) => {
-        const recovered = recoveredLayout(layout, lostIds, RECORD);
+        const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
         const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
         const survivorCount = layout.members.filter((member) => isSurvivor(member.nodeId)).length;
-        for (const { end } of [...layout.arcs, ...recovered.arcs]) {
-          const sets = replicaSets(recovered, end);
-          const before = replicaSets(layout, sets.end).old;
+        for (const { end } of [...layout.ranges, ...recovered.ranges]) {
+          const sets = findReplicaSets(recovered, end);
+          const before = findReplicaSets(layout, sets.end).old;
           const survivors = before.filter(isSurvivor);
           expect(sets.new.every(isSurvivor)).toBe(true);
           expect(sets.new).toHaveLength(Math.min(layout.replicas, survivorCount));
@@ -98,7 +98,7 @@ describe('a recovery layout', () => {
   test('is never aborted and leads to a stable layout of the survivors (property)', () => {
     fc.assert(
       fc.property(cases, ({ layout, gone: lostIds }) => {
-        const recovered = recoveredLayout(layout, lostIds, RECORD);
+        const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
         expect(readLayout(new BinaryReader(Buffer.from(encodeLayout(recovered))))).toEqual(recovered);
         const stable = completeRebalance(recovered, lostIds);
         expect(stable?.members.map((member) => member.nodeId)).toEqual(
@@ -108,7 +108,7 @@ describe('a recovery layout', () => {
         const allIds = new Set(layout.members.map((member) => member.nodeId));
         expect(
           completeRebalance(
-            { ...recovered, arcs: recovered.arcs.map((arc) => ({ ...arc, new: [...arc.new] })) },
+            { ...recovered, ranges: recovered.ranges.map((arc) => ({ ...arc, new: [...arc.new] })) },
             allIds,
             60_000,
           ),
@@ -121,11 +121,11 @@ describe('a recovery layout', () => {
   test('discards nothing from existing replicas or from ranges with no surviving replica', () => {
     const layout = createLayout(6, 3);
     const lostIds = members(1, 2, 3, 4);
-    const recovered = recoveredLayout(layout, lostIds, RECORD);
+    const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
     for (const self of members(0, 5)) {
-      const { discards } = adoption(layout, recovered, self);
+      const { discards } = planAdoption(layout, recovered, self);
       for (const arc of discards) {
-        const { old } = replicaSets(layout, arc.to);
+        const { old } = findReplicaSets(layout, arc.to);
         expect(old).not.toContain(self);
         expect(old.some((nodeId) => !lostIds.has(nodeId))).toBe(true);
       }
@@ -134,10 +134,10 @@ describe('a recovery layout', () => {
 
   test("discards a survivor's stale data in ranges for which it was not a replica", () => {
     const layout = createLayout(6, 3);
-    const recovered = recoveredLayout(layout, members(1), RECORD);
+    const recovered = buildRecoveryLayout(layout, members(1), RECORD);
     let newReplicaCount = 0;
-    for (const { end, new: next, since } of recovered.arcs) {
-      for (const nodeId of next.filter((other) => !replicaSets(layout, end).old.includes(other))) {
+    for (const { end, new: next, since } of recovered.ranges) {
+      for (const nodeId of next.filter((other) => !findReplicaSets(layout, end).old.includes(other))) {
         newReplicaCount++;
         expect(since.get(nodeId)).toBe(RECORD.epoch);
       }
@@ -147,15 +147,15 @@ describe('a recovery layout', () => {
 
   test('keeps the source replicas of an unfinished earlier recovery', () => {
     const layout = createLayout(5, 3);
-    const first = recoveredLayout(layout, members(3, 4), RECORD);
-    const second = recoveredLayout(first, members(2, 3, 4), {
+    const first = buildRecoveryLayout(layout, members(3, 4), RECORD);
+    const second = buildRecoveryLayout(first, members(2, 3, 4), {
       ...RECORD,
       fromEpoch: RECORD.epoch,
       epoch: 2 * RECORD.epoch,
     });
     expect(second.recoveries).toHaveLength(2);
-    for (const sets of allReplicaSets(second)) {
-      for (const nodeId of replicaSets(layout, sets.end).old)
+    for (const sets of getAllReplicaSets(second)) {
+      for (const nodeId of findReplicaSets(layout, sets.end).old)
         if (members(0, 1).has(nodeId)) expect(sets.old).toContain(nodeId);
     }
   });
@@ -168,12 +168,12 @@ describe('recovery assessment', () => {
         const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
         const hasQuorum =
           isMajority(layout.voters, isSurvivor) &&
-          allReplicaSets(layout).every((sets) => isMajority(sets.old, isSurvivor));
-        const { isNeeded, lostShare, doubtfulShare, startInstead } = assessRecovery(layout, lostIds);
+          getAllReplicaSets(layout).every((sets) => isMajority(sets.old, isSurvivor));
+        const { isNeeded, lostShare, atRiskShare, membersToRestart } = assessRecovery(layout, lostIds);
         expect(isNeeded).toBe(!hasQuorum);
-        if (hasQuorum) expect([lostShare, doubtfulShare, startInstead.length]).toEqual([0, 0, 0]);
-        expect(lostShare + doubtfulShare).toBeLessThan(1.000_001);
-        const stillLost = new Set([...lostIds].filter((nodeId) => !startInstead.includes(nodeId)));
+        if (hasQuorum) expect([lostShare, atRiskShare, membersToRestart.length]).toEqual([0, 0, 0]);
+        expect(lostShare + atRiskShare).toBeLessThan(1.000_001);
+        const stillLost = new Set([...lostIds].filter((nodeId) => !membersToRestart.includes(nodeId)));
         expect(assessRecovery(layout, stillLost).isNeeded).toBe(false);
       }),
       { numRuns: 300 },
@@ -181,24 +181,24 @@ describe('recovery assessment', () => {
   });
 
   test('describes the expected data loss', () => {
-    expect(costInWords(createLayout(3, 3), members(1, 2))).toMatch(
+    expect(describeRecoveryCost(createLayout(3, 3), members(1, 2))).toMatch(
       /^Members to remove permanently: n1:1, n2:1\. Only a minority of replicas survives for 100\.0 % /,
     );
-    expect(costInWords(createLayout(3, 3), members(1, 2))).toMatch(
+    expect(describeRecoveryCost(createLayout(3, 3), members(1, 2))).toMatch(
       / To avoid data loss, start n[12]:1 with its disk instead\.$/,
     );
     const unreplicated = createLayout(2, 1);
     const other = new Set(
       unreplicated.members.map(({ nodeId }) => nodeId).filter((nodeId) => !unreplicated.voters.includes(nodeId)),
     );
-    expect(costInWords(unreplicated, other)).toMatch(
+    expect(describeRecoveryCost(unreplicated, other)).toMatch(
       new RegExp(
         /^Members to remove permanently: n\d:1\. No replica survives for \d+\.\d+ % of the key space; /.source +
           /those objects are lost\. To avoid/.source,
       ),
     );
     const layout = createLayout(7, 7);
-    const text = costInWords(layout, new Set(layout.voters.slice(0, 3)));
+    const text = describeRecoveryCost(layout, new Set(layout.voters.slice(0, 3)));
     expect(text).toMatch(
       / No object is lost: every token range has a majority of its replicas\. The voters have no majority, /,
     );
@@ -212,12 +212,12 @@ describe('cluster availability', () => {
     const moving: Layout = {
       ...layout,
       phase: 'moving',
-      arcs: layout.arcs.map((arc) => ({ ...arc, new: [...members(2)] })),
+      ranges: layout.ranges.map((arc) => ({ ...arc, new: [...members(2)] })),
     };
-    expect(servesWithout(layout, members(0, 1, 2), members(2))).toBe(true);
-    expect(servesWithout(layout, members(0, 2), members(2))).toBe(false);
-    expect(servesWithout(moving, members(0, 1, 2), members(2))).toBe(false);
-    expect(servesWithout(moving, members(0, 2), members(0))).toBe(false);
+    expect(hasQuorumWithout(layout, members(0, 1, 2), members(2))).toBe(true);
+    expect(hasQuorumWithout(layout, members(0, 2), members(2))).toBe(false);
+    expect(hasQuorumWithout(moving, members(0, 1, 2), members(2))).toBe(false);
+    expect(hasQuorumWithout(moving, members(0, 2), members(0))).toBe(false);
   });
 
   test('needs a quorum of `new` only during a recovery, which cannot be aborted', () => {
@@ -225,7 +225,7 @@ describe('cluster availability', () => {
       ...layout,
       epoch: RECORD.epoch,
       phase: 'moving',
-      arcs: layout.arcs.map((arc) => ({ ...arc, new: [...members(2)] })),
+      ranges: layout.ranges.map((arc) => ({ ...arc, new: [...members(2)] })),
     };
     const lostIds = new Set(
       [...members(2)].filter((nodeId) => !isMajority(layout.voters, (voter) => voter === nodeId)),
@@ -243,26 +243,26 @@ describe('layout ancestry', () => {
   const other: RecoveryRecord = { ...RECORD, fromEpoch: 9, epoch: 200, by: 'n2:1' };
 
   test('a layout descends from another by consensus, or by a recovery from that epoch or later', () => {
-    expect(descentOf(atEpoch(10), base)).toBe('follows');
-    expect(descentOf(base, base)).toBe('older');
-    expect(descentOf(atEpoch(8), base)).toBe('older');
-    expect(descentOf(atEpoch(101, firstRecovery), base)).toBe('recovered');
-    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(3))).toBe('recovered');
-    expect(descentOf(atEpoch(3), atEpoch(101, firstRecovery))).toBe('older');
-    expect(descentOf(base, atEpoch(101, firstRecovery))).toBe('older');
-    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(100, firstRecovery))).toBe('follows');
-    expect(descentOf({ ...base, clusterId: nodeIdOf('another') as unknown as Layout['clusterId'] }, base)).toBe(
-      'foreign',
-    );
+    expect(compareLineage(atEpoch(10), base)).toBe('follows');
+    expect(compareLineage(base, base)).toBe('older');
+    expect(compareLineage(atEpoch(8), base)).toBe('older');
+    expect(compareLineage(atEpoch(101, firstRecovery), base)).toBe('recovered');
+    expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(3))).toBe('recovered');
+    expect(compareLineage(atEpoch(3), atEpoch(101, firstRecovery))).toBe('older');
+    expect(compareLineage(base, atEpoch(101, firstRecovery))).toBe('older');
+    expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(100, firstRecovery))).toBe('follows');
+    expect(
+      compareLineage({ ...base, clusterId: toSortableNodeId('another') as unknown as Layout['clusterId'] }, base),
+    ).toBe('foreign');
   });
 
   test('layouts are forked if one advanced without the recovery or was recovered separately', () => {
-    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(10))).toBe('forked');
-    expect(descentOf(atEpoch(10), atEpoch(101, firstRecovery))).toBe('forked');
-    expect(descentOf(atEpoch(201, other), atEpoch(101, firstRecovery))).toBe('forked');
-    expect(descentOf(atEpoch(101, firstRecovery), atEpoch(201, other))).toBe('forked');
+    expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(10))).toBe('forked');
+    expect(compareLineage(atEpoch(10), atEpoch(101, firstRecovery))).toBe('forked');
+    expect(compareLineage(atEpoch(201, other), atEpoch(101, firstRecovery))).toBe('forked');
+    expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(201, other))).toBe('forked');
     for (const change of [{ epoch: 99 }, { fromEpoch: 8 }, { by: 'n2:1' }, { atMs: 6 }]) {
-      expect(descentOf(atEpoch(201, { ...firstRecovery, ...change }), atEpoch(101, firstRecovery))).toBe('forked');
+      expect(compareLineage(atEpoch(201, { ...firstRecovery, ...change }), atEpoch(101, firstRecovery))).toBe('forked');
     }
   });
 });

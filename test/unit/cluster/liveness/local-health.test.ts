@@ -11,36 +11,36 @@ describe('local health', () => {
   });
 
   test('ignores a timer delay of up to half a period', () => {
-    expect(health.ranLate(250, at(300))).toBe(false);
+    expect(health.recordLag(250, at(300))).toBe(false);
     expect(health.awareness).toBe(0);
     expect(health.timeoutFactor).toBe(1);
   });
 
   test('a longer delay discards the round, raises awareness and suppresses suspicion for one period', () => {
-    expect(health.ranLate(1550, at(1600))).toBe(true);
+    expect(health.recordLag(1550, at(1600))).toBe(true);
     expect(health.awareness).toBe(4);
     expect(health.timeoutFactor).toBe(5);
-    expect(health.mayAccuse(at(2099))).toBe(false);
-    expect(health.mayAccuse(at(2100))).toBe(true);
+    expect(health.canSuspect(at(2099))).toBe(false);
+    expect(health.canSuspect(at(2100))).toBe(true);
   });
 
   test('awareness and the timeout factor are capped at 8', () => {
-    health.ranLate(59_950, at(60_000));
+    health.recordLag(59_950, at(60_000));
     expect(health.awareness).toBe(8);
     expect(health.timeoutFactor).toBe(8);
   });
 
   test('each on-time period lowers awareness by 1', () => {
-    health.ranLate(950, at(1000));
+    health.recordLag(950, at(1000));
     expect(health.awareness).toBe(2);
-    for (let ms = 1050; ms <= 2000; ms += 50) health.ranLate(0, at(ms));
+    for (let ms = 1050; ms <= 2000; ms += 50) health.recordLag(0, at(ms));
     expect(health.awareness).toBe(0);
   });
 
   test('being falsely suspected raises awareness by 1', () => {
-    health.ranLate(900, at(10));
+    health.recordLag(900, at(10));
     expect(health.awareness).toBe(2);
-    health.wasAccused();
+    health.recordFalseSuspicion();
     expect(health.awareness).toBe(3);
   });
 });

@@ -19,13 +19,13 @@ describe('ping detector', () => {
     return Array.from({ length: count }, (_, i) => {
       const sentAt = at(fromMs + 500 * i);
       expect(detector.takeDue(sentAt)).toContain(a);
-      return detector.missed(a, sentAt);
+      return detector.recordMiss(a, sentAt);
     });
   }
 
   test('pings each monitored node once per period, with at most one ping in flight', () => {
     expect(detector.takeDue(at(0))).toEqual([a, b]);
-    detector.answered(a);
+    detector.recordAck(a);
     expect(detector.takeDue(at(400))).toEqual([]);
     expect(detector.takeDue(at(500))).toEqual([a]);
   });
@@ -36,65 +36,65 @@ describe('ping detector', () => {
     detector.watch([a, b]);
     expect(detector.nextDueMs(at(200))).toBe(0);
     expect(detector.takeDue(at(200))).toEqual([b]);
-    detector.answered(a);
-    detector.answered(b);
+    detector.recordAck(a);
+    detector.recordAck(b);
     expect(detector.nextDueMs(at(200))).toBe(300);
     expect(detector.takeDue(at(499))).toEqual([a, b]);
-    detector.answered(a);
-    detector.answered(b);
+    detector.recordAck(a);
+    detector.recordAck(b);
     expect(detector.nextDueMs(at(499))).toBe(500);
     expect(detector.takeDue(at(990))).toEqual([]);
   });
 
   test('discards misses and in-flight pings from before a node restarted', () => {
     miss(4);
-    expect(detector.verdict(a)).toBe('unconfirmed');
+    expect(detector.getStatus(a)).toBe('unconfirmed');
     expect(detector.takeDue(at(2000))).toContain(a);
-    detector.renewed(a);
-    expect(detector.verdict(a)).toBe('up');
-    expect(detector.missed(a, at(2000))).toBeNull();
+    detector.recordRestart(a);
+    expect(detector.getStatus(a)).toBe('up');
+    expect(detector.recordMiss(a, at(2000))).toBeNull();
     miss(2, 2100);
-    expect(detector.verdict(a)).toBe('up');
+    expect(detector.getStatus(a)).toBe('up');
   });
 
   test('after a refutation, a node stays unconfirmed until it replies or a new indirect probe fails', () => {
     const [, before] = miss(3);
-    detector.probed(a, before ?? 0, false);
-    expect(detector.verdict(a)).toBe('unresponsive');
-    detector.refuted(a);
-    expect(detector.verdict(a)).toBe('unconfirmed');
+    detector.recordProbeResult(a, before ?? 0, false);
+    expect(detector.getStatus(a)).toBe('unresponsive');
+    detector.recordRefutation(a);
+    expect(detector.getStatus(a)).toBe('unconfirmed');
     // Indirect probes that started before the refutation are ignored.
-    detector.probed(a, before ?? 0, false);
-    expect(detector.verdict(a)).toBe('unconfirmed');
+    detector.recordProbeResult(a, before ?? 0, false);
+    expect(detector.getStatus(a)).toBe('unconfirmed');
     const [, after] = miss(2, 1_500);
-    detector.probed(a, after ?? 0, false);
-    expect(detector.verdict(a)).toBe('unresponsive');
+    detector.recordProbeResult(a, after ?? 0, false);
+    expect(detector.getStatus(a)).toBe('unresponsive');
   });
 
   test('a refutation does not change the link-bad or up status', () => {
     const [, round] = miss(3);
-    detector.probed(a, round ?? 0, true);
-    detector.refuted(a);
-    expect(detector.verdict(a)).toBe('link-bad');
-    detector.answered(a);
-    detector.refuted(a);
-    expect(detector.verdict(a)).toBe('up');
+    detector.recordProbeResult(a, round ?? 0, true);
+    detector.recordRefutation(a);
+    expect(detector.getStatus(a)).toBe('link-bad');
+    detector.recordAck(a);
+    detector.recordRefutation(a);
+    expect(detector.getStatus(a)).toBe('up');
   });
 
   test('a node stays up after two misses and becomes unconfirmed on the third', () => {
     miss(2);
-    expect(detector.verdict(a)).toBe('up');
+    expect(detector.getStatus(a)).toBe('up');
     miss(1, 1000);
-    expect(detector.verdict(a)).toBe('unconfirmed');
-    expect(detector.verdict(b)).toBe('up');
+    expect(detector.getStatus(a)).toBe('unconfirmed');
+    expect(detector.getStatus(b)).toBe('up');
   });
 
   test('a reply resets the miss count', () => {
     miss(2);
     detector.takeDue(at(1000));
-    detector.answered(a);
+    detector.recordAck(a);
     miss(2, 1500);
-    expect(detector.verdict(a)).toBe('up');
+    expect(detector.getStatus(a)).toBe('up');
   });
 
   test('indirect probes start after the second miss and repeat every three misses', () => {
@@ -103,42 +103,42 @@ describe('ping detector', () => {
 
   test('a node is link-bad if an indirect probe succeeds and silent if it fails', () => {
     miss(3);
-    detector.probed(a, 1, true);
-    expect(detector.verdict(a)).toBe('link-bad');
+    detector.recordProbeResult(a, 1, true);
+    expect(detector.getStatus(a)).toBe('link-bad');
     miss(2, 1500);
-    expect(detector.verdict(a)).toBe('link-bad');
-    detector.probed(a, 2, false);
-    expect(detector.verdict(a)).toBe('unresponsive');
+    expect(detector.getStatus(a)).toBe('link-bad');
+    detector.recordProbeResult(a, 2, false);
+    expect(detector.getStatus(a)).toBe('unresponsive');
   });
 
   test('ignores the result of an earlier probe round', () => {
     miss(5);
-    detector.probed(a, 1, true);
-    expect(detector.verdict(a)).toBe('unconfirmed');
+    detector.recordProbeResult(a, 1, true);
+    expect(detector.getStatus(a)).toBe('unconfirmed');
   });
 
   test('a reply marks a silent node up', () => {
     miss(3);
-    detector.probed(a, 1, false);
-    detector.answered(a);
-    expect(detector.verdict(a)).toBe('up');
+    detector.recordProbeResult(a, 1, false);
+    detector.recordAck(a);
+    expect(detector.getStatus(a)).toBe('up');
   });
 
   test('ignores pings missed during a local stall', () => {
     miss(2);
     detector.takeDue(at(1000));
-    detector.stalled(at(3000));
-    expect(detector.missed(a, at(1000))).toBeNull();
-    expect(detector.verdict(a)).toBe('up');
+    detector.recordStall(at(3000));
+    expect(detector.recordMiss(a, at(1000))).toBeNull();
+    expect(detector.getStatus(a)).toBe('up');
     miss(1, 3000);
-    expect(detector.verdict(a)).toBe('unconfirmed');
+    expect(detector.getStatus(a)).toBe('unconfirmed');
   });
 
   test("keeps a node's state for as long as it is monitored", () => {
     miss(3);
     detector.watch([a]);
-    expect(detector.verdict(a)).not.toBe('up');
+    expect(detector.getStatus(a)).not.toBe('up');
     detector.watch([b]);
-    expect(detector.verdict(a)).toBe('up');
+    expect(detector.getStatus(a)).toBe('up');
   });
 });

@@ -29,14 +29,14 @@ function createCluster(seed: number): MembershipRing {
 }
 
 const areMembers = (cluster: MembershipRing, names: readonly string[]): boolean =>
-  cluster.wrongPointers(names).length === 0 && names.every((name) => cluster.machine(name).state.kind === 'member');
+  cluster.checkPointers(names).length === 0 && names.every((name) => cluster.machine(name).state.kind === 'member');
 
 describe('a cluster with an external record', () => {
   test('bootstraps once the record names the bootstrap node', () => {
     const cluster = createCluster(1);
     for (const name of INITIAL_NAMES) cluster.start(name, start);
     expect(cluster.run(20_000, () => areMembers(cluster, INITIAL_NAMES))).toBe(true);
-    expect([...cluster.clusters]).toEqual([cluster.recordedFounder]);
+    expect([...cluster.clusters]).toEqual([cluster.recordedBootstrapNode]);
   });
 
   test.each([1, 2, 3, 4, 5])('is not bootstrapped again after all initial nodes are wiped (seed %d)', (seed) => {
@@ -78,7 +78,7 @@ describe('members reported as orphaned', () => {
       remaining = remaining.filter((name) => name !== orphan);
       cluster.crash(orphan);
       cluster.run(cluster.nowMs + 15_000);
-      cluster.give(reporter, { kind: 'orphans', names: [orphan] });
+      cluster.dispatch(reporter, { kind: 'orphans', names: [orphan] });
       const seesRemoval = (name: string): boolean =>
         cluster.machine(name).clusterView()?.layout.members.length === remaining.length;
       expect(
@@ -89,7 +89,7 @@ describe('members reported as orphaned', () => {
 
   test('are kept if up', () => {
     const cluster = createFiveNodeCluster();
-    cluster.give('dht-0:7400', { kind: 'orphans', names: ['dht-4:7400', 'nobody:1'] });
+    cluster.dispatch('dht-0:7400', { kind: 'orphans', names: ['dht-4:7400', 'nobody:1'] });
     cluster.run(cluster.nowMs + 20_000);
     expect(areMembers(cluster, NAMES)).toBe(true);
   });

@@ -2,12 +2,12 @@
 import { describe, expect, test } from '@jest/globals';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { MemberTable } from '../../../../src/cluster/membership/member-table.ts';
-import { NO_METRICS } from '../../../../src/cluster/membership/membership-metrics.ts';
+import { NOOP_MEMBERSHIP_METRICS } from '../../../../src/cluster/membership/membership-metrics.ts';
 import type { GossipEntry } from '../../../../src/rpc/protocol/message.ts';
-import { layoutOf, nodeIdOf } from '../ring/ring-fixture.ts';
+import { buildStableLayout, toSortableNodeId } from '../ring/ring-fixture.ts';
 
 const [self, other, third] = ['a:1', 'b:1', 'c:1'].map((name, i) => ({
-  nodeId: nodeIdOf(name),
+  nodeId: toSortableNodeId(name),
   name,
   advertise: name,
   tokens: [i as never],
@@ -19,7 +19,7 @@ const at = (ms: number): MonotonicMs => ms as MonotonicMs;
 
 function createTable(): MemberTable {
   const members = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 });
-  members.follow(layoutOf([self, other, third] as never), at(0));
+  members.applyLayout(buildStableLayout([self, other, third] as never), at(0));
   return members;
 }
 
@@ -28,42 +28,42 @@ const gossipEntry = (state: GossipEntry['state'], incarnation: number, downForMs
   state,
   incarnation,
   downForMs,
-  accusers: [nodeIdOf('c:1')],
+  accusers: [toSortableNodeId('c:1')],
 });
 
 function runTicks(members: MemberTable, fromMs: number, toMs: number): void {
-  for (let ms = fromMs; ms <= toMs; ms += 50) members.countDownTime(at(ms));
+  for (let ms = fromMs; ms <= toMs; ms += 50) members.accumulateDowntime(at(ms));
 }
 
 describe('member downtime', () => {
   test('starts from the gossiped value and advances on each tick', () => {
     const members = createTable();
-    members.countDownTime(at(0));
-    members.hear(gossipEntry('down', 7, 30_000), at(0));
+    members.accumulateDowntime(at(0));
+    members.merge(gossipEntry('down', 7, 30_000), at(0));
     runTicks(members, 50, 5_000);
-    expect(members.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 35_000, watchedForMs: 5_000 });
-    members.hear(gossipEntry('down', 7, 40_000), at(5_000));
-    expect(members.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 40_000, watchedForMs: 5_000 });
+    expect(members.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 35_000, observedForMs: 5_000 });
+    members.merge(gossipEntry('down', 7, 40_000), at(5_000));
+    expect(members.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 40_000, observedForMs: 5_000 });
   });
 
   test('excludes time during which the local node was suspended', () => {
     const members = createTable();
-    members.countDownTime(at(0));
-    members.hear(gossipEntry('down', 7, 0), at(0));
+    members.accumulateDowntime(at(0));
+    members.merge(gossipEntry('down', 7, 0), at(0));
     runTicks(members, 50, 1_000);
-    members.countDownTime(at(3_600_000));
-    expect(members.down.get(nodeIdOf('b:1'))?.downForMs).toBe(2_000);
+    members.accumulateDowntime(at(3_600_000));
+    expect(members.down.get(toSortableNodeId('b:1'))?.downForMs).toBe(2_000);
   });
 
   test('resets on a new incarnation and ignores gossip about older ones', () => {
     const members = createTable();
-    members.hear(gossipEntry('down', 7, 500_000), at(0));
-    members.hear(gossipEntry('alive', 8, 0), at(10));
+    members.merge(gossipEntry('down', 7, 500_000), at(0));
+    members.merge(gossipEntry('alive', 8, 0), at(10));
     expect(members.down.size).toBe(0);
-    members.hear(gossipEntry('down', 7, 600_000), at(20));
+    members.merge(gossipEntry('down', 7, 600_000), at(20));
     expect(members.down.size).toBe(0);
-    members.hear(gossipEntry('down', 8, 100), at(30));
-    expect(members.down.get(nodeIdOf('b:1'))).toMatchObject({ downForMs: 100, watchedForMs: 0 });
+    members.merge(gossipEntry('down', 8, 100), at(30));
+    expect(members.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 100, observedForMs: 0 });
   });
 });
 
@@ -76,7 +76,7 @@ describe('failure detector counters', () => {
   } {
     const counts = { suspected: 0, refuted: 0, down: 0 };
     const metrics = {
-      ...NO_METRICS,
+      ...NOOP_MEMBERSHIP_METRICS,
       suspected: () => {
         counts.suspected += 1;
       },
@@ -88,34 +88,34 @@ describe('failure detector counters', () => {
       },
     };
     const members = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 }, metrics);
-    members.follow(layoutOf([self, other, third] as never), at(0));
-    members.hear(gossipEntry('alive', BOOT, 0), at(0));
+    members.applyLayout(buildStableLayout([self, other, third] as never), at(0));
+    members.merge(gossipEntry('alive', BOOT, 0), at(0));
     return { made: members, counts };
   }
 
   test('count a suspicion once, regardless of the number of accusers', () => {
     const { made: members, counts } = createCountingTable();
-    members.accuse(nodeIdOf('b:1'), at(10));
-    members.hear(gossipEntry('suspect', BOOT, 0), at(20));
+    members.suspect(toSortableNodeId('b:1'), at(10));
+    members.merge(gossipEntry('suspect', BOOT, 0), at(20));
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 0 });
   });
 
   test('count a refutation by the suspected process, even after it was marked down', () => {
     const { made: members, counts } = createCountingTable();
-    members.hear(gossipEntry('suspect', BOOT, 0), at(10));
-    members.hear(gossipEntry('alive', BOOT + 1, 0), at(20));
+    members.merge(gossipEntry('suspect', BOOT, 0), at(10));
+    members.merge(gossipEntry('alive', BOOT + 1, 0), at(20));
     expect(counts).toEqual({ suspected: 1, refuted: 1, down: 0 });
-    members.hear(gossipEntry('down', BOOT + 1, 0), at(30));
-    members.hear(gossipEntry('alive', BOOT + 2, 0), at(40));
+    members.merge(gossipEntry('down', BOOT + 1, 0), at(30));
+    members.merge(gossipEntry('alive', BOOT + 2, 0), at(40));
     expect(counts).toEqual({ suspected: 1, refuted: 2, down: 1 });
   });
 
   test('do not count a restart or a leave as a refutation', () => {
     const { made: members, counts } = createCountingTable();
-    members.hear(gossipEntry('down', BOOT, 0), at(10));
-    members.hear(gossipEntry('alive', 2 * BOOT, 0), at(20));
-    members.hear(gossipEntry('suspect', 2 * BOOT, 0), at(30));
-    members.hear(gossipEntry('left', 2 * BOOT, 0), at(40));
+    members.merge(gossipEntry('down', BOOT, 0), at(10));
+    members.merge(gossipEntry('alive', 2 * BOOT, 0), at(20));
+    members.merge(gossipEntry('suspect', 2 * BOOT, 0), at(30));
+    members.merge(gossipEntry('left', 2 * BOOT, 0), at(40));
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 1 });
   });
 });

@@ -19,8 +19,8 @@ function createCluster(...names: readonly string[]): MembershipRing {
     cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
     cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
-  cluster.run(cluster.nowMs + 1000, () => cluster.wrongPointers(names).length === 0);
-  expect(cluster.wrongPointers(names)).toEqual([]);
+  cluster.run(cluster.nowMs + 1000, () => cluster.checkPointers(names).length === 0);
+  expect(cluster.checkPointers(names)).toEqual([]);
   return cluster;
 }
 
@@ -51,9 +51,9 @@ describe('bootstrap', () => {
     cluster.run(5000);
     expect(cluster.machine(a).clusterView()).toBeNull();
     expect(cluster.machine(a).state.detail).toContain(c);
-    expect(cluster.node(b).disk.promisedFounder).toBe(cluster.node(a).disk.nodeId);
+    expect(cluster.node(b).disk.promisedBootstrapNode).toBe(cluster.node(a).disk.nodeId);
     cluster.start(c, joinEvent);
-    expect(cluster.run(8000, () => cluster.wrongPointers(initialNames).length === 0)).toBe(true);
+    expect(cluster.run(8000, () => cluster.checkPointers(initialNames).length === 0)).toBe(true);
     expect(getEpoch(cluster, c)).toBe(1);
     expect(cluster.clusters.size).toBe(1);
   });
@@ -64,7 +64,7 @@ describe('bootstrap', () => {
       const initialNames = [a, b, c].map((other) => (other === name ? name.replace('localhost', '127.0.0.1') : other));
       cluster.start(name, join(initialNames, { initialNames }));
     }
-    expect(cluster.run(8000, () => cluster.wrongPointers([a, b, c]).length === 0)).toBe(true);
+    expect(cluster.run(8000, () => cluster.checkPointers([a, b, c]).length === 0)).toBe(true);
     expect(cluster.clusters.size).toBe(1);
   });
 
@@ -77,7 +77,7 @@ describe('bootstrap', () => {
     cluster.run(3000);
     cluster.crash(b);
     cluster.start(b, null);
-    expect(cluster.node(b).disk.promisedFounder).toBe(cluster.node(a).disk.nodeId);
+    expect(cluster.node(b).disk.promisedBootstrapNode).toBe(cluster.node(a).disk.nodeId);
   });
 
   test('an initial node that is wiped after bootstrap rejoins instead of creating a second cluster', () => {
@@ -88,7 +88,7 @@ describe('bootstrap', () => {
     cluster.run(5000);
     cluster.wipe(a);
     cluster.start(a, joinEvent);
-    expect(cluster.run(15_000, () => cluster.wrongPointers(initialNames).length === 0)).toBe(true);
+    expect(cluster.run(15_000, () => cluster.checkPointers(initialNames).length === 0)).toBe(true);
     expect(cluster.clusters.size).toBe(1);
   });
 });
@@ -115,8 +115,8 @@ describe('joining', () => {
     const cluster = createCluster(a, b);
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
-    cluster.give(c, join([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.wrongPointers([a, b, c]).length === 0)).toBe(true);
+    cluster.dispatch(c, join([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkPointers([a, b, c]).length === 0)).toBe(true);
     expect(cluster.node(c).outcome.joinFailure).toBeNull();
   });
 
@@ -124,7 +124,7 @@ describe('joining', () => {
     const cluster = createCluster(a, b);
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
-    cluster.give(c, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    cluster.dispatch(c, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
     cluster.run(cluster.nowMs + 3000);
     expect(cluster.node(c).outcome.joinFailure).toContain('already in a cluster');
     expect(cluster.machine(c).state.kind).toBe('member');
@@ -133,7 +133,7 @@ describe('joining', () => {
   test('succeeds immediately if the node is already a member', () => {
     const cluster = createCluster(a, b);
     cluster.node(b).outcome.joined = false;
-    cluster.give(b, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    cluster.dispatch(b, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
     expect(cluster.run(cluster.nowMs + 1000, () => cluster.node(b).outcome.joined)).toBe(true);
     expect(getEpoch(cluster, b)).toBe(getEpoch(cluster, a));
   });
@@ -150,7 +150,7 @@ describe('joining', () => {
     expect(
       cluster.run(
         cluster.nowMs + 10_000,
-        () => cluster.wrongPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+        () => cluster.checkPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
       ),
     ).toBe(true);
     const memberD = () =>
@@ -165,7 +165,7 @@ describe('joining', () => {
     expect(
       cluster.run(
         cluster.nowMs + 20_000,
-        () => cluster.machine(d).state.kind === 'member' && cluster.wrongPointers([a, b, c, d]).length === 0,
+        () => cluster.machine(d).state.kind === 'member' && cluster.checkPointers([a, b, c, d]).length === 0,
       ),
     ).toBe(true);
     expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: originalDisk.nodeId, state: 'member' }]);
@@ -175,7 +175,7 @@ describe('joining', () => {
     const cluster = createCluster(a, b, c);
     const originalDisk = cluster.node(c).disk;
     const isIntact = (): boolean =>
-      cluster.wrongPointers([a, b, c]).length === 0 &&
+      cluster.checkPointers([a, b, c]).length === 0 &&
       [a, b, c].every((name) => cluster.machine(name).state.kind === 'member');
     for (const name of [c, a, b]) {
       cluster.wipe(name);
@@ -192,15 +192,15 @@ describe('joining', () => {
 describe('leaving', () => {
   test('the last member stops and keeps its layout', () => {
     const cluster = createCluster(a);
-    cluster.give(a, { kind: 'leave' });
+    cluster.dispatch(a, { kind: 'leave' });
     expect(cluster.node(a).outcome.left).toBe(true);
     expect(cluster.node(a).disk.layout).not.toBeNull();
   });
 
   test('if both members leave concurrently, one hands off to the other and both finish', () => {
     const cluster = createCluster(a, b);
-    cluster.give(a, { kind: 'leave' });
-    cluster.give(b, { kind: 'leave' });
+    cluster.dispatch(a, { kind: 'leave' });
+    cluster.dispatch(b, { kind: 'leave' });
     expect(cluster.run(cluster.nowMs + 8000, () => cluster.node(a).outcome.left && cluster.node(b).outcome.left)).toBe(
       true,
     );
@@ -208,7 +208,7 @@ describe('leaving', () => {
 
   test('a leaving node waits until a majority of the latest voters has the layout that excludes it', () => {
     const cluster = createCluster(a, b, c, d);
-    cluster.give(d, { kind: 'leave' });
+    cluster.dispatch(d, { kind: 'leave' });
     const isRemoved = (): boolean => cluster.node(d).disk.layout?.members.every((member) => member.name !== d) === true;
     expect(
       cluster.run(cluster.nowMs + 5000, () => {
@@ -228,7 +228,7 @@ describe('leaving', () => {
 
   test('a leaving node resumes leaving after a crash', () => {
     const cluster = createCluster(a, b, c, d);
-    cluster.give(d, { kind: 'leave' });
+    cluster.dispatch(d, { kind: 'leave' });
     expect(
       cluster.run(
         cluster.nowMs + 5000,
@@ -240,18 +240,18 @@ describe('leaving', () => {
     cluster.crash(d);
     cluster.start(d, join([a]));
     expect(cluster.run(cluster.nowMs + 20_000, () => cluster.node(d).outcome.left)).toBe(true);
-    expect(cluster.wrongPointers([a, b, c])).toEqual([]);
+    expect(cluster.checkPointers([a, b, c])).toEqual([]);
   });
 
   test('a node that is readmitted by a stale join request leaves again', () => {
     const cluster = createCluster(a, b, c, d);
-    cluster.give(d, { kind: 'leave' });
+    cluster.dispatch(d, { kind: 'leave' });
     expect(cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left)).toBe(true);
     const {
       identity: from,
       disk: { nodeId },
     } = cluster.node(d);
-    cluster.give(a, {
+    cluster.dispatch(a, {
       kind: 'request',
       id: 1_000_000,
       from,
@@ -272,7 +272,7 @@ describe('leaving', () => {
     expect(cluster.run(cluster.nowMs + 20_000, () => !isMemberFor(a) && cluster.machine(d).state.kind === 'left')).toBe(
       true,
     );
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.wrongPointers([a, b, c]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkPointers([a, b, c]).length === 0)).toBe(true);
   });
 
   test('a duplicate leave request is ignored after its sender has left and rejoined', () => {
@@ -282,7 +282,7 @@ describe('leaving', () => {
       disk: { nodeId, layout },
     } = cluster.node(d);
     const epoch = layout?.epoch ?? 0;
-    cluster.give(d, { kind: 'leave' });
+    cluster.dispatch(d, { kind: 'leave' });
     expect(cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left)).toBe(true);
     cluster.crash(d);
     cluster.run(cluster.nowMs + 3000);
@@ -290,16 +290,16 @@ describe('leaving', () => {
     const isMember = (): boolean =>
       cluster.node(a).disk.layout?.members.some((member) => member.name === d && member.state === 'member') === true;
     expect(
-      cluster.run(cluster.nowMs + 5000, () => isMember() && cluster.wrongPointers([a, b, c, d]).length === 0),
+      cluster.run(cluster.nowMs + 5000, () => isMember() && cluster.checkPointers([a, b, c, d]).length === 0),
     ).toBe(true);
     for (const [i, name] of [a, b, c].entries())
-      cluster.give(name, { kind: 'request', id: 1_000_000 + i, from, epoch, request: { kind: 'leave', nodeId } });
+      cluster.dispatch(name, { kind: 'request', id: 1_000_000 + i, from, epoch, request: { kind: 'leave', nodeId } });
     expect(cluster.run(cluster.nowMs + 5000, () => !isMember())).toBe(false);
   });
 
   test('a node that left can rejoin with the same disk', () => {
     const cluster = createCluster(a, b, c, d);
-    cluster.give(d, { kind: 'leave' });
+    cluster.dispatch(d, { kind: 'leave' });
     cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left);
     cluster.crash(d);
     cluster.run(cluster.nowMs + 3000);
@@ -307,7 +307,7 @@ describe('leaving', () => {
     expect(
       cluster.run(
         cluster.nowMs + 5000,
-        () => cluster.wrongPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+        () => cluster.checkPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
       ),
     ).toBe(true);
   });
@@ -320,7 +320,7 @@ describe('outages', () => {
     cluster.start(d, join([a]));
     cluster.run(cluster.nowMs + 8000, () => cluster.node(d).outcome.joined);
     cluster.start(c, join([a]));
-    expect(cluster.run(cluster.nowMs + 3000, () => cluster.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 3000, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
   });
 
   test('a link failure makes a node unreachable only for the peer on that link', () => {
@@ -329,14 +329,14 @@ describe('outages', () => {
       .machine(a)
       .clusterView()
       ?.layout.members.find((member) => member.name === b)?.nodeId;
-    cluster.cut(a, b);
+    cluster.disconnect(a, b);
     cluster.run(cluster.nowMs + 10_000);
     const affectedNodes = [a, b, c, d].filter(
       (name) => neighbor !== undefined && cluster.machine(name).clusterView()?.unreachable.has(neighbor),
     );
     expect(affectedNodes).toEqual([a]);
-    cluster.cuts.clear();
-    expect(cluster.run(cluster.nowMs + 1500, () => cluster.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+    cluster.blockedLinks.clear();
+    expect(cluster.run(cluster.nowMs + 1500, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
   });
 
   test('membership changes block without a majority of voters and resume when it is restored', () => {
@@ -349,6 +349,6 @@ describe('outages', () => {
     expect(cluster.machine(a).pendingMoves.joins).toEqual([d]);
     cluster.start(b, join([a]));
     cluster.start(c, join([a]));
-    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.wrongPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
   });
 });

@@ -30,7 +30,7 @@ function createCluster(...names: readonly string[]): MembershipRing {
     cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
   cluster.run(cluster.nowMs + 5000);
-  expect(cluster.wrongPointers(names)).toEqual([]);
+  expect(cluster.checkPointers(names)).toEqual([]);
   return cluster;
 }
 
@@ -40,7 +40,7 @@ const listMembers = (cluster: MembershipRing, name: string): readonly string[] =
 
 function recover(cluster: MembershipRing, name: string, event: MembershipEvent = FORCE_RECOVERY): string | null {
   cluster.node(name).outcome.recovery = null;
-  cluster.give(name, event);
+  cluster.dispatch(name, event);
   cluster.run(cluster.nowMs + 12_000, () => cluster.node(name).outcome.recovery !== null);
   return cluster.node(name).outcome.recovery;
 }
@@ -50,7 +50,7 @@ function runUntilStable(cluster: MembershipRing, names: readonly string[], timeo
   return cluster.run(
     cluster.nowMs + timeoutMs,
     () =>
-      cluster.wrongPointers(names).length === 0 &&
+      cluster.checkPointers(names).length === 0 &&
       names.every(
         (name) =>
           getLayout(cluster, name)?.phase === 'stable' && getLayout(cluster, name)?.members.length === names.length,
@@ -91,7 +91,7 @@ describe('recovery is rejected', () => {
     const cluster = createCluster(a, b, c, d, e);
     for (const name of [c, d]) cluster.crash(name);
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
-    cluster.cut(a, e);
+    cluster.disconnect(a, e);
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     expect(recover(cluster, a)).toMatch(/did not agree|is still reachable|nothing to recover/);
     expect(getLayout(cluster, a)?.recoveries).toEqual([]);
@@ -135,12 +135,12 @@ describe('recovery of a two-node cluster', () => {
 
   test('recovering both sides of a partition creates two clusters that never merge', () => {
     const cluster = createCluster(a, b);
-    cluster.cut(a, b);
+    cluster.disconnect(a, b);
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     expect(recover(cluster, a)).toBe('recovered');
     expect(recover(cluster, b)).toBe('recovered');
     cluster.run(cluster.nowMs + 5_000);
-    cluster.cuts.clear();
+    cluster.blockedLinks.clear();
     expect(
       cluster.run(cluster.nowMs + 60_000, () => cluster.machine(a).fork !== null && cluster.machine(b).fork !== null),
     ).toBe(true);
@@ -167,9 +167,9 @@ describe('recovery of three-node and five-node clusters', () => {
       const cluster = createCluster(a, b, c, d, e);
       for (const name of [c, d, e]) cluster.crash(name);
       cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
-      cluster.give(a, FORCE_RECOVERY);
+      cluster.dispatch(a, FORCE_RECOVERY);
       cluster.at(delayMs, () => {
-        cluster.give(b, FORCE_RECOVERY);
+        cluster.dispatch(b, FORCE_RECOVERY);
       });
       cluster.run(cluster.nowMs + 12_000);
       const outcomes = [a, b].map((name) => cluster.node(name).outcome.recovery);
@@ -183,7 +183,7 @@ describe('recovery of three-node and five-node clusters', () => {
       const cluster = createCluster(a, b, c, d, e);
       for (const name of [c, d, e]) cluster.crash(name);
       cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
-      cluster.give(a, FORCE_RECOVERY);
+      cluster.dispatch(a, FORCE_RECOVERY);
       cluster.run(cluster.nowMs + crashMs);
       for (const name of [a, b]) cluster.crash(name);
       for (const name of [a, b]) cluster.start(name, join([a, b]));
@@ -207,12 +207,12 @@ describe('recovery of three-node and five-node clusters', () => {
 
   test('lost members that return as a quorum may have accepted writes, so they report a fork', () => {
     const cluster = createCluster(a, b, c, d, e);
-    for (const name of [c, d, e]) cluster.cut(a, name);
-    for (const name of [c, d, e]) cluster.cut(b, name);
+    for (const name of [c, d, e]) cluster.disconnect(a, name);
+    for (const name of [c, d, e]) cluster.disconnect(b, name);
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     expect(recover(cluster, a)).toBe('recovered');
     cluster.run(cluster.nowMs + 5_000);
-    cluster.cuts.clear();
+    cluster.blockedLinks.clear();
     expect(
       cluster.run(cluster.nowMs + 60_000, () => [c, d, e].some((name) => cluster.machine(name).fork !== null)),
     ).toBe(true);

@@ -6,27 +6,27 @@ import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { EMPTY_SLOT } from '../../../../src/cluster/layout/chain-acceptor.ts';
-import { foundingLayout } from '../../../../src/cluster/layout/founding-layout.ts';
-import { nextLayout } from '../../../../src/cluster/layout/next-layout.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import { Membership } from '../../../../src/cluster/membership/membership.ts';
 import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';
 import type { MembershipEvent, MembershipRequest } from '../../../../src/cluster/membership/membership-event.ts';
 import { MEMBERSHIP_TIMES, type DurableState } from '../../../../src/cluster/membership/membership-options.ts';
 import type { PeerReply, WhoAreYouReply } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { joinerOf, nodeIdOf } from '../ring/ring-fixture.ts';
+import { buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
 
 const RING = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
 const NAMES = ['a:1', 'b:1', 'c:1'] as const;
-const NEW_DISK: DurableState = { layout: null, slot: EMPTY_SLOT, caught: new Set(), promisedFounder: null };
+const NEW_DISK: DurableState = { layout: null, slot: EMPTY_SLOT, caughtUp: new Set(), promisedBootstrapNode: null };
 
-const toNodeId = (name: string): NodeId => nodeIdOf(`disk of ${name}`);
+const toNodeId = (name: string): NodeId => toSortableNodeId(`disk of ${name}`);
 const toNodeRef = (name: string) => ({ nodeId: toNodeId(name), name, advertise: name });
 const bootstrapLayout = (bootstrapNode: string): Layout =>
-  foundingLayout({
+  createInitialLayout({
     ...RING,
     clusterId: toNodeId(bootstrapNode) as unknown as ClusterId,
-    members: NAMES.map((name) => joinerOf(name, '', toNodeId(name))),
+    members: NAMES.map((name) => buildJoiningNode(name, '', toNodeId(name))),
   });
 
 class Machine {
@@ -45,7 +45,7 @@ class Machine {
         zone: '',
         weight: 1,
         ring: RING,
-        asksToFound: false,
+        needsBootstrapAuthorization: false,
         times: MEMBERSHIP_TIMES,
         rules: ALL_RULES,
       },
@@ -101,7 +101,7 @@ class Machine {
         from: toNodeRef(name),
         state: 'empty',
         clusterId: null,
-        promisedFounder: promised,
+        promisedBootstrapNode: promised,
         zone: '',
         weight: 1,
         keyBits: RING.keyBits,
@@ -184,17 +184,17 @@ describe('a voter', () => {
   const layout = bootstrapLayout('a:1');
   const voter = (): Machine => new Machine('b:1', { ...NEW_DISK, layout });
   const ballot = { epoch: 2, hlc: 7, nodeId: toNodeId('a:1') };
-  const value = nextLayout(
+  const value = planNextLayout(
     layout,
     {
-      joins: [joinerOf('d:1', '', toNodeId('d:1'))],
+      joins: [buildJoiningNode('d:1', '', toNodeId('d:1'))],
       leaves: new Set(),
-      outs: new Set(),
+      removals: new Set(),
       live: new Set([...NAMES, 'd:1'].map(toNodeId)),
       seen: new Map(),
-      caught: new Map(),
+      caughtUp: new Map(),
       layoutAgeMs: 0,
-      caughtForMs: 0,
+      caughtUpForMs: 0,
     },
     { abortAfterMs: 1, settleMs: 1 },
   ) as Layout;
@@ -282,11 +282,11 @@ describe('bootstrap', () => {
     const id = machine.request('a:1', { kind: 'who-are-you', from: toNodeRef('a:1') });
     expect(machine.replyTo(id)).toBeNull();
     machine.persist();
-    expect(machine.replyTo(id)).toMatchObject({ promisedFounder: toNodeId('a:1') });
+    expect(machine.replyTo(id)).toMatchObject({ promisedBootstrapNode: toNodeId('a:1') });
   });
 
   test("after promising, a node accepts its first layout only from the bootstrap node's cluster", () => {
-    const machine = new Machine('b:1', { ...NEW_DISK, promisedFounder: toNodeId('a:1') });
+    const machine = new Machine('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
     machine.step(BOOTSTRAP_JOIN);
     machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('c:1') });
     machine.request('c:1', {
@@ -353,7 +353,7 @@ describe('a node that finds no cluster', () => {
       from: toNodeRef('a:1'),
       state: 'empty',
       clusterId: null,
-      promisedFounder: null,
+      promisedBootstrapNode: null,
       zone: '',
       weight: 1,
       keyBits: RING.keyBits,

@@ -1,45 +1,49 @@
 import { describe, expect, test } from '@jest/globals';
-import { pointers, successorAt } from '../../../../src/cluster/ring/pointers.ts';
-import { layoutOf, memberAt, nobody, nodeIdOf, position } from './ring-fixture.ts';
+import { computePointers, findSuccessor } from '../../../../src/cluster/ring/pointers.ts';
+import { buildStableLayout, buildMember, NO_NODE_IDS, toSortableNodeId, position } from './ring-fixture.ts';
 
 const labels = (members: readonly { readonly name: string }[]): string =>
   members.map((m) => m.name.replace(':7000', '')).join(' ');
 
 describe('pointers', () => {
-  const ring = layoutOf([
-    memberAt('a', [50, 1]),
-    memberAt('b', [100, 2]),
-    memberAt('c', [150]),
-    memberAt('d', [200]),
-    memberAt('e', [10]),
-    memberAt('f', [250]),
+  const ring = buildStableLayout([
+    buildMember('a', [50, 1]),
+    buildMember('b', [100, 2]),
+    buildMember('c', [150]),
+    buildMember('d', [200]),
+    buildMember('e', [10]),
+    buildMember('f', [250]),
   ]);
 
   test('follow token 0 clockwise and stop at four successors', () => {
-    const result = pointers(ring, nodeIdOf('c'), nobody);
+    const result = computePointers(ring, toSortableNodeId('c'), NO_NODE_IDS);
     expect(result?.predecessor.name).toBe('b:7000');
     expect(result?.successor.name).toBe('d:7000');
     expect(labels(result?.successors ?? [])).toBe('d f e a');
   });
 
   test('wrap around 0', () => {
-    const result = pointers(ring, nodeIdOf('e'), nobody);
+    const result = computePointers(ring, toSortableNodeId('e'), NO_NODE_IDS);
     expect(result?.predecessor.name).toBe('f:7000');
     expect(result?.successor.name).toBe('a:7000');
   });
 
   test('skip nodes that are down', () => {
-    const result = pointers(ring, nodeIdOf('c'), new Set([nodeIdOf('b'), nodeIdOf('d')]));
+    const result = computePointers(
+      ring,
+      toSortableNodeId('c'),
+      new Set([toSortableNodeId('b'), toSortableNodeId('d')]),
+    );
     expect(result?.predecessor.name).toBe('a:7000');
     expect(labels(result?.successors ?? [])).toBe('f e a');
   });
 
   test('a node that is alone is its own successor and predecessor', () => {
-    const alone = pointers(layoutOf([memberAt('a', [7])]), nodeIdOf('a'), nobody);
-    const last = pointers(
+    const alone = computePointers(buildStableLayout([buildMember('a', [7])]), toSortableNodeId('a'), NO_NODE_IDS);
+    const last = computePointers(
       ring,
-      nodeIdOf('a'),
-      new Set(ring.members.map((m) => m.nodeId).filter((id) => id !== nodeIdOf('a'))),
+      toSortableNodeId('a'),
+      new Set(ring.members.map((m) => m.nodeId).filter((id) => id !== toSortableNodeId('a'))),
     );
     for (const result of [alone, last]) {
       expect(result?.predecessor.name).toBe('a:7000');
@@ -48,33 +52,33 @@ describe('pointers', () => {
   });
 
   test('reflect a decided join or leave before the data has moved', () => {
-    const moving = layoutOf([
-      memberAt('a', [50]),
-      { ...memberAt('b', [100]), state: 'joining' },
-      { ...memberAt('c', [150]), state: 'leaving' },
-      memberAt('d', [200]),
+    const moving = buildStableLayout([
+      buildMember('a', [50]),
+      { ...buildMember('b', [100]), state: 'joining' },
+      { ...buildMember('c', [150]), state: 'leaving' },
+      buildMember('d', [200]),
     ]);
-    expect(labels(pointers(moving, nodeIdOf('a'), nobody)?.successors ?? [])).toBe('b d');
-    expect(pointers(moving, nodeIdOf('c'), nobody)?.successor.name).toBe('d:7000');
-    expect(pointers(moving, nodeIdOf('c'), nobody)?.predecessor.name).toBe('b:7000');
+    expect(labels(computePointers(moving, toSortableNodeId('a'), NO_NODE_IDS)?.successors ?? [])).toBe('b d');
+    expect(computePointers(moving, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('d:7000');
+    expect(computePointers(moving, toSortableNodeId('c'), NO_NODE_IDS)?.predecessor.name).toBe('b:7000');
   });
 
   test('order nodes at the same position by node ID', () => {
-    const colliding = layoutOf([memberAt('a', [50]), memberAt('b', [50]), memberAt('c', [50])]);
-    expect(pointers(colliding, nodeIdOf('a'), nobody)?.successor.name).toBe('b:7000');
-    expect(pointers(colliding, nodeIdOf('c'), nobody)?.successor.name).toBe('a:7000');
-    expect(pointers(colliding, nodeIdOf('b'), nobody)?.predecessor.name).toBe('a:7000');
+    const colliding = buildStableLayout([buildMember('a', [50]), buildMember('b', [50]), buildMember('c', [50])]);
+    expect(computePointers(colliding, toSortableNodeId('a'), NO_NODE_IDS)?.successor.name).toBe('b:7000');
+    expect(computePointers(colliding, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('a:7000');
+    expect(computePointers(colliding, toSortableNodeId('b'), NO_NODE_IDS)?.predecessor.name).toBe('a:7000');
   });
 
   test('are null for a non-member', () => {
-    expect(pointers(ring, nodeIdOf('x'), nobody)).toBeNull();
+    expect(computePointers(ring, toSortableNodeId('x'), NO_NODE_IDS)).toBeNull();
   });
 
   test('successorAt is the first node at or after a position', () => {
-    expect(successorAt(ring, position(100), nobody)?.name).toBe('b:7000');
-    expect(successorAt(ring, position(101), nobody)?.name).toBe('c:7000');
-    expect(successorAt(ring, position(251), nobody)?.name).toBe('e:7000');
-    expect(successorAt(ring, position(251), new Set([nodeIdOf('e')]))?.name).toBe('a:7000');
-    expect(successorAt(ring, position(0), new Set(ring.members.map((m) => m.nodeId)))).toBeNull();
+    expect(findSuccessor(ring, position(100), NO_NODE_IDS)?.name).toBe('b:7000');
+    expect(findSuccessor(ring, position(101), NO_NODE_IDS)?.name).toBe('c:7000');
+    expect(findSuccessor(ring, position(251), NO_NODE_IDS)?.name).toBe('e:7000');
+    expect(findSuccessor(ring, position(251), new Set([toSortableNodeId('e')]))?.name).toBe('a:7000');
+    expect(findSuccessor(ring, position(0), new Set(ring.members.map((m) => m.nodeId)))).toBeNull();
   });
 });

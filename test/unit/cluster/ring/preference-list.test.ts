@@ -1,15 +1,15 @@
 import { describe, expect, test } from '@jest/globals';
-import { preferenceList } from '../../../../src/cluster/ring/preference-list.ts';
-import { tokenRing } from '../../../../src/cluster/ring/token-ring.ts';
-import { memberAt, nodeIdOf, position } from './ring-fixture.ts';
+import { buildPreferenceList } from '../../../../src/cluster/ring/preference-list.ts';
+import { buildTokenRing } from '../../../../src/cluster/ring/token-ring.ts';
+import { buildMember, toSortableNodeId, position } from './ring-fixture.ts';
 
-const list = (members: Parameters<typeof tokenRing>[0], at: number, count: number): string[] =>
-  preferenceList(tokenRing(members), position(at), count).map((id) =>
+const list = (members: Parameters<typeof buildTokenRing>[0], at: number, count: number): string[] =>
+  buildPreferenceList(buildTokenRing(members), position(at), count).map((id) =>
     String.fromCharCode(parseInt(id.slice(0, 2), 16)),
   );
 
 describe('preference list', () => {
-  const unzoned = [memberAt('a', [10]), memberAt('b', [20]), memberAt('c', [30]), memberAt('d', [40])];
+  const unzoned = [buildMember('a', [10]), buildMember('b', [20]), buildMember('c', [30]), buildMember('d', [40])];
 
   test('is the next distinct nodes clockwise, wrapping around 0', () => {
     expect(list(unzoned, 15, 3)).toEqual(['b', 'c', 'd']);
@@ -23,7 +23,7 @@ describe('preference list', () => {
   });
 
   test('counts a node with many tokens once', () => {
-    expect(list([memberAt('a', [10, 20, 30]), memberAt('b', [40, 50]), memberAt('c', [60])], 5, 3)).toEqual([
+    expect(list([buildMember('a', [10, 20, 30]), buildMember('b', [40, 50]), buildMember('c', [60])], 5, 3)).toEqual([
       'a',
       'b',
       'c',
@@ -31,23 +31,23 @@ describe('preference list', () => {
   });
 
   test('is limited to the number of nodes', () => {
-    expect(list([memberAt('a', [10, 30]), memberAt('b', [20])], 15, 3)).toEqual(['b', 'a']);
-    expect(list([memberAt('a', [10])], 15, 3)).toEqual(['a']);
+    expect(list([buildMember('a', [10, 30]), buildMember('b', [20])], 15, 3)).toEqual(['b', 'a']);
+    expect(list([buildMember('a', [10])], 15, 3)).toEqual(['a']);
     expect(list([], 15, 3)).toEqual([]);
   });
 
   test('orders nodes at the same position by node ID', () => {
-    const colliding = [memberAt('b', [20]), memberAt('a', [20]), memberAt('c', [30])];
+    const colliding = [buildMember('b', [20]), buildMember('a', [20]), buildMember('c', [30])];
     expect(list(colliding, 20, 3)).toEqual(['a', 'b', 'c']);
     expect(list([...colliding].reverse(), 20, 3)).toEqual(['a', 'b', 'c']);
   });
 
   const zoned = [
-    memberAt('a', [10], 'x'),
-    memberAt('b', [20], 'x'),
-    memberAt('c', [30], 'y'),
-    memberAt('d', [40], 'y'),
-    memberAt('e', [50], 'z'),
+    buildMember('a', [10], 'x'),
+    buildMember('b', [20], 'x'),
+    buildMember('c', [30], 'y'),
+    buildMember('d', [40], 'y'),
+    buildMember('e', [50], 'z'),
   ];
 
   test('prefers nodes in unused zones', () => {
@@ -63,6 +63,6 @@ describe('preference list', () => {
   });
 
   test('returns node IDs', () => {
-    expect(preferenceList(tokenRing(unzoned), position(0), 1)).toEqual([nodeIdOf('a')]);
+    expect(buildPreferenceList(buildTokenRing(unzoned), position(0), 1)).toEqual([toSortableNodeId('a')]);
   });
 });

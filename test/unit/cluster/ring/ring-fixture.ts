@@ -3,25 +3,25 @@ import { hash } from 'node:crypto';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
-import type { Joiner } from '../../../../src/cluster/layout/founding-layout.ts';
-import { foundingArcs } from '../../../../src/cluster/layout/layout-arcs.ts';
-import { voterCount } from '../../../../src/cluster/layout/voter-choice.ts';
+import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
+import { computeInitialRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
+import { getVoterCount } from '../../../../src/cluster/layout/voter-selection.ts';
 
 /** Returns a node ID that starts with the hex-encoded label, so IDs sort in label order. */
-export function nodeIdOf(label: string): NodeId {
+export function toSortableNodeId(label: string): NodeId {
   const start = [...label].map((c) => c.charCodeAt(0).toString(16).padStart(2, '0')).join('');
   return start.padEnd(32, '0').slice(0, 32) as NodeId;
 }
 
 /** Returns a deterministic node ID that, like a real one, is uniformly distributed. */
-export function randomIdOf(label: string): NodeId {
+export function toHashedNodeId(label: string): NodeId {
   return hash('sha256', label, 'hex').slice(0, 32) as NodeId;
 }
 
-export function memberAt(label: string, tokens: readonly number[], zone = ''): LayoutMember {
+export function buildMember(label: string, tokens: readonly number[], zone = ''): LayoutMember {
   const name = `${label}:7000`;
   return {
-    nodeId: nodeIdOf(label),
+    nodeId: toSortableNodeId(label),
     name,
     advertise: name,
     tokens: tokens as readonly Position[],
@@ -32,34 +32,34 @@ export function memberAt(label: string, tokens: readonly number[], zone = ''): L
 }
 
 /** Builds a stable layout. `keyBits` may be below the production minimum, to reproduce examples from the papers. */
-export function layoutOf(
+export function buildStableLayout(
   members: readonly LayoutMember[],
   options: { keyBits?: number; replicas?: number; epoch?: number } = {},
 ): Layout {
   const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   const replicas = options.replicas ?? 3;
   return {
-    clusterId: nodeIdOf('cluster') as unknown as ClusterId,
+    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
     epoch: options.epoch ?? 1,
     keyBits: options.keyBits ?? 8,
     replicas,
     tokensPerNode: 1,
     candidatesPerToken: 1,
     members: sorted,
-    voters: sorted.slice(0, voterCount(sorted.length)).map((member) => member.nodeId),
+    voters: sorted.slice(0, getVoterCount(sorted.length)).map((member) => member.nodeId),
     phase: 'stable',
-    arcs: foundingArcs(sorted, replicas),
+    ranges: computeInitialRanges(sorted, replicas),
     recoveries: [],
   };
 }
 
-export function joinerOf(name: string, zone = '', nodeId: NodeId = randomIdOf(name)): Joiner {
+export function buildJoiningNode(name: string, zone = '', nodeId: NodeId = toHashedNodeId(name)): JoiningNode {
   return { nodeId, name, advertise: name, zone, weight: 1 };
 }
 
 export const position = (value: number): Position => value as Position;
 
-export const nobody: ReadonlySet<NodeId> = new Set();
+export const NO_NODE_IDS: ReadonlySet<NodeId> = new Set();
 
 export function without<T>(list: readonly T[], item: T): T[] {
   return list.filter((other) => other !== item);

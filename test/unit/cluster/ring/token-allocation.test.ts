@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import { layoutOf, randomIdOf, without } from './ring-fixture.ts';
+import { buildStableLayout, toHashedNodeId, without } from './ring-fixture.ts';
 import type { LayoutMember } from '../../../../src/common/domain/layout.ts';
 import { parseAddress, type NodeAddress } from '../../../../src/common/domain/node-address.ts';
 import { nodeKey } from '../../../../src/common/domain/hasher.ts';
-import { shares } from '../../../../src/cluster/ring/shares.ts';
+import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
 import { allocateTokens, type TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 
 const DEFAULTS: TokenAllocationOptions = { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 };
@@ -17,7 +17,7 @@ interface NodeSpec {
 function grow(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
   const members: LayoutMember[] = [];
   for (const { name, weight = 1, zone = '' } of specs) {
-    const joiner = { nodeId: randomIdOf(name), name, advertise: name, zone, weight };
+    const joiner = { nodeId: toHashedNodeId(name), name, advertise: name, zone, weight };
     members.push({ ...joiner, tokens: allocateTokens(joiner, members, options), state: 'member' });
   }
   return members;
@@ -27,7 +27,7 @@ function grow(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
 function computeMaxLoadRatio(members: readonly LayoutMember[]): number {
   const weightSum = members.reduce((sum, member) => sum + member.weight, 0);
   const replicaCount = Math.min(3, members.length);
-  const shareByNode = shares(layoutOf(members, { keyBits: 48 }));
+  const shareByNode = computeRingShares(buildStableLayout(members, { keyBits: 48 }));
   return Math.max(
     ...members.map(
       (member) => ((shareByNode.get(member.nodeId)?.heldShare ?? 0) * weightSum) / (replicaCount * member.weight),
@@ -88,7 +88,7 @@ describe('token allocation', () => {
 
   test('is independent of member order', () => {
     const members = grow(names(6, (i) => `n${i}:1`));
-    const joiner = { nodeId: randomIdOf('x:1'), name: 'x:1', zone: '', weight: 1 };
+    const joiner = { nodeId: toHashedNodeId('x:1'), name: 'x:1', zone: '', weight: 1 };
     expect(allocateTokens(joiner, [...members].reverse(), DEFAULTS)).toEqual(allocateTokens(joiner, members, DEFAULTS));
   });
 

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import { positionOfKey } from '../../../../src/common/domain/ring-position.ts';
+import { getKeyPosition } from '../../../../src/common/domain/ring-position.ts';
 import { hasher, nodeKey, objectKey } from '../../../../src/common/domain/hasher.ts';
 
 /** Reference implementation: SHA-256 as a big-endian integer, mod 2^M. */
@@ -33,7 +33,7 @@ describe('objectKey', () => {
     for (const text of TEXTS) {
       const key = objectKey(text, keyBits);
       expect(key).toMatch(/^[0-9a-f]{40}$/);
-      expect(positionOfKey(key, keyBits)).toBe(hasher(text, keyBits));
+      expect(getKeyPosition(key, keyBits)).toBe(hasher(text, keyBits));
       expect(key.slice(12)).toBe(createHash('sha256').update(text).digest('hex').slice(0, 28));
     }
   });

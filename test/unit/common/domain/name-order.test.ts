@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
-import { behindPrefix, compareNames } from '../../../../src/common/domain/name-order.ts';
+import { getPrefixUpperBound, compareNames } from '../../../../src/common/domain/name-order.ts';
 
 const name = fc.oneof(
   fc.string({ unit: 'binary', maxLength: 6 }),
@@ -31,7 +31,7 @@ describe('object key order', () => {
   test('the upper bound of a prefix is the smallest string above every key with that prefix', () => {
     fc.assert(
       fc.property(name, name, name, (prefix, rest, other) => {
-        const next = behindPrefix(prefix);
+        const next = getPrefixUpperBound(prefix);
         if (next === null) return /^\u{10ffff}*$/u.test(prefix);
         const isBelow = compareNames(prefix + rest, next) < 0;
         const isTight = compareNames(other, prefix) < 0 || other.startsWith(prefix) || compareNames(other, next) >= 0;

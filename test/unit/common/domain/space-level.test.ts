@@ -1,16 +1,16 @@
 import { describe, expect, test } from '@jest/globals';
 import {
-  fullest,
+  maxSpaceLevel,
   isAtLeast,
-  spaceLevel,
+  computeSpaceLevel,
   SPACE_LEVELS,
-  takesCopies,
+  acceptsRepairs,
   type SpaceLevel,
 } from '../../../../src/common/domain/space-level.ts';
 
 const GIB = 2 ** 30;
 const levelAt = (usedFraction: number, previous: SpaceLevel, totalBytes = 100 * GIB): SpaceLevel =>
-  spaceLevel('bytes', { total: totalBytes, free: (1 - usedFraction) * totalBytes }, previous);
+  computeSpaceLevel('bytes', { total: totalBytes, free: (1 - usedFraction) * totalBytes }, previous);
 
 describe('disk space level', () => {
   test('rises at 85%, 92% and 97% usage', () => {
@@ -40,19 +40,20 @@ describe('disk space level', () => {
 
   test('is ample on a large volume with hundreds of gigabytes free', () => {
     expect(levelAt(0.98, 'ample', 100_000 * GIB)).toBe('ample');
-    expect(spaceLevel('bytes', { total: 100_000 * GIB, free: 39 * GIB }, 'ample')).toBe('read-only');
+    expect(computeSpaceLevel('bytes', { total: 100_000 * GIB, free: 39 * GIB }, 'ample')).toBe('read-only');
   });
 
   test('reflects inode usage if inodes are scarcer than bytes', () => {
-    const inodeLevel = (free: number, total: number): SpaceLevel => spaceLevel('inodes', { total, free }, 'ample');
+    const inodeLevel = (free: number, total: number): SpaceLevel =>
+      computeSpaceLevel('inodes', { total, free }, 'ample');
     expect([200, 140, 70, 20].map((free) => inodeLevel(free, 1000))).toEqual(['ample', 'low', 'full', 'read-only']);
     expect(inodeLevel(2_000_000, 10 ** 9)).toBe('ample');
     expect(inodeLevel(0, 0)).toBe('ample');
-    expect(fullest(['low', 'read-only', 'ample'])).toBe('read-only');
+    expect(maxSpaceLevel(['low', 'read-only', 'ample'])).toBe('read-only');
   });
 
   test('accepts replication at every level except read-only', () => {
-    expect(SPACE_LEVELS.filter(takesCopies)).toEqual(['ample', 'low', 'full']);
+    expect(SPACE_LEVELS.filter(acceptsRepairs)).toEqual(['ample', 'low', 'full']);
   });
 
   test('levels are ordered', () => {

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { getU64, setHex, setU64 } from '../../../../src/common/encoding/bytes.ts';
-import { nodeIdAt } from '../../../../src/common/encoding/node-id-cache.ts';
+import { internNodeId } from '../../../../src/common/encoding/node-id-cache.ts';
 import { fc } from '../../../support/property-testing.ts';
 
 test('encodes every safe integer as Buffer does', () => {
@@ -39,6 +39,6 @@ test('distinguishes node IDs that differ in a single byte', () => {
   for (let offset = 0; offset < 16; offset++)
     for (const byte of [0, 1, 1, 0]) {
       const bytes = Buffer.alloc(17).fill(byte, offset + 1, offset + 2);
-      expect(nodeIdAt(bytes, 1)).toBe(bytes.toString('hex', 1));
+      expect(internNodeId(bytes, 1)).toBe(bytes.toString('hex', 1));
     }
 });

@@ -1,14 +1,14 @@
 import { randomFillSync } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { expect, test } from '@jest/globals';
-import { checksum, joinedChecksum } from '../../../../src/common/encoding/checksum.ts';
+import { checksum, combineChecksum } from '../../../../src/common/encoding/checksum.ts';
 
 test.each([0, 1, 100, 32_767, 32_768, 32_769, 100_003, 262_144, 1_048_576])(
   'the combined checksum of a header and a %i-byte body equals that of their concatenation',
   (length) => {
     for (const headerBytes of [0, 1, 97]) {
       const [header, body] = [Buffer.alloc(headerBytes, 7), randomFillSync(Buffer.alloc(length))];
-      expect(joinedChecksum(header, body)).toBe(crc32(Buffer.concat([header, body])));
+      expect(combineChecksum(header, body)).toBe(crc32(Buffer.concat([header, body])));
       expect(checksum(body)).toBe(crc32(body));
     }
   },

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from '@jest/globals';
-import { createCrc, joinCrcs, type CrcAlgorithm } from '../../../../src/common/encoding/crc.ts';
+import { createCrc, combineCrcs, type CrcAlgorithm } from '../../../../src/common/encoding/crc.ts';
 import { fc } from '../../../support/property-testing.ts';
 
 const ALGORITHMS: readonly CrcAlgorithm[] = ['CRC32', 'CRC32C', 'CRC64NVME'];
@@ -29,7 +29,7 @@ test.each(ALGORITHMS)('incremental and combined %s values equal the CRC of the w
       const whole = computeCrc(algorithm, Buffer.concat(parts));
       expect(computeCrc(algorithm, ...parts)).toEqual(whole);
       const sums = parts.map((part) => ({ sum: computeCrc(algorithm, part), length: part.length }));
-      expect(joinCrcs(algorithm, sums)).toEqual(whole);
+      expect(combineCrcs(algorithm, sums)).toEqual(whole);
     }),
   );
 });
@@ -37,5 +37,5 @@ test.each(ALGORITHMS)('incremental and combined %s values equal the CRC of the w
 test('combines the CRCs of multipart-sized parts', () => {
   const [first, second] = [Buffer.alloc(5 * 2 ** 20 + 3, 1), Buffer.alloc(2 ** 20, 2)];
   const parts = [first, second].map((part) => ({ sum: computeCrc('CRC32', part), length: part.length }));
-  expect(joinCrcs('CRC32', parts).readUInt32BE()).toBe(crc32(second, crc32(first)));
+  expect(combineCrcs('CRC32', parts).readUInt32BE()).toBe(crc32(second, crc32(first)));
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { BackgroundRate } from '../../../../src/common/pacing/background-rate.ts';
-import { Pauses } from '../../../../src/common/pacing/pauses.ts';
+import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { ManualClock } from '../../../support/replica-ring.ts';
 
 const MIB = 2 ** 20;
@@ -9,13 +9,13 @@ const RATE_START = 64 * MIB;
 /** Returns the rate after streaming at the limit, given each second's client latency and worst neighbor slowdown. */
 function rateAfter(seconds: readonly (readonly [clientMs: number, neighbourSlowdown: number])[]): number {
   const clock = new ManualClock();
-  const rate = new BackgroundRate(new Pauses(clock), {
+  const rate = new BackgroundRate(new Sleeper(clock), {
     pacing: { rateMin: 3 * MIB, rateStart: RATE_START, rateMax: 2 ** 40, burstBytes: MIB, waitMsMax: 1000 },
     clientLatency: { samplesMax: 100, samplesMin: 1, noiseMs: 5 },
   });
   for (const [clientMs, neighborSlowdown] of seconds) {
-    rate.clientWaited('read', clientMs);
-    void rate.mayReceive(rate.bytesPerSecond);
+    rate.recordClientLatency('read', clientMs);
+    void rate.throttleReceive(rate.bytesPerSecond);
     rate.adjust(neighborSlowdown);
   }
   return rate.bytesPerSecond;

@@ -26,24 +26,24 @@ describe('byte rate limiter', () => {
     const pacer = new BytePacer(OPTIONS, at(0));
     for (let i = 1; i < 10; i++) {
       pacer.spend(pacer.rate, at(i * 1_000));
-      pacer.follow(9, at(i * 1_000));
+      pacer.adjust(9, at(i * 1_000));
     }
     expect(pacer.rate).toBe(OPTIONS.rateMin);
-    for (let i = 0; i < 100; i++) pacer.follow(0, at(10_000 + i));
+    for (let i = 0; i < 100; i++) pacer.adjust(0, at(10_000 + i));
     expect(pacer.rate).toBe(OPTIONS.rateMax);
   });
 
   test('backs off from the measured throughput, not from an unreached limit', () => {
     const pacer = new BytePacer(OPTIONS, at(0));
     pacer.spend(6_000, at(1_000));
-    pacer.follow(2.2, at(1_000));
+    pacer.adjust(2.2, at(1_000));
     expect(pacer.rate).toBe(3_000);
   });
 
   test('does not back off at negligible throughput, which cannot be causing the slowdown', () => {
     const pacer = new BytePacer(OPTIONS, at(0));
     pacer.spend(900, at(1_000));
-    pacer.follow(5, at(1_000));
+    pacer.adjust(5, at(1_000));
     expect(pacer.rate).toBe(OPTIONS.rateStart);
   });
 
@@ -70,7 +70,7 @@ function simulateStreaming(
     const throughput = Math.min(pacer.rate, 0.95 * capacity);
     pacer.spend(throughput, at(i * 1000));
     const reportedSlowdown = (1 + (slowdowns.at(-1) ?? 0)) * (1 + [0.2, -0.1, 0, -0.2, 0.1][i % 5]!) - 1;
-    pacer.follow(Math.max(0, reportedSlowdown), at(i * 1000));
+    pacer.adjust(Math.max(0, reportedSlowdown), at(i * 1000));
     rates.push(throughput);
     slowdowns.push((0.8 * throughput) / (capacity - throughput));
   }

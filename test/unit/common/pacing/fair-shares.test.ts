@@ -1,10 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
-import { clientAt, FairShares } from '../../../../src/common/pacing/fair-shares.ts';
+import { getClientKey, FairShares } from '../../../../src/common/pacing/fair-shares.ts';
 
 /** Acquires slots until the client is at its limit and returns the count. */
 function takeAll(shares: FairShares, client: string): number {
   let count = 0;
-  for (; shares.hasRoomFor(client); count++) shares.take(client);
+  for (; shares.canAcquire(client); count++) shares.acquire(client);
   return count;
 }
 
@@ -14,7 +14,7 @@ describe('fair shares', () => {
     expect(takeAll(shares, 'a')).toBe(750);
     expect(takeAll(shares, 'b')).toBeGreaterThan(150);
     expect(takeAll(shares, 'c')).toBeGreaterThan(30);
-    expect(shares.taken).toBeLessThan(1000);
+    expect(shares.used).toBeLessThan(1000);
   });
 
   test('are equal among greedy clients', () => {
@@ -23,8 +23,8 @@ describe('fair shares', () => {
     const clients = ['a', 'b', 'c'];
     for (let i = 0; i < 10_000; i++) {
       const client = clients[i % 3] as string;
-      if (!shares.hasRoomFor(client)) continue;
-      shares.take(client);
+      if (!shares.canAcquire(client)) continue;
+      shares.acquire(client);
       held.set(client, (held.get(client) ?? 0) + 1);
     }
     expect([...held.values()]).toEqual([300, 300, 300]);
@@ -33,20 +33,20 @@ describe('fair shares', () => {
   test('are restored when slots are released', () => {
     const shares = new FairShares(100);
     takeAll(shares, 'a');
-    expect(shares.hasRoomFor('a')).toBe(false);
-    for (let i = 0; i < 75; i++) shares.give('a');
-    expect(shares.taken).toBe(0);
+    expect(shares.canAcquire('a')).toBe(false);
+    for (let i = 0; i < 75; i++) shares.release('a');
+    expect(shares.used).toBe(0);
     expect(takeAll(shares, 'a')).toBe(75);
   });
 
   test('allow preemption only when all slots are taken and the client is below an equal share', () => {
     const shares = new FairShares(4);
-    for (const client of ['a', 'a', 'a']) shares.take(client);
-    expect(shares.mayReplace('b')).toBe(false);
-    shares.take('b');
-    expect(shares.mayReplace('a')).toBe(false);
-    expect(shares.mayReplace('b')).toBe(true);
-    expect(shares.mayReplace('c')).toBe(true);
+    for (const client of ['a', 'a', 'a']) shares.acquire(client);
+    expect(shares.canEvict('b')).toBe(false);
+    shares.acquire('b');
+    expect(shares.canEvict('a')).toBe(false);
+    expect(shares.canEvict('b')).toBe(true);
+    expect(shares.canEvict('c')).toBe(true);
   });
 
   test('admit a client when there is only one slot', () => {
@@ -64,5 +64,5 @@ test.each([
   ['fe80::1%eth0', 'fe80:0:0:0::/64'],
   [undefined, ''],
 ])('address %s maps to client %s', (address, client) => {
-  expect(clientAt(address)).toBe(client);
+  expect(getClientKey(address)).toBe(client);
 });

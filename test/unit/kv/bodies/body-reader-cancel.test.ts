@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { AheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '../../../../src/kv/bodies/body-reader.ts';
+import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '../../../../src/kv/bodies/body-reader.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 
@@ -22,7 +22,7 @@ test.each([
   const deps = {
     caller: { call },
     pauses: { clock: { monotonicNow: () => 0 } },
-    readAheadBudget: new AheadBudget(SIZE),
+    readAheadBudget: new ReadAheadBudget(SIZE),
   };
   const reader = new RemoteBodyReader(
     deps as unknown as RemoteBodyReaderDeps,

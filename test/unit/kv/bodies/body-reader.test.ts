@@ -1,5 +1,5 @@
 import { expect, jest, test } from '@jest/globals';
-import { AheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '../../../../src/kv/bodies/body-reader.ts';
+import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '../../../../src/kv/bodies/body-reader.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 
@@ -10,7 +10,7 @@ test.each([0, 2])('a stalled reader holds one chunk beyond a read-ahead budget o
   const deps = {
     caller: { call },
     pauses: { clock: { monotonicNow: () => 0 } },
-    readAheadBudget: new AheadBudget(budgetChunks * chunkBytes),
+    readAheadBudget: new ReadAheadBudget(budgetChunks * chunkBytes),
   };
   const reader = new RemoteBodyReader(
     deps as unknown as RemoteBodyReaderDeps,

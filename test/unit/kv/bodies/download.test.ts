@@ -2,14 +2,14 @@ import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { BodyDownloadTask } from '../../../../src/kv/bodies/download.ts';
-import { drained, type ReplicaRing } from '../../../support/replica-ring.ts';
-import { bytesOf, KEY, largeRing, SMALL } from '../../../support/large-bodies.ts';
+import { flushMicrotasks, type ReplicaRing } from '../../../support/replica-ring.ts';
+import { generateBytes, KEY, createLargeBodyRing, SMALL_BODY_LIMITS } from '../../../support/large-bodies.ts';
 
-const BYTES = bytesOf(500);
+const BYTES = generateBytes(500);
 
 /** Creates a cluster in which nodes a and b hold bodies 1 to `count`. Node d downloads them. */
 async function createCluster(count: number): Promise<{ ring: ReplicaRing; task: (i: number) => BodyDownloadTask }> {
-  const cluster = largeRing();
+  const cluster = createLargeBodyRing();
   const toBodyId = (i: number): BodyId => String(i).repeat(32) as BodyId;
   for (let i = 1; i <= count; i++)
     for (const { store } of cluster.nodes.slice(0, 2)) await store.stage(KEY, toBodyId(i), BYTES);
@@ -42,16 +42,15 @@ describe('a body download', () => {
     expect(cluster.downloadedBytes).toBe(500);
   });
 
-  test.each(Array.from({ length: Math.ceil(500 / SMALL.chunkBytes) }, (_, i) => i * SMALL.chunkBytes))(
-    'fails over to another replica at byte %i',
-    async (offset) => {
-      const { ring: cluster, task } = await createCluster(1);
-      cluster.interfere = (_from, to, request) =>
-        to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? 'hang' : undefined;
-      expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('held');
-      expect(cluster.downloadedBytes).toBe(500);
-    },
-  );
+  test.each(
+    Array.from({ length: Math.ceil(500 / SMALL_BODY_LIMITS.chunkBytes) }, (_, i) => i * SMALL_BODY_LIMITS.chunkBytes),
+  )('fails over to another replica at byte %i', async (offset) => {
+    const { ring: cluster, task } = await createCluster(1);
+    cluster.interfere = (_from, to, request) =>
+      to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? 'hang' : undefined;
+    expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('held');
+    expect(cluster.downloadedBytes).toBe(500);
+  });
 
   test('resumes from its partial file after an interruption', async () => {
     const { ring: cluster, task } = await createCluster(1);
@@ -67,10 +66,10 @@ describe('a body download', () => {
   test('fails on a checksum mismatch and succeeds on retry', async () => {
     const { ring: cluster, task } = await createCluster(1);
     const corruptBytes = Buffer.from(BYTES).fill(0, 7, 9);
-    for (const i of [0, 1]) cluster.node(i).store.spoil(task(1).body.bodyId, corruptBytes);
+    for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, corruptBytes);
     expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('failed');
-    expect(cluster.node(3).store.holdsBody(KEY, task(1).body.bodyId)).toBe(false);
-    for (const i of [0, 1]) cluster.node(i).store.spoil(task(1).body.bodyId, BYTES);
+    expect(cluster.node(3).store.hasBody(KEY, task(1).body.bodyId)).toBe(false);
+    for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, BYTES);
     expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('held');
   });
 
@@ -96,7 +95,7 @@ describe('a body download', () => {
     cluster.interfere = (_from, to, request) =>
       to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= 64 ? 'lose-request' : undefined;
     const first = cluster.node(3).downloads.download(singleSourceTask);
-    await drained();
+    await flushMicrotasks();
     void cluster.node(3).downloads.download({ ...task(1), holders: [cluster.node(1).id] as NodeId[] });
     expect(await cluster.clock.until(first)).toBe('held');
   });
@@ -132,7 +131,7 @@ describe('concurrent downloads', () => {
     const { ring: cluster, task } = await createCluster(5);
     cluster.interfere = () => 'lose-request';
     const results = Promise.all([1, 2, 3, 4, 5].map((i) => cluster.node(3).downloads.download(task(i))));
-    await drained();
+    await flushMicrotasks();
     cluster.node(3).pauses.stop();
     expect(await results).toEqual(Array.from({ length: 5 }, () => 'failed'));
     expect(cluster.clock.timerCount).toBe(0);

@@ -2,9 +2,9 @@ import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
   JointQuorum,
-  majorityOf,
-  replicasOf,
-  votingSets,
+  majoritySize,
+  listAllReplicas,
+  getVotingSets,
   type ReplicaSets,
 } from '../../../../src/kv/register/joint-quorum.ts';
 import { nodeId } from '../../../support/register-replica.ts';
@@ -25,7 +25,7 @@ test.each([
   [4, 3],
   [5, 3],
 ])('a majority of %d is %d', (count, majority) => {
-  expect(majorityOf(count)).toBe(majority);
+  expect(majoritySize(count)).toBe(majority);
 });
 
 describe('JointQuorum', () => {
@@ -74,11 +74,11 @@ describe('JointQuorum', () => {
 });
 
 test('lists the old replicas first and without duplicates', () => {
-  expect(replicasOf(sets('abc', 'cda'))).toEqual(ids('abcd'));
+  expect(listAllReplicas(sets('abc', 'cda'))).toEqual(ids('abcd'));
 });
 
 test('only the new set votes if joint quorums are disabled', () => {
-  const votingReplicas = votingSets(sets('abc', 'cde'), { ...ALL_RULES, jointQuorum: false });
+  const votingReplicas = getVotingSets(sets('abc', 'cde'), { ...ALL_RULES, jointQuorum: false });
   expect(isQuorum(votingReplicas, 'de')).toBe(true);
-  expect(votingSets(sets('abc', 'cde'), ALL_RULES)).toEqual(sets('abc', 'cde'));
+  expect(getVotingSets(sets('abc', 'cde'), ALL_RULES)).toEqual(sets('abc', 'cde'));
 });

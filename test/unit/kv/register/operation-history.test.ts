@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { OpResult } from '../../../../src/common/domain/stored-object.ts';
-import { appendOperations, longestHistory } from '../../../../src/kv/register/operation-history.ts';
+import { appendOperations, findLongestHistory } from '../../../../src/kv/register/operation-history.ts';
 import { ballot, opId } from '../../../support/register-replica.ts';
 
 const ops = (...timestamps: readonly number[]): OpResult[] =>
@@ -23,8 +23,8 @@ describe('appendOperations', () => {
 
 test('selects the longest history that overlaps the record', () => {
   const record = ops(5, 6, 7);
-  expect(getTimestamps(longestHistory(record, []))).toEqual([5, 6, 7]);
-  expect(getTimestamps(longestHistory(record, [ops(4, 5), ops(1, 2, 3), ops(2, 3, 4, 5, 6)]))).toEqual([
+  expect(getTimestamps(findLongestHistory(record, []))).toEqual([5, 6, 7]);
+  expect(getTimestamps(findLongestHistory(record, [ops(4, 5), ops(1, 2, 3), ops(2, 3, 4, 5, 6)]))).toEqual([
     2, 3, 4, 5, 6, 7,
   ]);
 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { OPS_KEPT_MAX, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import { MAX_OP_HISTORY, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
 import { decideAccept, decidePrepare } from '../../../../src/kv/register/acceptor.ts';
 import { HybridClock } from '../../../../src/kv/register/hybrid-clock.ts';
 import { buildRecord, findOp, isConditionMet, type PutIntent } from '../../../../src/kv/register/proposal.ts';
@@ -98,7 +98,7 @@ describe('records', () => {
         ballot(77),
       );
     }
-    expect(record?.ops).toHaveLength(OPS_KEPT_MAX);
+    expect(record?.ops).toHaveLength(MAX_OP_HISTORY);
     expect(findOp(record, opId('5'))).toMatchObject({ kind: 'created', version: ballot(5) });
     expect(findOp(record, opId('4'))).toBeNull();
   });

@@ -3,7 +3,7 @@ import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { withFingerprint } from '../../../../src/common/domain/ids.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { OPS_KEPT_MAX, type ObjectRecord, type OpResult } from '../../../../src/common/domain/stored-object.ts';
+import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../../../src/common/domain/stored-object.ts';
 import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import {
@@ -77,16 +77,16 @@ describe('a Paxos round', () => {
   test('retries with a higher ballot when rejections make a quorum impossible', () => {
     const operation = startOperation(intent());
     expect(operation.onPrepareReply(A, rejectedReport(20))).toEqual({ kind: 'wait' });
-    expect(operation.onPrepareReply(B, rejectedReport(25))).toEqual({ kind: 'retry', refused: ballot(25) });
+    expect(operation.onPrepareReply(B, rejectedReport(25))).toEqual({ kind: 'retry', conflictingBallot: ballot(25) });
   });
   test('does not wait for a suspected node after a rejection', () => {
     const operation = startOperation(intent(), new Set([C]));
-    expect(operation.onPrepareReply(A, rejectedReport(20))).toEqual({ kind: 'retry', refused: ballot(20) });
+    expect(operation.onPrepareReply(A, rejectedReport(20))).toEqual({ kind: 'retry', conflictingBallot: ballot(20) });
   });
   test('retries above the watermark of an absent key before proposing', () => {
     const operation = startOperation(intent());
     operation.onPrepareReply(A, { ...promiseReport(), watermark: ballot(30) });
-    expect(operation.onPrepareReply(B, promiseReport())).toEqual({ kind: 'retry', refused: ballot(30) });
+    expect(operation.onPrepareReply(B, promiseReport())).toEqual({ kind: 'retry', conflictingBallot: ballot(30) });
     expect(operation.hasProposed).toBe(false);
     operation.begin(ballot(31), SETS, NO_NODES);
     operation.onPrepareReply(A, { ...promiseReport(), watermark: ballot(30) });
@@ -112,7 +112,7 @@ describe('a Paxos round', () => {
 });
 
 describe('a write that the client may have sent through another node', () => {
-  const otherOps = (from: number, count = OPS_KEPT_MAX): readonly OpResult[] =>
+  const otherOps = (from: number, count = MAX_OP_HISTORY): readonly OpResult[] =>
     Array.from({ length: count }, (_, i) => ({
       opId: opId(`a${from + i}`),
       version: ballot(from + i),
@@ -137,7 +137,7 @@ describe('a write that the client may have sent through another node', () => {
 
   test.each([
     ['reaches back to the first attempt', valueWithHistory(otherOps(5)), sentAt(5), 'accept'],
-    ['is complete', valueWithHistory(otherOps(5, OPS_KEPT_MAX - 1)), sentAt(1), 'accept'],
+    ['is complete', valueWithHistory(otherOps(5, MAX_OP_HISTORY - 1)), sentAt(1), 'accept'],
     ['is irrelevant because no other node received the write', valueWithHistory(otherOps(5)), null, 'accept'],
   ])('is proposed if the history %s', (_, accepted, firstSent, kind) => {
     expect(runPrepare(accepted, firstSent)[1].kind).toBe(kind);
@@ -206,7 +206,10 @@ test('version timestamps never decrease, even across epochs', () => {
   operation.begin({ ...ballot(10), epoch: 2 }, SETS, NO_NODES);
   const accepted = { ballot: previousBallot, record: live(previousBallot) };
   operation.onPrepareReply(A, promiseReport(accepted));
-  expect(operation.onPrepareReply(B, promiseReport(accepted))).toEqual({ kind: 'retry', refused: previousBallot });
+  expect(operation.onPrepareReply(B, promiseReport(accepted))).toEqual({
+    kind: 'retry',
+    conflictingBallot: previousBallot,
+  });
 });
 
 describe('a failed precondition', () => {

@@ -1,40 +1,40 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { AntiEntropy } from '../../../../src/kv/repair/anti-entropy.ts';
-import { CopySource } from '../../../../src/kv/repair/copy-source.ts';
+import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import { DigestSource } from '../../../../src/kv/repair/digest-source.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 interface Fixture {
-  readonly ring: ReplicaRing;
+  readonly cluster: ReplicaRing;
   readonly antiEntropy: AntiEntropy;
-  readonly asked: PeerRequest['kind'][];
+  readonly requestKinds: PeerRequest['kind'][];
   readonly results: string[];
-  isCut: boolean;
-  hasRoom: boolean;
+  isPartitioned: boolean;
+  hasSpace: boolean;
   passes: number;
 }
 
 /** Runs anti-entropy on node c, calling the other two nodes' handlers directly. */
 function createFixture(): Fixture {
-  const cluster = new ReplicaRing(3, (ids) => layoutOf(1, ids, ids));
+  const cluster = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
   const node = cluster.node(2);
   const call = async (target: { readonly nodeId: never }, request: PeerRequest): Promise<unknown> => {
     const peer = cluster.nodes.find(({ id }) => id === target.nodeId);
-    fixture.asked.push(request.kind);
-    if (peer === undefined || fixture.isCut) return { kind: 'not-sent', detail: 'partitioned' };
-    const syncSource = new CopySource(
+    fixture.requestKinds.push(request.kind);
+    if (peer === undefined || fixture.isPartitioned) return { kind: 'not-sent', detail: 'partitioned' };
+    const syncSource = new SyncSource(
       {
         store: peer.store,
         views: peer.views,
         rules: ALL_RULES,
-        pace: () => Promise.resolve(),
+        throttle: () => Promise.resolve(),
         onSent: () => undefined,
       },
       { pageEntriesMax: 100 },
@@ -55,13 +55,13 @@ function createFixture(): Fixture {
       rules: ALL_RULES,
       downloads: node.downloads,
       clock: cluster.clock,
-      reaccept: (name, above) => node.coordinator.reaccept(name, above),
+      writeBack: (name, above) => node.coordinator.writeBack(name, above),
       onBytes: () => undefined,
       onCopied: () => undefined,
-      pace: () => Promise.resolve(),
+      throttle: () => Promise.resolve(),
       random: new SimRandom('anti-entropy'),
       log: silentLog,
-      mayCopy: () => fixture.hasRoom,
+      mayCopy: () => fixture.hasSpace,
       onRun: (result) => {
         fixture.results.push(result);
       },
@@ -76,16 +76,16 @@ function createFixture(): Fixture {
       intervalMs: 600_000,
       retryMs: 500,
       retryMaxMs: 4_000,
-      arcsAtOnce: 4,
+      rangeConcurrency: 4,
     },
   );
   const fixture: Fixture = {
-    ring: cluster,
+    cluster,
     antiEntropy,
-    asked: [],
+    requestKinds: [],
     results: [],
-    isCut: false,
-    hasRoom: true,
+    isPartitioned: false,
+    hasSpace: true,
     passes: 0,
   };
   return fixture;
@@ -101,71 +101,71 @@ async function put(cluster: ReplicaRing, name: string): Promise<void> {
     opId: null,
   });
   expect((await cluster.clock.until(put)).kind).toBe('stored');
-  await drained();
+  await flushMicrotasks();
 }
 
 async function runToCompletion(fixture: Fixture): Promise<void> {
   for (let i = 0; i < 100 && fixture.antiEntropy.progress() !== null; i++) {
-    await drained();
-    if (fixture.antiEntropy.progress() !== null && fixture.ring.clock.timerCount > 0) fixture.ring.clock.step();
+    await flushMicrotasks();
+    if (fixture.antiEntropy.progress() !== null && fixture.cluster.clock.timerCount > 0) fixture.cluster.clock.step();
   }
-  await drained();
+  await flushMicrotasks();
 }
 
 describe('anti-entropy after an outage', () => {
   test('sends one request per peer if the replicas are identical', async () => {
     const fixture = createFixture();
-    for (const name of ['one', 'two', 'three']) await put(fixture.ring, name);
-    fixture.antiEntropy.returned();
+    for (const name of ['one', 'two', 'three']) await put(fixture.cluster, name);
+    fixture.antiEntropy.startAfterOutage();
     await runToCompletion(fixture);
-    expect([fixture.asked, fixture.results, fixture.passes]).toEqual([['digests', 'digests'], ['ok', 'ok'], 1]);
+    expect([fixture.requestKinds, fixture.results, fixture.passes]).toEqual([['digests', 'digests'], ['ok', 'ok'], 1]);
     fixture.antiEntropy.stop();
   });
 
   test('pulls only the missing record', async () => {
     const fixture = createFixture();
-    await put(fixture.ring, 'one');
-    fixture.ring.interfere = (_from, to) => (to === fixture.ring.node(2).id ? 'lose-request' : undefined);
-    await put(fixture.ring, 'two');
-    fixture.antiEntropy.returned();
+    await put(fixture.cluster, 'one');
+    fixture.cluster.interfere = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
+    await put(fixture.cluster, 'two');
+    fixture.antiEntropy.startAfterOutage();
     await runToCompletion(fixture);
-    expect(fixture.asked.slice(0, 4)).toEqual(['digests', 'digests', 'page', 'records']);
-    expect(fixture.asked.slice(4)).toEqual(['digests']);
-    expect(fixture.ring.node(2).store.digests([], null)).toEqual(fixture.ring.node(0).store.digests([], null));
+    expect(fixture.requestKinds.slice(0, 4)).toEqual(['digests', 'digests', 'page', 'records']);
+    expect(fixture.requestKinds.slice(4)).toEqual(['digests']);
+    expect(fixture.cluster.node(2).store.digests([], null)).toEqual(fixture.cluster.node(0).store.digests([], null));
     fixture.antiEntropy.stop();
   });
 
   test('does not accept a record whose body does not fit on disk, and repairs it once there is space', async () => {
     const fixture = createFixture();
-    const { store } = fixture.ring.node(2);
-    fixture.ring.interfere = (_from, to) => (to === fixture.ring.node(2).id ? 'lose-request' : undefined);
-    await put(fixture.ring, 'one');
+    const { store } = fixture.cluster.node(2);
+    fixture.cluster.interfere = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
+    await put(fixture.cluster, 'one');
     const stage = jest
       .spyOn(store, 'stage')
       .mockImplementation(() => Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'out of space')));
-    fixture.antiEntropy.returned();
-    await drained();
+    fixture.antiEntropy.startAfterOutage();
+    await flushMicrotasks();
     expect(stage).toHaveBeenCalled();
     const { entries } = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10);
     expect(entries.filter(({ kind }) => kind === 'object')).toEqual([]);
     stage.mockRestore();
     await runToCompletion(fixture);
-    expect(store.digests([], null)).toEqual(fixture.ring.node(0).store.digests([], null));
+    expect(store.digests([], null)).toEqual(fixture.cluster.node(0).store.digests([], null));
     const repairedEntries = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10).entries;
-    expect(repairedEntries.map(({ key, bodyId }) => bodyId !== null && store.holdsBody(key, bodyId))).toEqual([true]);
+    expect(repairedEntries.map(({ key, bodyId }) => bodyId !== null && store.hasBody(key, bodyId))).toEqual([true]);
     fixture.antiEntropy.stop();
   });
 
   test('updates existing keys while the index is too full for new ones', async () => {
     const fixture = createFixture();
-    const [{ store: sourceStore }, c] = [fixture.ring.node(0), fixture.ring.node(2)];
-    await put(fixture.ring, 'old');
-    fixture.ring.interfere = (_from, to) => (to === c.id ? 'lose-request' : undefined);
-    for (let n = 0; n < 30; n++) await put(fixture.ring, `new ${n}`);
-    await put(fixture.ring, 'old');
+    const [{ store: sourceStore }, c] = [fixture.cluster.node(0), fixture.cluster.node(2)];
+    await put(fixture.cluster, 'old');
+    fixture.cluster.interfere = (_from, to) => (to === c.id ? 'lose-request' : undefined);
+    for (let n = 0; n < 30; n++) await put(fixture.cluster, `new ${n}`);
+    await put(fixture.cluster, 'old');
     c.store.isIndexFull = true;
-    fixture.antiEntropy.returned();
-    await drained();
+    fixture.antiEntropy.startAfterOutage();
+    await flushMicrotasks();
     const wholeRing = { from: 0 as Position, to: 0 as Position };
     const [localEntry] = c.store.scan(wholeRing, null, 100).entries;
     expect(c.store.scan(wholeRing, null, 100).entries).toHaveLength(1);
@@ -180,14 +180,14 @@ describe('anti-entropy after an outage', () => {
   test('does not complete while peers are unreachable or the disk is full', async () => {
     for (const fault of ['partitioned', 'full']) {
       const fixture = createFixture();
-      fixture.isCut = fault === 'partitioned';
-      fixture.hasRoom = fault !== 'full';
-      await put(fixture.ring, 'one');
-      fixture.antiEntropy.returned();
-      await drained();
+      fixture.isPartitioned = fault === 'partitioned';
+      fixture.hasSpace = fault !== 'full';
+      await put(fixture.cluster, 'one');
+      fixture.antiEntropy.startAfterOutage();
+      await flushMicrotasks();
       expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
       fixture.antiEntropy.stop();
-      expect(fixture.ring.clock.timerCount).toBe(0);
+      expect(fixture.cluster.clock.timerCount).toBe(0);
     }
   });
 });

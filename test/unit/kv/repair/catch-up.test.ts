@@ -1,12 +1,12 @@
 import { expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import { CatchUp } from '../../../../src/kv/repair/catch-up.ts';
-import { CopySource } from '../../../../src/kv/repair/copy-source.ts';
+import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import type { NodeStateStore } from '../../../../src/storage/register-store.ts';
-import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 test('starts as soon as the layout takes effect, without waiting for the retry delay', async () => {
@@ -14,11 +14,11 @@ test('starts as soon as the layout takes effect, without waiting for the retry d
   const layoutGate = Promise.withResolvers<undefined>();
   joiningNode.views.closed = layoutGate.promise;
   catchUp.onLayout(joiningNode.views.view.layout);
-  await drained();
+  await flushMicrotasks();
   expect(transfers).toEqual([]);
   joiningNode.views.closed = null;
   layoutGate.resolve(undefined);
-  await drained();
+  await flushMicrotasks();
   expect(transfers).toEqual(['ok']);
 });
 
@@ -26,12 +26,12 @@ test('retries after a delay if the volume is full', async () => {
   const { catchUp, joiner: joiningNode, transfers, ring: cluster, disk } = createFixture();
   disk.isFull = true;
   catchUp.onLayout(joiningNode.views.view.layout);
-  await drained();
+  await flushMicrotasks();
   expect(disk.caught.size).toBe(0);
   expect(transfers).toEqual(['failed']);
   disk.isFull = false;
   cluster.clock.step();
-  await drained();
+  await flushMicrotasks();
   expect(disk.caught.size).toBe(1);
   expect(transfers).toEqual(['failed', 'ok']);
   expect(catchUp.progress()).toBe(null);
@@ -40,7 +40,7 @@ test('retries after a delay if the volume is full', async () => {
 /** Moves replica set abc to acd, with d catching up. */
 function createFixture() {
   const cluster = new ReplicaRing(4, (ids) =>
-    layoutOf(
+    createSingleRangeLayout(
       2,
       ids,
       ids.slice(0, 3),
@@ -51,8 +51,8 @@ function createFixture() {
   const sources = new Map(
     cluster.nodes.map(({ id, store, views }) => [
       id,
-      new CopySource(
-        { store, views, rules: ALL_RULES, pace: () => Promise.resolve(), onSent: () => undefined },
+      new SyncSource(
+        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
         { pageEntriesMax: 10 },
       ),
     ]),
@@ -66,7 +66,7 @@ function createFixture() {
   const state = {
     layout: () => joiningNode.views.view.layout,
     caught: () => disk.caught,
-    saveCaught: (_epoch: number, rangeEnds: Set<Position>) => {
+    saveCaughtUpRanges: (_epoch: number, rangeEnds: Set<Position>) => {
       if (disk.isFull) return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'no space'));
       disk.caught = rangeEnds;
       return Promise.resolve();
@@ -83,16 +83,16 @@ function createFixture() {
       clock: cluster.clock,
       log: silentLog,
       state,
-      reaccept: () => Promise.resolve(true),
-      pace: () => Promise.resolve(),
+      writeBack: () => Promise.resolve(true),
+      throttle: () => Promise.resolve(),
       onCopied: () => undefined,
       onBytes: () => undefined,
-      onCaught: () => undefined,
+      onCaughtUp: () => undefined,
       onTransfer: (result) => {
         transfers.push(result);
       },
     },
-    { pageEntriesMax: 10, recordKeysMax: 4, callTimeoutMs: 500, arcsAtOnce: 2, retryMs: 1_000 },
+    { pageEntriesMax: 10, recordKeysMax: 4, callTimeoutMs: 500, rangeConcurrency: 2, retryMs: 1_000 },
   );
   return { catchUp, joiner: joiningNode, transfers, ring: cluster, disk };
 }

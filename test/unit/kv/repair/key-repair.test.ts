@@ -1,14 +1,14 @@
 import { describe, expect, test } from '@jest/globals';
-import { DhtError } from '../../../../src/common/domain/error-catalogue.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { CopySource } from '../../../../src/kv/repair/copy-source.ts';
+import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
-import { drained, type ReplicaRing } from '../../../support/replica-ring.ts';
-import { bodyIdAt, bytesOf, KEY, largeRing, putBytes, until } from '../../../support/large-bodies.ts';
+import { flushMicrotasks, type ReplicaRing } from '../../../support/replica-ring.ts';
+import { getBodyId, generateBytes, KEY, createLargeBodyRing, putBytes, until } from '../../../support/large-bodies.ts';
 
-const BYTES = bytesOf(330);
+const BYTES = generateBytes(330);
 
 /** Creates key repair on node c. Sync requests call the sources directly; all others use the simulated network. */
 function createKeyRepair(cluster: ReplicaRing): KeyRepair {
@@ -16,8 +16,8 @@ function createKeyRepair(cluster: ReplicaRing): KeyRepair {
   const sources = new Map(
     cluster.nodes.map(({ id, store, views }) => [
       id,
-      new CopySource(
-        { store, views, rules: ALL_RULES, pace: () => Promise.resolve(), onSent: () => undefined },
+      new SyncSource(
+        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
         { pageEntriesMax: 10 },
       ),
     ]),
@@ -42,11 +42,11 @@ function createKeyRepair(cluster: ReplicaRing): KeyRepair {
       rules: ALL_RULES,
       downloads: node.downloads,
       clock: cluster.clock,
-      reaccept: (name, above) => node.coordinator.reaccept(name, above),
+      writeBack: (name, above) => node.coordinator.writeBack(name, above),
       onBytes: () => undefined,
       onCopied: () => undefined,
       mayCopy: () => hasSpace,
-      pace: () => Promise.resolve(),
+      throttle: () => Promise.resolve(),
       random: new SimRandom('repair'),
       pauses: node.pauses,
       onAttempt: () => undefined,
@@ -67,11 +67,11 @@ let hasSpace = true;
 let setPartitioned: (isPartitioned: boolean) => void = () => undefined;
 
 async function createClusterWithStaleReplica(): Promise<ReplicaRing> {
-  const cluster = largeRing();
+  const cluster = createLargeBodyRing();
   cluster.interfere = (_from, to, request) =>
     to === cluster.node(2).id && request.kind !== 'read' ? 'lose-request' : undefined;
   expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
-  await drained();
+  await flushMicrotasks();
   expect(cluster.node(2).store.head(KEY)).toBe(null);
   return cluster;
 }
@@ -80,10 +80,10 @@ describe('key repair', () => {
   test('restores a missing record and its body', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
-    repair.addLacking('n');
+    repair.addMissingBody('n');
     await until(cluster, () => repair.pendingCount === 0);
     expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(cluster.node(0).store.head(KEY)?.accepted);
-    expect((await cluster.node(2).store.readBody(KEY, bodyIdAt(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
+    expect((await cluster.node(2).store.readBody(KEY, getBodyId(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
       true,
     );
   });
@@ -92,7 +92,7 @@ describe('key repair', () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
     setPartitioned(true);
-    repair.addLacking('n');
+    repair.addMissingBody('n');
     await until(cluster, () => cluster.clock.nowMs > 20_000);
     expect(repair.pendingCount).toBe(1);
     setPartitioned(false);
@@ -104,7 +104,7 @@ describe('key repair', () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
     hasSpace = false;
-    repair.addLacking('n');
+    repair.addMissingBody('n');
     await until(cluster, () => cluster.clock.nowMs > 20_000);
     expect(cluster.node(2).store.head(KEY)).toBe(null);
     hasSpace = true;
@@ -118,10 +118,10 @@ describe('key repair', () => {
     const accepted = cluster.node(0).store.head(KEY)?.accepted;
     if (accepted === undefined) throw new Error('nothing accepted');
     await cluster.node(2).store.promise(KEY, 'n', { ...accepted, hlc: accepted.hlc + 1 }, null);
-    repair.addLacking('n');
+    repair.addMissingBody('n');
     await until(cluster, () => repair.pendingCount === 0);
     await until(cluster, () => cluster.node(2).store.head(KEY)?.kind === 'object');
-    expect(cluster.node(2).store.holdsBody(KEY, bodyIdAt(cluster.node(0)))).toBe(true);
+    expect(cluster.node(2).store.hasBody(KEY, getBodyId(cluster.node(0)))).toBe(true);
   });
 
   test('retries a key that the store cannot read', async () => {
@@ -130,23 +130,23 @@ describe('key repair', () => {
     const { load } = node.store;
     let failures = 0;
     const repair = createKeyRepair(cluster);
-    repair.addLacking('n');
+    repair.addMissingBody('n');
     await until(cluster, () => node.store.head(KEY)?.kind === 'object' && repair.pendingCount === 0);
     node.store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', `failure ${++failures}`));
-    const holdsBody = node.store.holdsBody;
-    node.store.holdsBody = () => false;
-    repair.addLacking('n');
+    const holdsBody = node.store.hasBody;
+    node.store.hasBody = () => false;
+    repair.addMissingBody('n');
     await until(cluster, () => failures >= 5);
     expect(repair.pendingCount).toBe(1);
     node.store.load = load;
-    node.store.holdsBody = holdsBody;
+    node.store.hasBody = holdsBody;
     await until(cluster, () => repair.pendingCount === 0);
   });
 
   test('bounds its queue and clears it on shutdown', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
-    for (const name of ['x', 'y', 'z', 'x']) repair.addLacking(name);
+    for (const name of ['x', 'y', 'z', 'x']) repair.addMissingBody(name);
     expect(repair.pendingCount).toBe(2);
     repair.stop();
     expect(repair.pendingCount).toBe(0);

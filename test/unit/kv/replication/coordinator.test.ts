@@ -1,14 +1,20 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
-import { INLINE_BODY_BYTES_MAX } from '../../../../src/common/domain/limits.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { GetOutcome, PutOutcome, WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
-import { drained, layoutOf, OPTIONS, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import {
+  flushMicrotasks,
+  createSingleRangeLayout,
+  OPTIONS,
+  ReplicaRing,
+  type RingNode,
+} from '../../../support/replica-ring.ts';
 import { opId } from '../../../support/register-replica.ts';
 
-const createCluster = (): ReplicaRing => new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)));
+const createCluster = (): ReplicaRing => new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)));
 
 function put(
   cluster: ReplicaRing,
@@ -59,14 +65,14 @@ describe('put and get', () => {
   test('a put sends one PREPARE and one ACCEPT per replica; a get sends one READ and one ballot query', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'hello');
-    await drained();
-    expect([cluster.sent('prepare'), cluster.sent('accept')]).toEqual([3, 3]);
+    await flushMicrotasks();
+    expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 3]);
     await get(cluster, cluster.node(0));
     expect([
-      cluster.sent('read'),
-      cluster.sent('ballots'),
-      cluster.sent('prepare'),
-      cluster.sent('body-fetch'),
+      cluster.countSent('read'),
+      cluster.countSent('ballots'),
+      cluster.countSent('prepare'),
+      cluster.countSent('body-fetch'),
     ]).toEqual([1, 1, 3, 0]);
   });
   test('the receipt lists the replicas that acknowledged the write', async () => {
@@ -93,14 +99,14 @@ describe('put and get', () => {
       condition: { kind: 'none' },
       opId: null,
     });
-    await drained();
+    await flushMicrotasks();
     expect((await outcome).kind).toBe('stored');
     expect(cluster.clock.nowMs).toBe(0);
   });
   test('the third replica receives the write in the background', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'hello');
-    await drained();
+    await flushMicrotasks();
     for (const node of cluster.nodes.slice(0, 3)) expect(node.store.head(objectKey('n', 48))?.kind).toBe('object');
   });
   test('a write without a quorum is reported as not applied', async () => {
@@ -130,7 +136,7 @@ describe('put and get', () => {
   test('a proposed write waits for the full deadline', async () => {
     const cluster = createCluster();
     cluster.interfere = (from, to, request) =>
-      from !== to && (request.kind === 'accept' || cluster.sent('accept') > 0) ? 'lose-request' : undefined;
+      from !== to && (request.kind === 'accept' || cluster.countSent('accept') > 0) ? 'lose-request' : undefined;
     expect((await put(cluster, cluster.node(0), 'x')).kind).toBe('unknown');
     expect(cluster.clock.nowMs).toBeGreaterThan(29_000);
   });
@@ -151,7 +157,7 @@ describe('put and get', () => {
         opId: opId('a'),
         isAwaited: () => isAwaited,
       });
-      await drained();
+      await flushMicrotasks();
       isAwaited = false;
       cluster.interfere = () => undefined;
       expect(await cluster.clock.until(outcome)).toMatchObject(
@@ -181,7 +187,7 @@ describe('put and get', () => {
         });
       const delayedAttempt = again(0, 'early', 'a');
       while (cluster.clock.nowMs < 1_500) {
-        await drained();
+        await flushMicrotasks();
         cluster.clock.step();
       }
       expect((await cluster.clock.until(again(1, 'early', 'a'))).kind).toBe('stored');
@@ -209,7 +215,7 @@ describe('put and get', () => {
       opId: opId('a'),
     });
     while (cluster.clock.nowMs < 5_000) {
-      await drained();
+      await flushMicrotasks();
       cluster.clock.step();
     }
     cluster.interfere = () => undefined;
@@ -226,11 +232,11 @@ describe('put and get', () => {
         meta: [],
         condition: { kind: 'none' },
         opId: null,
-        isAwaited: () => cluster.sent('prepare') === 0,
+        isAwaited: () => cluster.countSent('prepare') === 0,
       }),
     );
     expect((await outcome).kind).toBe('not-applied');
-    expect([cluster.sent('prepare'), cluster.sent('accept')]).toEqual([3, 0]);
+    expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 0]);
   });
   test('stores and reads an empty body', async () => {
     const cluster = createCluster();
@@ -239,7 +245,7 @@ describe('put and get', () => {
   });
   test('rejects a body above the inline limit before sending anything', async () => {
     const cluster = createCluster();
-    const body = Buffer.alloc(INLINE_BODY_BYTES_MAX + 1);
+    const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
     const outcome = await cluster
       .node(0)
       .coordinator.put({ name: 'n', body, contentType: '', meta: [], condition: { kind: 'none' }, opId: null });
@@ -285,7 +291,7 @@ describe('conditions and deletes', () => {
         cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
       ),
     ).toEqual({ kind: 'deleted', wasPresent: false });
-    expect(cluster.sent('accept')).toBe(0);
+    expect(cluster.countSent('accept')).toBe(0);
   });
   test('writes with the same operation ID are applied once', async () => {
     const cluster = createCluster();
@@ -310,12 +316,12 @@ describe('write metrics', () => {
       opId: null,
     };
     await cluster.clock.until(coordinator.put(request));
-    await drained();
+    await flushMicrotasks();
     cluster.interfere = isolate(cluster.node(1).id);
     await cluster.clock.until(coordinator.put(request));
     await cluster.clock.until(coordinator.put({ ...request, condition: { kind: 'absent' } }));
     await cluster.clock.until(coordinator.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
-    await drained();
+    await flushMicrotasks();
     expect(cluster.writes).toEqual(['full', 'quorum', 'not_applied', 'quorum']);
     cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
     await cluster.clock.until(coordinator.put(request));
@@ -356,10 +362,10 @@ describe('retries', () => {
         opId: null,
       }),
     );
-    await drained();
+    await flushMicrotasks();
     while (cluster.clock.nowMs < 3_000) {
       cluster.clock.step();
-      await drained();
+      await flushMicrotasks();
     }
     // A burst of 100, then 100 per second, plus one per operation for each 2 s maximum wait. Without the budget there
     // would be about 1,000.
@@ -375,14 +381,14 @@ describe('unknown outcomes', () => {
     cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-reply'
-        : request.kind === 'prepare' && cluster.sent('accept') > 0 && from !== to
+        : request.kind === 'prepare' && cluster.countSent('accept') > 0 && from !== to
           ? 'lose-request'
           : undefined;
     expect(await put(cluster, cluster.node(0), 'ghost')).toMatchObject({ kind: 'unknown' });
     expect(cluster.node(0).coordinator.load().unresolved).toBe(1);
     cluster.interfere = () => undefined;
     while (cluster.node(0).coordinator.load().unresolved > 0) {
-      await drained();
+      await flushMicrotasks();
       if (cluster.node(0).coordinator.load().unresolved > 0 && cluster.clock.timerCount > 0) cluster.clock.step();
     }
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('ghost');
@@ -397,7 +403,7 @@ describe('unknown outcomes', () => {
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('a');
   });
   test('with idempotent retries disabled, a retry mistakes its first attempt for another write', async () => {
-    const cluster = new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)), {
+    const cluster = new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), {
       ...ALL_RULES,
       idempotentRetry: false,
     });
@@ -415,7 +421,7 @@ describe('reads', () => {
     cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-request'
-        : request.kind === 'prepare' && cluster.sent('accept') > 3 && from !== to
+        : request.kind === 'prepare' && cluster.countSent('accept') > 3 && from !== to
           ? 'lose-request'
           : undefined;
     expect(await put(cluster, cluster.node(0), 'new')).toMatchObject({ kind: 'unknown' });
@@ -427,34 +433,34 @@ describe('reads', () => {
   test('request the full record from a replica with a different ballot', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'old');
-    await drained();
+    await flushMicrotasks();
     cluster.interfere = isolate(cluster.node(0).id);
     await put(cluster, cluster.node(1), 'new');
-    await drained();
+    await flushMicrotasks();
     cluster.interfere = () => undefined;
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('new');
-    expect([cluster.sent('ballots'), cluster.sent('read')]).toEqual([1, 3]);
+    expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 3]);
   });
   test('fall back to READ if a replica does not support ballot queries', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'x');
     cluster.interfere = (_from, _to, request) => (request.kind === 'ballots' ? 'lose-request' : undefined);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
-    expect([cluster.sent('ballots'), cluster.sent('read')]).toEqual([1, 2]);
+    expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 2]);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
-    expect(cluster.sent('ballots')).toBeLessThanOrEqual(2);
+    expect(cluster.countSent('ballots')).toBeLessThanOrEqual(2);
   });
   test('batch ballot queries issued in the same tick', async () => {
     const cluster = createCluster();
     const names = ['a', 'b', 'c', 'missing'];
     for (const name of names.slice(0, 3))
       await cluster.clock.until(cluster.node(0).coordinator.put({ ...WRITE, name, body: Buffer.from(name) }));
-    await drained();
+    await flushMicrotasks();
     const gets = names.map((name) =>
       cluster.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
     );
     expect((await cluster.clock.until(Promise.all(gets))).map(getBodyText)).toEqual(['a', 'b', 'c', null]);
-    expect(cluster.sent('ballots')).toBeLessThanOrEqual(2);
+    expect(cluster.countSent('ballots')).toBeLessThanOrEqual(2);
   });
   test('are not stalled by a hung replica when the other two disagree', async () => {
     for (const [lagging, hanging] of [
@@ -469,7 +475,7 @@ describe('reads', () => {
       const reader = cluster.node(3).coordinator;
       cluster.interfere = isolate(cluster.node(lagging).id);
       await cluster.clock.until(reader.put({ ...WRITE, name: 'n', body: Buffer.from('x') }));
-      await drained();
+      await flushMicrotasks();
       cluster.interfere = (_from, to) => (to === cluster.node(hanging).id ? 'hang' : undefined);
       for (let i = 0; i < 6; i++) {
         const startedAt = cluster.clock.nowMs;
@@ -481,18 +487,18 @@ describe('reads', () => {
   test('skip a replica with a corrupt body', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'good');
-    await drained();
+    await flushMicrotasks();
     const head = cluster.node(0).store.head(objectKey('n', 48));
     if (head === null || head.bodyId === null) throw new Error('no body');
-    cluster.node(0).store.spoil(head.bodyId, Buffer.from('evil'));
+    cluster.node(0).store.corruptBody(head.bodyId, Buffer.from('evil'));
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
-    cluster.node(1).store.spoil(head.bodyId, null);
+    cluster.node(1).store.corruptBody(head.bodyId, null);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
   });
   test('hedge the body fetch if a replica hangs after returning the record', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'x');
-    await drained();
+    await flushMicrotasks();
     const hungNodes = new Set<NodeId>();
     cluster.interfere = (_from, to, request) => {
       // Hang the replica that receives the READ for the body, then the first one that receives a body fetch.
@@ -504,7 +510,7 @@ describe('reads', () => {
     expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
     expect(hungNodes.size).toBe(2);
     expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readGraceMs);
-    expect(cluster.sent('body-fetch')).toBe(2);
+    expect(cluster.countSent('body-fetch')).toBe(2);
   });
   test('at consistency one need a single replica and are marked as possibly stale', async () => {
     const cluster = createCluster();
@@ -516,10 +522,10 @@ describe('reads', () => {
   test('at consistency one never return a corrupt body', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'good');
-    await drained();
+    await flushMicrotasks();
     const head = cluster.node(0).store.head(objectKey('n', 48));
     if (head === null || head.bodyId === null) throw new Error('no body');
-    cluster.node(0).store.spoil(head.bodyId, Buffer.from('evil'));
+    cluster.node(0).store.corruptBody(head.bodyId, Buffer.from('evil'));
     expect(getBodyText(await get(cluster, cluster.node(0), 'one'))).toBe('good');
   });
 });
@@ -528,7 +534,7 @@ describe('epochs', () => {
   test('a coordinator with a stale layout adopts the newer one and continues', async () => {
     const cluster = createCluster();
     const ids = cluster.nodes.map((node) => node.id);
-    const newer = layoutOf(2, ids, ids.slice(1));
+    const newer = createSingleRangeLayout(2, ids, ids.slice(1));
     for (const node of cluster.nodes.slice(1)) await node.views.adopt(newer);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
     expect(cluster.node(0).views.view.layout.epoch).toBe(2);
@@ -537,13 +543,13 @@ describe('epochs', () => {
   test('replicas with a stale layout receive the newer one', async () => {
     const cluster = createCluster();
     const ids = cluster.nodes.map((node) => node.id);
-    await cluster.node(0).views.adopt(layoutOf(2, ids, ids.slice(1)));
+    await cluster.node(0).views.adopt(createSingleRangeLayout(2, ids, ids.slice(1)));
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
     expect(getBodyText(await get(cluster, cluster.node(2)))).toBe('x');
     expect(cluster.node(3).views.view.layout.epoch).toBe(2);
   });
   test('a write to a moving token range needs a majority of both replica sets', async () => {
-    const cluster = new ReplicaRing(6, (ids) => layoutOf(2, ids, ids.slice(0, 3), ids.slice(3)));
+    const cluster = new ReplicaRing(6, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.slice(3)));
     cluster.interfere = isolate(cluster.node(4).id, cluster.node(5).id);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied' });
     cluster.interfere = isolate(cluster.node(5).id);
@@ -570,7 +576,7 @@ describe('bounds', () => {
       results.filter((result) => result.kind === 'not-applied' && result.code === 'DHT_ERR_OVERLOADED'),
     ).toHaveLength(2);
     // No write preempted another, so each took one round.
-    expect(cluster.sent('prepare')).toBe(3 * (OPTIONS.keyWaitingMax + 1));
+    expect(cluster.countSent('prepare')).toBe(3 * (OPTIONS.keyWaitingMax + 1));
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`${OPTIONS.keyWaitingMax}`);
   });
   test('concurrent writes to one key through different coordinators all complete', async () => {
@@ -599,7 +605,7 @@ describe('bounds', () => {
       condition: { kind: 'none' },
       opId: null,
     });
-    await drained();
+    await flushMicrotasks();
     cluster.node(0).coordinator.stop();
     expect(await outcome).toMatchObject({ kind: 'not-applied' });
     expect(cluster.clock.timerCount).toBe(0);

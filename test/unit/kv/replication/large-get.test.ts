@@ -1,17 +1,26 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { drained } from '../../../support/replica-ring.ts';
-import { bodyIdAt, bytesOf, found, KEY, largeRing, putBytes, readAll, SMALL } from '../../../support/large-bodies.ts';
+import { flushMicrotasks } from '../../../support/replica-ring.ts';
+import {
+  getBodyId,
+  generateBytes,
+  getExisting,
+  KEY,
+  createLargeBodyRing,
+  putBytes,
+  readAll,
+  SMALL_BODY_LIMITS,
+} from '../../../support/large-bodies.ts';
 
-const BYTES = bytesOf(330);
+const BYTES = generateBytes(330);
 const FULL_RANGE = { offset: 0, length: 330 };
 
 describe('a large get', () => {
   test('returns the same bytes through every node', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
     for (const node of cluster.nodes) {
-      const outcome = await found(cluster, node);
+      const outcome = await getExisting(cluster, node);
       expect([outcome.body, outcome.record.body.where]).toEqual([null, 'file']);
       expect((await readAll(cluster, outcome.open(FULL_RANGE))).equals(BYTES)).toBe(true);
     }
@@ -27,50 +36,52 @@ describe('a large get', () => {
     [330, 5],
     [0, 0],
   ])('returns the range at offset %i with length %i', async (offset, length) => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
-    const { open } = await found(cluster, cluster.node(1));
+    const { open } = await getExisting(cluster, cluster.node(1));
     expect((await readAll(cluster, open({ offset, length }))).equals(BYTES.subarray(offset, offset + length))).toBe(
       true,
     );
   });
 
   test('serves ranges of a small body without another RPC', async () => {
-    const cluster = largeRing();
-    await putBytes(cluster, cluster.node(0), bytesOf(16));
-    const { open } = await found(cluster, cluster.node(3));
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(16));
+    const { open } = await getExisting(cluster, cluster.node(3));
     const calls = cluster.calls.length;
-    expect((await readAll(cluster, open({ offset: 3, length: 5 }))).equals(bytesOf(16).subarray(3, 8))).toBe(true);
+    expect((await readAll(cluster, open({ offset: 3, length: 5 }))).equals(generateBytes(16).subarray(3, 8))).toBe(
+      true,
+    );
     expect(cluster.calls.length).toBe(calls);
   });
 
   test('reads locally if this node is a replica', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
     const initialCount = cluster.calls.length;
-    await readAll(cluster, (await found(cluster, cluster.node(2))).open(FULL_RANGE));
+    await readAll(cluster, (await getExisting(cluster, cluster.node(2))).open(FULL_RANGE));
     const fetches = cluster.calls.slice(initialCount).filter(({ request }) => request.kind === 'body-fetch');
     expect(new Set(fetches.map(({ to }) => to))).toEqual(new Set([cluster.node(2).id]));
   });
 
   test('fetches lazily and limits read-ahead', async () => {
-    const cluster = largeRing();
-    await putBytes(cluster, cluster.node(0), bytesOf(3_000));
-    const reader = (await found(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
-    await drained();
-    const initialCount = cluster.sent('body-fetch');
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
+    await flushMicrotasks();
+    const initialCount = cluster.countSent('body-fetch');
     expect(initialCount).toBe(1);
     await reader.next();
-    await drained();
-    expect(cluster.sent('body-fetch') - initialCount).toBeLessThanOrEqual(3);
+    await flushMicrotasks();
+    expect(cluster.countSent('body-fetch') - initialCount).toBeLessThanOrEqual(3);
     reader.cancel();
     expect(await reader.next()).toBe(null);
   });
 
   test('streams from the nearest replica at consistency one', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
-    await drained();
+    await flushMicrotasks();
     cluster.interfere = (startedAt, to) => (startedAt !== to ? 'lose-request' : undefined);
     const outcome = await cluster.clock.until(
       cluster.node(2).coordinator.get({ name: 'n', consistency: 'one', wantBody: true }),
@@ -82,14 +93,17 @@ describe('a large get', () => {
 });
 
 describe('replica failure during a read', () => {
-  const OFFSETS = Array.from({ length: Math.ceil(330 / SMALL.chunkBytes) }, (_, i) => i * SMALL.chunkBytes);
+  const OFFSETS = Array.from(
+    { length: Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes) },
+    (_, i) => i * SMALL_BODY_LIMITS.chunkBytes,
+  );
 
   test.each(OFFSETS)('fails over to another replica at byte %i', async (offset) => {
     for (const fault of ['lose-reply', 'hang'] as const) {
-      const cluster = largeRing();
+      const cluster = createLargeBodyRing();
       await putBytes(cluster, cluster.node(0), BYTES);
-      await drained();
-      const { open } = await found(cluster, cluster.node(0));
+      await flushMicrotasks();
+      const { open } = await getExisting(cluster, cluster.node(0));
       cluster.interfere = (_from, to, request) =>
         to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? fault : undefined;
       expect((await readAll(cluster, open(FULL_RANGE))).equals(BYTES)).toBe(true);
@@ -97,9 +111,9 @@ describe('replica failure during a read', () => {
   });
 
   test('waits if all replicas are temporarily unreachable', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
-    const { open } = await found(cluster, cluster.node(3));
+    const { open } = await getExisting(cluster, cluster.node(3));
     const reader = open(FULL_RANGE);
     const first = await cluster.clock.until(reader.next());
     const startedAt = cluster.clock.nowMs;
@@ -109,9 +123,9 @@ describe('replica failure during a read', () => {
   });
 
   test('rejects instead of truncating the body if all replicas stay unreachable', async () => {
-    const cluster = largeRing();
-    await putBytes(cluster, cluster.node(0), bytesOf(3_000));
-    const reader = (await found(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
     await cluster.clock.until(reader.next());
     cluster.interfere = () => 'lose-request';
     await expect(readAll(cluster, reader)).rejects.toThrow('no replica that holds the object data responded');
@@ -120,31 +134,31 @@ describe('replica failure during a read', () => {
 
 describe('an object that is replaced', () => {
   test('during a read fails the read immediately instead of mixing versions', async () => {
-    const cluster = largeRing();
-    await putBytes(cluster, cluster.node(0), bytesOf(3_000));
-    const reader = (await found(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
     await cluster.clock.until(reader.next());
     await putBytes(cluster, cluster.node(0), BYTES);
-    await drained();
+    await flushMicrotasks();
     const startedAt = cluster.clock.nowMs;
     await expect(readAll(cluster, reader)).rejects.toThrow('replaced or deleted during the read');
     expect(cluster.clock.nowMs).toBe(startedAt);
   });
 
   test('before the first byte is read from its new record', async () => {
-    const cluster = largeRing();
-    await putBytes(cluster, cluster.node(0), bytesOf(200, 3));
-    await drained();
-    const oldBodyId = bodyIdAt(cluster.node(0));
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(200, 3));
+    await flushMicrotasks();
+    const oldBodyId = getBodyId(cluster.node(0));
     let isReplaced = false;
     cluster.interfere = (_from, _to, request) => {
       if (request.kind !== 'body-fetch' || request.bodyId !== oldBodyId || isReplaced) return undefined;
       isReplaced = true;
-      for (const { store } of cluster.nodes) store.spoil(oldBodyId, null);
+      for (const { store } of cluster.nodes) store.corruptBody(oldBodyId, null);
       void putBytes(cluster, cluster.node(1), BYTES);
       return undefined;
     };
-    const { open } = await found(cluster, cluster.node(0));
+    const { open } = await getExisting(cluster, cluster.node(0));
     expect([isReplaced, (await readAll(cluster, open(FULL_RANGE))).equals(BYTES)]).toEqual([true, true]);
   });
 });
@@ -153,12 +167,12 @@ describe('a corrupt body', () => {
   const corruptBytes = Buffer.from(BYTES).fill(0, 100, 101);
 
   test('is visible in the digest that inspect reports', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
-    await drained();
+    await flushMicrotasks();
     const { replica, store } = cluster.node(1);
     const intactReply = await replica.inspect({ kind: 'inspect', name: 'n' }, 1_000);
-    store.spoil(bodyIdAt(cluster.node(1)), corruptBytes);
+    store.corruptBody(getBodyId(cluster.node(1)), corruptBytes);
     const corruptReply = await replica.inspect({ kind: 'inspect', name: 'n' }, 1_000);
     if (intactReply.kind !== 'inspect-reply' || corruptReply.kind !== 'inspect-reply')
       throw new Error('expected an inspect reply');
@@ -168,9 +182,9 @@ describe('a corrupt body', () => {
 });
 
 test('a replica that cannot fetch a large body does not accept its record and queues a repair', async () => {
-  const cluster = largeRing();
+  const cluster = createLargeBodyRing();
   await putBytes(cluster, cluster.node(0), BYTES);
-  await drained();
+  await flushMicrotasks();
   const acceptRequest = cluster.calls.find(({ request }) => request.kind === 'accept')?.request;
   if (acceptRequest?.kind !== 'accept') throw new Error('expected an ACCEPT');
   const [a, b, c] = cluster.nodes.map(({ id }) => id) as [NodeId, NodeId, NodeId];
@@ -187,6 +201,6 @@ test('a replica that cannot fetch a large body does not accept its record and qu
   const reply = await cluster.clock.until(cluster.node(2).replica.accept(request, 2_000));
   expect(reply).toMatchObject({ kind: 'accept-reply', state: 'body-missing' });
   expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(acceptRequest.ballot);
-  await drained();
-  expect(cluster.node(2).lacking).toEqual(['n']);
+  await flushMicrotasks();
+  expect(cluster.node(2).queuedRepairs).toEqual(['n']);
 });

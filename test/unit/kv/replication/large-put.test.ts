@@ -1,31 +1,31 @@
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
-import { chunksInUse } from '../../../../src/common/domain/body-memory.ts';
+import { countLiveChunks } from '../../../../src/common/domain/body-memory.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { layoutOf, drained, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import { createSingleRangeLayout, flushMicrotasks, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
 import {
-  bytesOf,
-  bodyIdAt,
-  found,
+  generateBytes,
+  getBodyId,
+  getExisting,
   KEY,
-  largeRing,
+  createLargeBodyRing,
   putBytes,
   readAll,
-  SMALL,
+  SMALL_BODY_LIMITS,
   startPut,
   TestSource,
   until,
 } from '../../../support/large-bodies.ts';
 
-const BYTES = bytesOf(330);
-const CHUNKS = Math.ceil(330 / SMALL.chunkBytes);
+const BYTES = generateBytes(330);
+const CHUNKS = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
 
 /** Returns whether the node holds the record and a body equal to `bytes`. */
 async function hasObject(node: RingNode, bytes: Buffer): Promise<boolean> {
   if (node.store.head(KEY)?.kind !== 'object') return false;
-  const body = await node.store.readBody(KEY, bodyIdAt(node), 0, bytes.length + 1);
+  const body = await node.store.readBody(KEY, getBodyId(node), 0, bytes.length + 1);
   return body?.bytes.equals(bytes) === true;
 }
 
@@ -38,7 +38,7 @@ describe('a large put', () => {
   test.each([1, 20, 32, 33, 1000])(
     'reaches every replica in full chunks when the client sends %i bytes at a time',
     async (writeSize) => {
-      const cluster = largeRing();
+      const cluster = createLargeBodyRing();
       const outcome = await cluster.clock.until(startPut(cluster.node(3), new TestSource(BYTES, writeSize)));
       expect(outcome).toMatchObject({
         kind: 'stored',
@@ -47,10 +47,10 @@ describe('a large put', () => {
       });
       await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
       expect([
-        cluster.sent('stage'),
-        cluster.sent('stage-end'),
-        cluster.sent('prepare'),
-        cluster.sent('accept'),
+        cluster.countSent('stage'),
+        cluster.countSent('stage-end'),
+        cluster.countSent('prepare'),
+        cluster.countSent('accept'),
       ]).toEqual([3 * CHUNKS, 3, 3, 3]);
       expect(cluster.calls.every(({ request }) => request.kind !== 'prepare' || request.body === null)).toBe(true);
       expect(cluster.node(3).store.head(KEY)).toBe(null);
@@ -58,26 +58,26 @@ describe('a large put', () => {
   );
 
   test('falls back to an inline put if the body is small', async () => {
-    const cluster = largeRing();
-    expect((await putBytes(cluster, cluster.node(0), bytesOf(16))).kind).toBe('stored');
-    expect([cluster.sent('stage'), cluster.sent('prepare')]).toEqual([0, 3]);
-    expect((await found(cluster, cluster.node(1))).body).toEqual(bytesOf(16));
+    const cluster = createLargeBodyRing();
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(16))).kind).toBe('stored');
+    expect([cluster.countSent('stage'), cluster.countSent('prepare')]).toEqual([0, 3]);
+    expect((await getExisting(cluster, cluster.node(1))).body).toEqual(generateBytes(16));
   });
 
   test('sends no empty chunk if the size is a multiple of the chunk size', async () => {
-    const cluster = largeRing();
-    expect(await putBytes(cluster, cluster.node(0), bytesOf(64))).toMatchObject({
+    const cluster = createLargeBodyRing();
+    expect(await putBytes(cluster, cluster.node(0), generateBytes(64))).toMatchObject({
       kind: 'stored',
       receipt: { size: 64 },
     });
-    await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytesOf(64));
-    expect(cluster.sent('stage')).toBe(6);
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(64));
+    expect(cluster.countSent('stage')).toBe(6);
   });
 
   test('leaves no open writer or staging file', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
-    await drained();
+    await flushMicrotasks();
     for (const { store } of cluster.nodes) expect([store.writerCount, store.staging.size]).toEqual([0, 0]);
   });
 });
@@ -86,15 +86,15 @@ describe('replica failure during an upload', () => {
   test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
     'a replica that fails permanently at chunk %i is dropped and downloads the rest from its peers',
     async (chunk) => {
-      const cluster = largeRing();
+      const cluster = createLargeBodyRing();
       const victim = cluster.node(2).id;
       cluster.interfere = (_from, to, request) =>
-        to === victim && request.kind === 'stage' && request.offset >= chunk * SMALL.chunkBytes
+        to === victim && request.kind === 'stage' && request.offset >= chunk * SMALL_BODY_LIMITS.chunkBytes
           ? 'lose-request'
           : undefined;
       expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
       await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
-      expect(cluster.downloadedBytes).toBe(330 - chunk * SMALL.chunkBytes);
+      expect(cluster.downloadedBytes).toBe(330 - chunk * SMALL_BODY_LIMITS.chunkBytes);
       expect(cluster.node(2).store.writerCount).toBe(0);
     },
   );
@@ -102,13 +102,13 @@ describe('replica failure during an upload', () => {
   test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
     'chunk %i is resent after a transient failure',
     async (chunk) => {
-      const cluster = largeRing();
+      const cluster = createLargeBodyRing();
       const victims = [cluster.node(1).id, cluster.node(2).id];
       let failuresLeft = 2;
       cluster.interfere = (_from, to, request) =>
         victims.includes(to) &&
         request.kind === 'stage' &&
-        request.offset === chunk * SMALL.chunkBytes &&
+        request.offset === chunk * SMALL_BODY_LIMITS.chunkBytes &&
         failuresLeft-- > 0
           ? 'lose-reply'
           : undefined;
@@ -119,7 +119,7 @@ describe('replica failure during an upload', () => {
   );
 
   test('stage-end is resent if its reply is lost', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     let failuresLeft = 3;
     cluster.interfere = (_from, _to, request) =>
       request.kind === 'stage-end' && failuresLeft-- > 0 ? 'lose-reply' : undefined;
@@ -128,27 +128,27 @@ describe('replica failure during an upload', () => {
   });
 
   test('fails early without proposing if two of three replicas are unreachable', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
     expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_NO_QUORUM',
     });
-    expect(cluster.sent('prepare')).toBe(0);
+    expect(cluster.countSent('prepare')).toBe(0);
     expect(cluster.clock.nowMs).toBeLessThan(5_000);
-    await drained();
+    await flushMicrotasks();
     expect(cluster.node(0).store.staging.size).toBe(0);
   });
 
   test('tolerates one full replica but rejects the put if two are full', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     cluster.node(2).store.isFull = true;
     expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
       kind: 'stored',
       receipt: { durableCopies: 2 },
     });
     cluster.node(1).store.isFull = true;
-    expect(await putBytes(cluster, cluster.node(0), bytesOf(100, 2))).toMatchObject({
+    expect(await putBytes(cluster, cluster.node(0), generateBytes(100, 2))).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_DISK_FULL',
     });
@@ -157,10 +157,10 @@ describe('replica failure during an upload', () => {
 
 describe('upload flow control', () => {
   test('follows the second fastest replica, and drops and repairs one that exceeds the lag limit', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     cluster.node(2).store.beforeAppend = () => disk.promise;
-    const largeBody = bytesOf(2_000);
+    const largeBody = generateBytes(2_000);
     expect(await putBytes(cluster, cluster.node(0), largeBody)).toMatchObject({
       kind: 'stored',
       receipt: { durableCopies: 2 },
@@ -169,14 +169,16 @@ describe('upload flow control', () => {
     const slowReplicaCalls = cluster.calls.filter(
       ({ to, request }) => to === cluster.node(2).id && request.kind === 'stage',
     );
-    expect(slowReplicaCalls.length * SMALL.chunkBytes).toBeLessThanOrEqual(SMALL.lagBytesMax + SMALL.chunkBytes);
+    expect(slowReplicaCalls.length * SMALL_BODY_LIMITS.chunkBytes).toBeLessThanOrEqual(
+      SMALL_BODY_LIMITS.lagBytesMax + SMALL_BODY_LIMITS.chunkBytes,
+    );
     disk.resolve(undefined);
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), largeBody);
     expect(cluster.downloadedBytes).toBeGreaterThan(1_000);
   });
 
   test('waits for a slightly slower replica', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     cluster.node(2).store.beforeAppend = () =>
       new Promise((resolve) => {
         cluster.clock.after(2, () => {
@@ -190,13 +192,13 @@ describe('upload flow control', () => {
             resolve();
           });
         });
-    expect((await putBytes(cluster, cluster.node(0), bytesOf(3_000))).kind).toBe('stored');
-    await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytesOf(3_000));
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
     expect(cluster.downloadedBytes).toBe(0);
   });
 
   test('does not wait for a much slower replica', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     cluster.node(2).store.beforeAppend = () =>
       new Promise((resolve) => {
         cluster.clock.after(100, () => {
@@ -210,33 +212,33 @@ describe('upload flow control', () => {
             resolve();
           });
         });
-    expect((await putBytes(cluster, cluster.node(0), bytesOf(3_000))).kind).toBe('stored');
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
     expect(cluster.clock.nowMs).toBeLessThan(500);
-    await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytesOf(3_000));
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
     expect(cluster.downloadedBytes).toBeGreaterThan(1_000);
   });
 
   test('applies backpressure to the source when the quorum is slow', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     for (const i of [1, 2]) cluster.node(i).store.beforeAppend = () => disk.promise;
-    const source = new TestSource(bytesOf(2_000), 20);
+    const source = new TestSource(generateBytes(2_000), 20);
     const outcome = startPut(cluster.node(0), source);
-    for (let i = 0; i < 20; i++) await drained();
-    expect(source.takenBytes).toBeLessThanOrEqual(SMALL.lagBytesMax);
+    for (let i = 0; i < 20; i++) await flushMicrotasks();
+    expect(source.consumedBytes).toBeLessThanOrEqual(SMALL_BODY_LIMITS.lagBytesMax);
     disk.resolve(undefined);
     expect((await cluster.clock.until(outcome)).kind).toBe('stored');
     expect(cluster.downloadedBytes).toBe(0);
   });
 
   test('rejects uploads above the concurrency limit without reading their bodies', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     for (const { store } of cluster.nodes) store.beforeAppend = () => disk.promise;
-    const sources = [1, 2, 3].map((salt) => new TestSource(bytesOf(2_000, salt), 20));
+    const sources = [1, 2, 3].map((salt) => new TestSource(generateBytes(2_000, salt), 20));
     const outcomes = sources.map((source, i) => startPut(cluster.node(0), source, { name: `n${i}` }));
     expect(await outcomes[2]).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_OVERLOADED' });
-    expect(sources[2]?.takenBytes).toBe(20);
+    expect(sources[2]?.consumedBytes).toBe(20);
     disk.resolve(undefined);
     expect((await cluster.clock.until(Promise.all(outcomes.slice(0, 2)))).map(({ kind }) => kind)).toEqual([
       'stored',
@@ -247,8 +249,8 @@ describe('upload flow control', () => {
 
 describe('a failed upload leaves no object or staged data', () => {
   const expectNoTrace = async (cluster: ReplicaRing): Promise<void> => {
-    await drained();
-    expect([cluster.sent('prepare'), cluster.sent('accept')]).toEqual([0, 0]);
+    await flushMicrotasks();
+    expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([0, 0]);
     for (const { store } of cluster.nodes) expect([store.staging.size, store.writerCount]).toEqual([0, 0]);
     expect(
       (
@@ -260,9 +262,9 @@ describe('a failed upload leaves no object or staged data', () => {
   };
 
   test.each([0, 10, 20, 40, 100, 320])('when the client aborts after %i bytes', async (abortOffset) => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
-    source.breaksAt = abortOffset;
+    source.failAfterBytes = abortOffset;
     expect(await cluster.clock.until(startPut(cluster.node(0), source))).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
@@ -271,12 +273,12 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 
   test.each([10, 330])('when the digest does not match (%i-byte body)', async (size) => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } => ({
       code: 'DHT_ERR_DIGEST_MISMATCH',
       detail: 'no',
     });
-    expect(await putBytes(cluster, cluster.node(0), bytesOf(size), { verify })).toMatchObject({
+    expect(await putBytes(cluster, cluster.node(0), generateBytes(size), { verify })).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_DIGEST_MISMATCH',
     });
@@ -284,7 +286,7 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 
   test.each([329, 331, 5])('when the length differs from the declared %i bytes', async (expectedSize) => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     expect(await putBytes(cluster, cluster.node(0), BYTES, { expectedSize })).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
@@ -293,17 +295,17 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 
   test('when the node shuts down mid-upload, and leaves no timers', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
     const outcome = startPut(cluster.node(0), new TestSource(BYTES, 20));
-    await drained();
+    await flushMicrotasks();
     cluster.node(0).coordinator.stop();
     expect(await outcome).toMatchObject({ kind: 'not-applied' });
     for (const { staging, pauses } of cluster.nodes) {
       pauses.stop();
       await staging.stop();
     }
-    await drained();
+    await flushMicrotasks();
     expect(cluster.clock.timerCount).toBe(0);
   });
 });
@@ -313,19 +315,19 @@ describe('a body that is lost between staging and ACCEPT', () => {
   const loseBodies = (cluster: ReplicaRing, partitionedNode: NodeId | null): void => {
     cluster.interfere = (from, to, request) => {
       if (request.kind === 'accept' && request.record.kind === 'object') {
-        for (const { store } of cluster.nodes) store.spoil(request.record.body.bodyId, null);
+        for (const { store } of cluster.nodes) store.corruptBody(request.record.body.bodyId, null);
       }
       return partitionedNode !== null &&
         from !== to &&
         (from === partitionedNode || to === partitionedNode) &&
-        cluster.sent('accept') > 0
+        cluster.countSent('accept') > 0
         ? 'hang'
         : undefined;
     };
   };
 
   test('on all replicas fails the put immediately with an unknown outcome', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     loseBodies(cluster, null);
     expect(await putBytes(cluster, cluster.node(3), BYTES)).toMatchObject({
       kind: 'unknown',
@@ -335,38 +337,38 @@ describe('a body that is lost between staging and ACCEPT', () => {
   });
 
   test('while one replica hangs times out as unknown and does not block the next write', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
     expect((await cluster.clock.until(first)).kind).toBe('unknown');
     expect(cluster.clock.nowMs).toBeLessThan(32_000);
     cluster.interfere = () => undefined;
     const nextAt = cluster.clock.nowMs;
-    expect((await putBytes(cluster, cluster.node(0), bytesOf(3))).kind).toBe('stored');
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(3))).kind).toBe('stored');
     expect(cluster.clock.nowMs - nextAt).toBeLessThan(1_000);
   });
 });
 
 describe('conditions and retries', () => {
   test('a precondition that already fails is reported before the body is uploaded', async () => {
-    const cluster = largeRing();
-    await putBytes(cluster, cluster.node(0), bytesOf(3));
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3));
     const outcome = await putBytes(cluster, cluster.node(1), BYTES, { condition: { kind: 'absent' } });
     expect(outcome.kind).toBe('precondition-failed');
-    expect(cluster.sent('stage')).toBe(0);
+    expect(cluster.countSent('stage')).toBe(0);
   });
 
   test('the precondition is evaluated again in the Paxos round', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
     const first = source.next.bind(source);
     let wasOvertaken = false;
     source.next = async () => {
-      if (source.takenBytes > 100 && !wasOvertaken) {
+      if (source.consumedBytes > 100 && !wasOvertaken) {
         wasOvertaken = true;
         await cluster.node(1).coordinator.put({
           name: 'n',
-          body: bytesOf(3),
+          body: generateBytes(3),
           contentType: '',
           meta: [],
           condition: { kind: 'none' },
@@ -377,19 +379,20 @@ describe('conditions and retries', () => {
     };
     const outcome = await cluster.clock.until(startPut(cluster.node(0), source, { condition: { kind: 'absent' } }));
     expect([wasOvertaken, outcome.kind]).toEqual([true, 'precondition-failed']);
-    expect((await found(cluster, cluster.node(2))).body).toEqual(bytesOf(3));
+    expect((await getExisting(cluster, cluster.node(2))).body).toEqual(generateBytes(3));
   });
 });
 
 describe('a layout change during an upload', () => {
   test('a new replica downloads the body when it receives the ACCEPT', async () => {
-    const cluster = largeRing();
+    const cluster = createLargeBodyRing();
     const [a, b, c, d] = cluster.nodes.map(({ id }) => id) as [NodeId, NodeId, NodeId, NodeId];
     const source = new TestSource(BYTES, 20);
     const next = source.next.bind(source);
     source.next = () => {
-      if (source.takenBytes === 100)
-        for (const { views } of cluster.nodes) void views.adopt(layoutOf(2, [a, b, c, d], [a, b, c], [d, b, c]));
+      if (source.consumedBytes === 100)
+        for (const { views } of cluster.nodes)
+          void views.adopt(createSingleRangeLayout(2, [a, b, c, d], [a, b, c], [d, b, c]));
       return next();
     };
     cluster.interfere = (_from, to, request) => (to === b && request.kind === 'accept' ? 'lose-request' : undefined);
@@ -404,14 +407,14 @@ describe('a layout change during an upload', () => {
 describe('the chunk buffers of a large put', () => {
   /** Returns the number of pooled chunks still in use after all replicas have stored the object. */
   const countChunksInUse = async (cluster: ReplicaRing): Promise<number> => {
-    const before = chunksInUse();
-    const bytes = bytesOf(3 * BODY_LIMITS.chunkBytes);
+    const before = countLiveChunks();
+    const bytes = generateBytes(3 * BODY_LIMITS.chunkBytes);
     expect((await cluster.clock.until(startPut(cluster.node(3), new TestSource(bytes, 50_000)))).kind).toBe('stored');
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytes);
-    return chunksInUse() - before;
+    return countLiveChunks() - before;
   };
   const createFullSizeCluster = (): ReplicaRing =>
-    new ReplicaRing(4, (ids) => layoutOf(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
+    new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
 
   test('return to the pool once every replica has written them', async () => {
     expect(await countChunksInUse(createFullSizeCluster())).toBe(0);
@@ -431,22 +434,22 @@ describe('the chunk buffers of a large put', () => {
 
 describe('a read during an upload', () => {
   test('returns either the complete old object or the complete new one', async () => {
-    const cluster = largeRing();
-    const first = bytesOf(200, 5);
+    const cluster = createLargeBodyRing();
+    const first = generateBytes(200, 5);
     await putBytes(cluster, cluster.node(0), first);
     const source = new TestSource(BYTES, 20);
     const gate = Promise.withResolvers<undefined>();
     const next = source.next.bind(source);
     source.next = async () => {
-      if (source.takenBytes === 200) await gate.promise;
+      if (source.consumedBytes === 200) await gate.promise;
       return next();
     };
     const outcome = startPut(cluster.node(1), source);
-    const before = await found(cluster, cluster.node(3));
+    const before = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, before.open({ offset: 0, length: 200 }))).equals(first)).toBe(true);
     gate.resolve(undefined);
     expect((await cluster.clock.until(outcome)).kind).toBe('stored');
-    const after = await found(cluster, cluster.node(3));
+    const after = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, after.open({ offset: 0, length: 330 }))).equals(BYTES)).toBe(true);
   });
 });

@@ -1,18 +1,21 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { NAME_BYTES_MAX } from '../../../../src/common/domain/limits.ts';
+import { MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { ListOutcome } from '../../../../src/common/domain/object-operation.ts';
-import { behind, cursorText, parseCursor } from '../../../../src/common/domain/list-cursor.ts';
-import { found, ListingRing, type ListingNode } from '../../../support/listing-ring.ts';
+import { getResumeBound, encodeCursor, parseCursor } from '../../../../src/common/domain/list-cursor.ts';
+import { toFoundOutcome, ListingRing, type ListingNode } from '../../../support/listing-ring.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
-import { layoutOf as arcLayout, OPTIONS, ReplicaRing } from '../../../support/replica-ring.ts';
-import { layoutOf, memberAt } from '../../cluster/ring/ring-fixture.ts';
+import { createSingleRangeLayout as arcLayout, OPTIONS, ReplicaRing } from '../../../support/replica-ring.ts';
+import { buildStableLayout, buildMember } from '../../cluster/ring/ring-fixture.ts';
 
-const LIST_LIMITS = { entriesMax: 100, looksMax: 200 };
+const LIST_LIMITS = { entriesMax: 100, scanLimit: 200 };
 
 /** Creates three nodes that each hold all of the given keys. */
 function createCluster(names: readonly string[], options = LIST_LIMITS): { ring: ListingRing; first: ListingNode } {
-  const cluster = new ListingRing(layoutOf([memberAt('a', [1]), memberAt('b', [90]), memberAt('c', [170])]), options);
+  const cluster = new ListingRing(
+    buildStableLayout([buildMember('a', [1]), buildMember('b', [90]), buildMember('c', [170])]),
+    options,
+  );
   for (const name of names)
     for (const { id } of cluster.nodes) cluster.write(id, name, ballot(1024_000_000), 'object', 7);
   const [first] = cluster.nodes;
@@ -62,7 +65,7 @@ describe('a listing page', () => {
     const names = Array.from({ length: 40 }, (_, group) =>
       Array.from({ length: 50 }, (__, i) => `g${String(group).padStart(2, '0')}/${i}`),
     ).flat();
-    const { ring: cluster, first } = createCluster(names, { entriesMax: 1000, looksMax: 10_000 });
+    const { ring: cluster, first } = createCluster(names, { entriesMax: 1000, scanLimit: 10_000 });
     expect(expectPage(await cluster.list(first, { delimiter: '/', limit: 30 })).commonPrefixes).toHaveLength(30);
     expect(cluster.listCalls).toHaveLength(3);
   });
@@ -82,11 +85,11 @@ describe('a listing page', () => {
     const { ring: cluster, first } = createCluster(['a', 'm1', 'm2', 'z']);
     expect(
       expectPage(
-        await cluster.list(first, { prefix: 'm', cursor: cursorText({ kind: 'name', text: 'a' }) }),
+        await cluster.list(first, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'a' }) }),
       ).objects.map(({ name }) => name),
     ).toEqual(['m1', 'm2']);
     expect(
-      expectPage(await cluster.list(first, { prefix: 'm', cursor: cursorText({ kind: 'name', text: 'z' }) })),
+      expectPage(await cluster.list(first, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'z' }) })),
     ).toMatchObject({ objects: [], cursor: null });
   });
 });
@@ -103,7 +106,7 @@ describe('a key on which the replicas disagree', () => {
 
   test('is read, and listed if it exists', async () => {
     const { ring: cluster, first } = createPartialDelete();
-    cluster.found = () => found(ballot(3072_000_000));
+    cluster.stubRead = () => toFoundOutcome(ballot(3072_000_000));
     expect(expectPage(await cluster.list(first, {})).objects[1]).toEqual({
       name: 'b',
       size: 1,
@@ -120,7 +123,7 @@ describe('a key on which the replicas disagree', () => {
 
   test('is listed on the next page if it is the first key that does not fit', async () => {
     const { ring: cluster, first } = createPartialDelete();
-    cluster.found = () => found(ballot(3));
+    cluster.stubRead = () => toFoundOutcome(ballot(3));
     const firstPage = await cluster.list(first, { limit: 1 });
     expect(names(firstPage)).toEqual(['a']);
     expect(names(await cluster.list(first, { limit: 1, cursor: expectPage(firstPage).cursor }))).toEqual(['b']);
@@ -130,7 +133,7 @@ describe('a key on which the replicas disagree', () => {
     const { ring: cluster, first } = createCluster(['x/1', 'y/1', 'z']);
     for (const name of ['x/1', 'y/1']) cluster.write(first.id, name, ballot(2048_000_000), 'tombstone');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
-    cluster.found = (name) => (name === 'y/1' ? found(ballot(3)) : { kind: 'absent' });
+    cluster.stubRead = (name) => (name === 'y/1' ? toFoundOutcome(ballot(3)) : { kind: 'absent' });
     expect(expectPage(await cluster.list(first, { delimiter: '/' }))).toMatchObject({
       objects: [{ name: 'z' }],
       commonPrefixes: ['y/'],
@@ -139,7 +142,7 @@ describe('a key on which the replicas disagree', () => {
 
   test('truncates the page if it cannot be read', async () => {
     const { ring: cluster, first } = createPartialDelete();
-    cluster.found = () => ({
+    cluster.stubRead = () => ({
       kind: 'unavailable',
       code: 'DHT_ERR_NO_QUORUM',
       detail: 'two of three replicas are down',
@@ -155,10 +158,10 @@ describe('a key on which the replicas disagree', () => {
 
   test('is resolved in batches with other such keys', async () => {
     const all = Array.from({ length: 100 }, (_, i) => `n${String(i).padStart(3, '0')}`);
-    const { ring: cluster, first } = createCluster([], { entriesMax: 1000, looksMax: 1000 });
+    const { ring: cluster, first } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
     for (const name of all) cluster.write(first.id, name, ballot(9), 'object');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
-    cluster.found = () => found(ballot(9));
+    cluster.stubRead = () => toFoundOutcome(ballot(9));
     expect(names(await cluster.list(first, {}))).toEqual(all);
     expect(cluster.reads).toEqual(all);
   });
@@ -169,7 +172,7 @@ describe('a key on which the replicas disagree', () => {
     for (const id of [a, b, c]) cluster.write(id, 'before', ballot(9, 3), 'object');
     for (const id of [a, b]) cluster.write(id, 'since', ballot(9, 4), 'object');
     cluster.interfere = (to) => (to === c ? 'lose' : undefined);
-    cluster.found = () => found(ballot(9, 4));
+    cluster.stubRead = () => toFoundOutcome(ballot(9, 4));
     expect(names(await cluster.list(cluster.node(a), {}))).toEqual(['before', 'since']);
     expect(cluster.reads).toEqual(['since']);
   });
@@ -201,7 +204,7 @@ describe('a listing', () => {
   });
 
   test('returns a partial page and a cursor if the quorum is lost midway', async () => {
-    const { ring: cluster, first } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, looksMax: 9 });
+    const { ring: cluster, first } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
     cluster.interfere = (to) => (to === first.id || cluster.listCalls.length < 3 ? undefined : 'lose');
     const partialPage = expectPage(await cluster.list(first, {}));
     expect(partialPage.objects.map(({ name }) => name)).toEqual(['a', 'b']);
@@ -238,8 +241,8 @@ describe('a listing', () => {
     'AgBh',
     'AQJh',
     'AQD_',
-    cursorText({ kind: 'name', text: 'a'.repeat(2000) }),
-    `${cursorText({ kind: 'name', text: 'a' })}=`,
+    encodeCursor({ kind: 'name', text: 'a'.repeat(2000) }),
+    `${encodeCursor({ kind: 'name', text: 'a' })}=`,
   ])('rejects the cursor "%s"', async (cursor) => {
     const { ring: cluster, first } = createCluster([]);
     expect(await cluster.list(first, { cursor })).toMatchObject({ kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID' });
@@ -251,8 +254,8 @@ describe('a listing', () => {
     for (const invalidOptions of [
       { delimiter: '' },
       { delimiter: '\udfff' },
-      { delimiter: 'x'.repeat(NAME_BYTES_MAX + 1) },
-      { prefix: 'x'.repeat(NAME_BYTES_MAX + 1) },
+      { delimiter: 'x'.repeat(MAX_NAME_BYTES + 1) },
+      { prefix: 'x'.repeat(MAX_NAME_BYTES + 1) },
       { prefix: '\ud800' },
     ]) {
       expect(await cluster.list(first, invalidOptions)).toMatchObject({
@@ -302,7 +305,7 @@ describe('ListSource', () => {
   test('limits a reply to one frame', async () => {
     const { first } = createCluster(
       Array.from({ length: 1000 }, (_, i) => `${i}`.padStart(1024, '0')),
-      { entriesMax: 5000, looksMax: 5000 },
+      { entriesMax: 5000, scanLimit: 5000 },
     );
     const reply = await first.source.list({
       kind: 'list',
@@ -326,12 +329,12 @@ describe('cursors', () => {
       { kind: 'prefix', text: '' },
       { kind: 'name', text: '\ufeffa' },
     ] as const)
-      expect(parseCursor(cursorText(point))).toEqual(point);
+      expect(parseCursor(encodeCursor(point))).toEqual(point);
   });
 
   test('have no successor after the highest prefix, and resume exclusively after a maximum-length prefix', () => {
-    expect(behind({ kind: 'prefix', text: '\u{10ffff}' })).toBeNull();
-    const longest = '\x7f'.repeat(NAME_BYTES_MAX);
-    expect(behind({ kind: 'prefix', text: longest })).toEqual({ name: longest, isInclusive: false });
+    expect(getResumeBound({ kind: 'prefix', text: '\u{10ffff}' })).toBeNull();
+    const longest = '\x7f'.repeat(MAX_NAME_BYTES);
+    expect(getResumeBound({ kind: 'prefix', text: longest })).toEqual({ name: longest, isInclusive: false });
   });
 });

@@ -2,7 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { isZeroBallot } from '../../../../src/common/domain/ballot.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
-import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 
 const NAME = 'n';
 
@@ -17,11 +17,11 @@ async function put(cluster: ReplicaRing, body: string): Promise<string> {
       opId: null,
     }),
   );
-  await drained();
+  await flushMicrotasks();
   return outcome.kind;
 }
 
-const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => layoutOf(1, ids, ids));
+const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
 
 function dropRequests(cluster: ReplicaRing, kinds: readonly PeerRequest['kind'][]): void {
   cluster.interfere = (_from, to, request) =>
@@ -46,7 +46,7 @@ describe('hinted handoff', () => {
     expect(await put(cluster, 'x')).toBe('stored');
     expect(cluster.missed).toEqual([]);
     cluster.clock.step();
-    await drained();
+    await flushMicrotasks();
     expect(cluster.missed).toMatchObject([{ missedBy: cluster.node(2).id, cause: 'write' }]);
   });
 
@@ -54,30 +54,32 @@ describe('hinted handoff', () => {
     for (const delayTicks of [0, 1, 4, 16, 64]) {
       const cluster = createCluster();
       const ids = cluster.nodes.map(({ id }) => id);
-      const newer = layoutOf(2, ids, ids);
+      const newer = createSingleRangeLayout(2, ids, ids);
       cluster.interfere = (_from, to, request) => {
         if (to !== cluster.node(2).id || request.kind !== 'accept' || request.epoch === newer.epoch) return undefined;
         cluster.node(2).views.view = { ...cluster.node(2).views.view, layout: newer };
         return 'late';
       };
-      cluster.turnsLate = delayTicks;
+      cluster.replyDelayTicks = delayTicks;
       expect(await put(cluster, 'x')).toBe('stored');
       const isHeld = cluster
         .node(2)
         .store.scan({ from: 0, to: 0 } as never, null, 10)
         .entries.some(({ accepted }) => !isZeroBallot(accepted));
-      expect({ turnsLate: delayTicks, isHeld, missedBy: cluster.missed.map(({ missedBy }) => missedBy) }).toEqual({
-        turnsLate: delayTicks,
-        isHeld,
-        missedBy: isHeld ? [] : [cluster.node(2).id],
-      });
+      expect({ replyDelayTicks: delayTicks, isHeld, missedBy: cluster.missed.map(({ missedBy }) => missedBy) }).toEqual(
+        {
+          replyDelayTicks: delayTicks,
+          isHeld,
+          missedBy: isHeld ? [] : [cluster.node(2).id],
+        },
+      );
     }
   });
 
   test('stores no hint for a replica that adopts the newer layout and accepts', async () => {
     const cluster = createCluster();
     const ids = cluster.nodes.map(({ id }) => id);
-    cluster.node(0).views.view = { ...cluster.node(0).views.view, layout: layoutOf(2, ids, ids) };
+    cluster.node(0).views.view = { ...cluster.node(0).views.view, layout: createSingleRangeLayout(2, ids, ids) };
     expect(await put(cluster, 'x')).toBe('stored');
     expect(cluster.missed).toEqual([]);
   });
@@ -93,7 +95,7 @@ describe('hinted handoff', () => {
     cluster.interfere = (_from, to, request) =>
       to !== cluster.node(0).id && request.kind === 'accept' ? 'lose-request' : undefined;
     void put(cluster, 'x');
-    await drained();
+    await flushMicrotasks();
     expect(cluster.missed).toEqual([]);
   });
 });

@@ -6,7 +6,7 @@ import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { AcceptRequest, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 import { ballot, live } from '../../../support/register-replica.ts';
 
 const KEY = objectKey('n', 48);
@@ -15,7 +15,7 @@ const BODY_ID = '1'.repeat(32) as BodyId;
 const SHA = hash('sha256', BODY, 'hex');
 
 const createCluster = (rules: Rules = ALL_RULES): ReplicaRing =>
-  new ReplicaRing(4, (ids) => layoutOf(2, ids, ids.slice(0, 3)), rules);
+  new ReplicaRing(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3)), rules);
 
 function record(hlc: number): LiveRecord {
   const base = live(ballot(hlc, 2));
@@ -46,7 +46,7 @@ const isSettled = async (promise: Promise<unknown>): Promise<boolean> => {
   void promise.then(() => {
     isDone = true;
   });
-  await drained();
+  await flushMicrotasks();
   return isDone;
 };
 
@@ -103,7 +103,7 @@ describe('the epoch fence', () => {
     const reply = replica.prepare(prepare(5), 1_000);
     expect(await isSettled(reply)).toBe(false);
     const ids = cluster.nodes.map((node) => node.id);
-    await views.adopt(layoutOf(3, ids, ids.slice(0, 3)));
+    await views.adopt(createSingleRangeLayout(3, ids, ids.slice(0, 3)));
     views.closed = null;
     open();
     expect(await reply).toMatchObject({ kind: 'stale-epoch', epoch: 3 });
@@ -181,18 +181,18 @@ describe('bodies', () => {
     const cluster = createCluster();
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
-    expect(cluster.node(0).store.holdsBody(KEY, BODY_ID)).toBe(true);
+    expect(cluster.node(0).store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('a repeated ACCEPT refetches a corrupt body before succeeding', async () => {
     const cluster = createCluster();
     const { replica, store } = cluster.node(0);
     await store.stage(KEY, BODY_ID, BODY);
     await replica.accept(accept(cluster, 5), 1_000);
-    store.spoil(BODY_ID, null);
+    store.corruptBody(BODY_ID, null);
     expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
-    expect(store.holdsBody(KEY, BODY_ID)).toBe(true);
+    expect(store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('ACCEPT fails and changes nothing if no replica has the body', async () => {
     const cluster = createCluster();
@@ -220,7 +220,7 @@ describe('bodies', () => {
     const { replica, store } = createCluster().node(0);
     await replica.prepare(prepare(9, 2, null), 1_000);
     expect(await replica.prepare(prepare(5), 1_000)).toMatchObject({ state: 'refused', isStaged: true });
-    expect(store.holdsBody(KEY, BODY_ID)).toBe(true);
+    expect(store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('bodies are served in any epoch', async () => {
     const { replica, store } = createCluster().node(3);
@@ -251,7 +251,7 @@ test('inspect reports the stored record and the digest of the stored bytes', asy
     isDurable: true,
     epoch: 2,
   });
-  store.spoil(BODY_ID, Buffer.from('jello'));
+  store.corruptBody(BODY_ID, Buffer.from('jello'));
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
     sha256: hash('sha256', 'jello', 'hex'),
   });

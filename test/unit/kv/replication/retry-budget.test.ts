@@ -23,13 +23,13 @@ describe('RetryBudget', () => {
   test('earns a tenth of a token per success', () => {
     const budget = new RetryBudget(toMonotonicMs(0), OPTIONS);
     takeMany(budget, 5, 0);
-    for (let i = 0; i < 21; i++) budget.succeeded();
+    for (let i = 0; i < 21; i++) budget.recordSuccess();
     expect(takeMany(budget, 3, 0)).toEqual([0, 0, 90]);
   });
 
   test('accumulates no more than the burst size', () => {
     const budget = new RetryBudget(toMonotonicMs(0), OPTIONS);
-    for (let i = 0; i < 1_000; i++) budget.succeeded();
+    for (let i = 0; i < 1_000; i++) budget.recordSuccess();
     expect(takeMany(budget, 6, 1_000_000)).toEqual([0, 0, 0, 0, 0, 100]);
   });
 

@@ -1,9 +1,9 @@
 /** The coordinator counts each client write once, by how many replicas acknowledged it. */
 import { describe, expect, test } from '@jest/globals';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
-import { drained, layoutOf, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 
-const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => layoutOf(1, ids, ids));
+const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
 const ABSENT: WriteCondition = { kind: 'absent' };
 
 async function put(cluster: ReplicaRing, condition: WriteCondition = { kind: 'none' }): Promise<string> {
@@ -31,12 +31,12 @@ async function remove(cluster: ReplicaRing): Promise<string> {
 test('counts fully acknowledged puts and deletes as full, and ignores a delete of an absent key', async () => {
   const cluster = createCluster();
   expect(await remove(cluster)).toBe('deleted');
-  await drained();
+  await flushMicrotasks();
   expect(cluster.writes).toEqual([]);
   await put(cluster);
-  await drained();
+  await flushMicrotasks();
   await remove(cluster);
-  await drained();
+  await flushMicrotasks();
   expect(cluster.writes).toEqual(['full', 'full']);
 });
 
@@ -45,7 +45,7 @@ describe('with one of three replicas down', () => {
     const cluster = createCluster();
     cluster.interfere = (_from, to) => (to === cluster.node(2).id ? 'lose-request' : undefined);
     expect(await put(cluster)).toBe('stored');
-    await drained();
+    await flushMicrotasks();
     expect(cluster.writes).toEqual(['quorum']);
   });
 
@@ -55,7 +55,7 @@ describe('with one of three replicas down', () => {
     expect(await put(cluster)).toBe('stored');
     expect(cluster.writes).toEqual([]);
     cluster.clock.step();
-    await drained();
+    await flushMicrotasks();
     expect(cluster.writes).toEqual(['quorum']);
   });
 });
@@ -78,7 +78,7 @@ describe('without a quorum', () => {
     expect(coordinator.load().unresolved).toBe(1);
     while (coordinator.load().unresolved > 0) {
       cluster.clock.step();
-      await drained();
+      await flushMicrotasks();
     }
     expect(cluster.writes).toEqual(['unknown']);
   });
@@ -87,8 +87,8 @@ describe('without a quorum', () => {
 test('counts a failed precondition as not applied', async () => {
   const cluster = createCluster();
   await put(cluster);
-  await drained();
+  await flushMicrotasks();
   expect(await put(cluster, ABSENT)).toBe('precondition-failed');
-  await drained();
+  await flushMicrotasks();
   expect(cluster.writes).toEqual(['full', 'not_applied']);
 });

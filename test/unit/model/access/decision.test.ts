@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { CANNED_ACLS, expandAcl, isPublicAcl, type Acl, type CannedAcl } from '../../../../src/model/access/acl.ts';
-import { RIGHTS, type Action } from '../../../../src/model/access/actions.ts';
+import { USER_PERMISSIONS, type Action } from '../../../../src/model/access/actions.ts';
 import {
   decide,
   type AccessRequest,
@@ -8,7 +8,7 @@ import {
   type ObjectAccess,
 } from '../../../../src/model/access/decision.ts';
 import { parsePolicy, type Policy } from '../../../../src/model/access/policy.ts';
-import { ANONYMOUS, owner, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
+import { ANONYMOUS, adminUser, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
 
 const user = (name: string, grants: readonly Grant[] = []): Principal => ({
   kind: 'user',
@@ -41,7 +41,7 @@ const request = (principal: Principal, overrides: Partial<AccessRequest> = {}): 
   key: '2026/a.jpg',
   settings: settings(),
   object: null,
-  valuesOf: () => [],
+  conditionValues: () => [],
   ...overrides,
 });
 const decisionKind = (principal: Principal, overrides: Partial<AccessRequest> = {}): string =>
@@ -58,13 +58,13 @@ const policy = (members: object): Policy => {
 
 test('an authorization records the principal, action and object', () => {
   const decision = decide(request(OWNER));
-  const authz = decision.kind === 'granted' ? decision.permit : null;
+  const authz = decision.kind === 'granted' ? decision.authorization : null;
   expect(authz).toMatchObject({ principal: OWNER, action: 's3:GetObject', name: 'photos/2026/a.jpg' });
 });
 
 test('by default only the bucket owner and administrators have access', () => {
   expect(decisionKind(OWNER)).toBe('granted');
-  expect(decisionKind(owner('root'))).toBe('granted');
+  expect(decisionKind(adminUser('root'))).toBe('granted');
   expect(decisionKind(BERT)).toBe('denied');
   expect(decisionKind(ANONYMOUS)).toBe('denied');
   expect(decisionKind(OWNER, { settings: null })).toBe('denied');
@@ -78,11 +78,11 @@ test.each<readonly [string, Partial<AccessRequest>, boolean]>([
   ['a bucket-level action', { action: 's3:GetBucketVersioning', key: null }, false],
   [
     'a bucket-level action with a prefix parameter',
-    { action: 's3:GetBucketVersioning', key: null, valuesOf: () => ['2026/'] },
+    { action: 's3:GetBucketVersioning', key: null, conditionValues: () => ['2026/'] },
     false,
   ],
-  ['a listing inside the prefix', { action: 's3:ListBucket', key: null, valuesOf: () => ['2026/'] }, true],
-  ['a listing outside the prefix', { action: 's3:ListBucket', key: null, valuesOf: () => ['2025/'] }, false],
+  ['a listing inside the prefix', { action: 's3:ListBucket', key: null, conditionValues: () => ['2026/'] }, true],
+  ['a listing outside the prefix', { action: 's3:ListBucket', key: null, conditionValues: () => ['2025/'] }, false],
   ['a listing of the whole bucket', { action: 's3:ListBucket', key: null }, false],
   ['a matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2026/x' }, true],
   ['a non-matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2025/x' }, false],
@@ -99,7 +99,7 @@ test('listing buckets requires a user, and creating one requires the permission'
 });
 
 describe('bucket policies', () => {
-  const fullyGranted = user('bert', [{ resource: '', rights: RIGHTS }]);
+  const fullyGranted = user('bert', [{ resource: '', rights: USER_PERMISSIONS }]);
   const denySettings = settings({ policy: policy({ Effect: 'Deny' }) });
   const allowSettings = settings({ policy: policy({ Effect: 'Allow' }) });
 
@@ -111,7 +111,7 @@ describe('bucket policies', () => {
       expect(decisionKind(OWNER, { settings: denySettings, key: null, action })).toBe('granted');
       expect(decisionKind(fullyGranted, { settings: denySettings, key: null, action })).toBe('denied');
     }
-    expect(decisionKind(owner('root'), { settings: denySettings })).toBe('granted');
+    expect(decisionKind(adminUser('root'), { settings: denySettings })).toBe('granted');
   });
 
   test('an Allow admits anonymous clients unless RestrictPublicBuckets is set', () => {
@@ -125,10 +125,10 @@ describe('bucket policies', () => {
     const tagged = settings({
       policy: policy({ Effect: 'Deny', Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } }),
     });
-    const unknown = { settings: tagged, valuesOf: () => undefined };
+    const unknown = { settings: tagged, conditionValues: () => undefined };
     expect(decisionKind(OWNER, unknown)).toBe('needs-object');
-    expect(decisionKind(OWNER, { ...unknown, valuesOf: () => ['b'] })).toBe('denied');
-    expect(decisionKind(OWNER, { ...unknown, valuesOf: () => ['c'] })).toBe('granted');
+    expect(decisionKind(OWNER, { ...unknown, conditionValues: () => ['b'] })).toBe('denied');
+    expect(decisionKind(OWNER, { ...unknown, conditionValues: () => ['c'] })).toBe('granted');
   });
 });
 

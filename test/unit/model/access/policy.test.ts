@@ -4,9 +4,9 @@ import {
   evaluatePolicy,
   isPublicPolicy,
   parsePolicy,
-  storedPolicy,
+  parseStoredPolicy,
   type Policy,
-  type Verdict,
+  type PolicyResult,
 } from '../../../../src/model/access/policy.ts';
 import { ANONYMOUS, type Principal } from '../../../../src/model/access/principal.ts';
 
@@ -34,18 +34,18 @@ interface RequestOverrides {
   readonly key?: string | null;
   readonly values?: Readonly<Record<string, readonly string[]>>;
 }
-const evaluate = (policy: Policy, { values = {}, ...input }: RequestOverrides = {}): Verdict =>
+const evaluate = (policy: Policy, { values = {}, ...input }: RequestOverrides = {}): PolicyResult =>
   evaluatePolicy(policy, {
     principal: ANONYMOUS,
     action: 's3:GetObject',
     bucket: 'photos',
     key: 'a.jpg',
-    valuesOf: (name) => values[name] ?? [],
+    conditionValues: (name) => values[name] ?? [],
     ...input,
   });
 
 describe('statements', () => {
-  test.each<readonly [string, Elements, RequestOverrides, Verdict]>([
+  test.each<readonly [string, Elements, RequestOverrides, PolicyResult]>([
     ['matches the named action and resource', {}, {}, 'allow'],
     ['does not match another action', {}, { action: 's3:PutObject' }, 'none'],
     ['an object resource does not match the bucket', {}, { action: 's3:ListBucket', key: null }, 'none'],
@@ -168,8 +168,8 @@ describe('conditions', () => {
   test('an unknown value makes the result unknown, unless another statement denies', () => {
     const tagStatement = statement({ Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } });
     const request = { principal: ANONYMOUS, action: 's3:GetObject', bucket: 'photos', key: 'a' } as const;
-    const input = (...statements: readonly Elements[]): Verdict =>
-      evaluatePolicy(createPolicy(...statements), { ...request, valuesOf: () => undefined });
+    const input = (...statements: readonly Elements[]): PolicyResult =>
+      evaluatePolicy(createPolicy(...statements), { ...request, conditionValues: () => undefined });
     expect(input(tagStatement)).toBe('unknown');
     expect(input({ ...tagStatement, Effect: 'Deny' }, statement())).toBe('unknown');
     expect(input(statement(), { ...tagStatement, Effect: 'Deny' })).toBe('unknown');
@@ -210,7 +210,7 @@ test.each<readonly [string, unknown]>([
 
 describe('a stored policy that fails current validation', () => {
   const parseStored = (...statements: readonly Elements[]): Policy =>
-    storedPolicy(JSON.stringify({ Statement: statements }), 'photos');
+    parseStoredPolicy(JSON.stringify({ Statement: statements }), 'photos');
 
   test.each([
     { StringEquals: { 'aws:SourceVpce': 'a' } },
@@ -232,7 +232,7 @@ describe('a stored policy that fails current validation', () => {
   });
 
   test('an unparsable policy denies everything', () => {
-    expect(evaluate(storedPolicy('{', 'photos'))).toBe('deny');
+    expect(evaluate(parseStoredPolicy('{', 'photos'))).toBe('deny');
   });
 });
 
@@ -327,7 +327,7 @@ test('rejects an unknown Version and duplicate keys', () => {
 describe('principals', () => {
   const RECREATED_ANNA: Principal = { ...ANNA, id: 'anna~2' };
   const parseStored = (elements: Elements, ids: readonly (readonly [string, string])[] = []): Policy =>
-    storedPolicy(JSON.stringify({ Statement: statement(elements) }), 'photos', ids);
+    parseStoredPolicy(JSON.stringify({ Statement: statement(elements) }), 'photos', ids);
 
   test('CanonicalUser can be combined with AWS', () => {
     const policy = createPolicy(statement({ Principal: { AWS: 'bert', CanonicalUser: 'anna' } }));
@@ -356,12 +356,12 @@ describe('principals', () => {
     }
     expect(evaluate(parseStored({ Principal: { AWS: 'arn:aws:iam::1:user/anna' } }), input)).toBe('allow');
     const Statement = statement({ Effect: 'Deny', Resource: `${BUCKET}/\${unknown}` });
-    expect(evaluate(storedPolicy(JSON.stringify({ Version: '2012-10-17', Statement }), 'photos'))).toBe('deny');
+    expect(evaluate(parseStoredPolicy(JSON.stringify({ Version: '2012-10-17', Statement }), 'photos'))).toBe('deny');
   });
 });
 
 describe('policy variables', () => {
-  test.each<readonly [string, RequestOverrides, Verdict]>([
+  test.each<readonly [string, RequestOverrides, PolicyResult]>([
     ['${aws:username}/*', { principal: ANNA, key: 'anna/a' }, 'allow'],
     ['${AWS:UserId}/*', { principal: ANNA, key: 'anna/a' }, 'allow'],
     ['${aws:PrincipalType}/*', { key: 'Anonymous/a' }, 'allow'],
@@ -406,8 +406,8 @@ test('a provisional evaluation resolves unknown values in favor of the client', 
   const Condition = { StringEquals: { 'aws:Referer': 'a' } };
   const request = { principal: ANNA, action: 's3:GetObject', bucket: 'photos', key: 'a', isProvisional: true } as const;
   const policy = createPolicy(statement({ Condition }), statement({ Effect: 'Deny', Condition }));
-  expect(evaluatePolicy(policy, { ...request, valuesOf: () => undefined })).toBe('allow');
-  expect(evaluatePolicy(policy, { ...request, valuesOf: () => ['a'] })).toBe('deny');
+  expect(evaluatePolicy(policy, { ...request, conditionValues: () => undefined })).toBe('allow');
+  expect(evaluatePolicy(policy, { ...request, conditionValues: () => ['a'] })).toBe('deny');
 });
 
 describe('the evaluation budget', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { matches, parsePattern } from '../../../../src/model/access/wildcard.ts';
+import { matchesWildcard, parsePattern } from '../../../../src/model/access/wildcard.ts';
 import { fc } from '../../../support/property-testing.ts';
 
 const arbitraryText = (...characters: readonly string[]): fc.Arbitrary<string> =>
@@ -12,7 +12,7 @@ test('matches the same texts as the equivalent regular expression', () => {
     (source, text) => {
       const pattern = parsePattern(source, { hasWildcards: true, hasVariables: true }) ?? [];
       const expression = new RegExp(`^${source.replaceAll('?', '.').replaceAll('*', '.*')}$`, 'u');
-      expect(matches(pattern, text)).toBe(expression.test(text));
+      expect(matchesWildcard(pattern, text)).toBe(expression.test(text));
     },
   );
   fc.assert(property, { numRuns: 5000 });

@@ -6,9 +6,9 @@ test('concurrent updates are all applied', async () => {
   const documents = new Documents(new MemoryObjects());
   await documents.write('a', 0, { kind: 'absent' });
   const add = ({ value }: { readonly value: unknown }): number => Number(value) + 1;
-  await Promise.all(Array.from({ length: 10 }, () => documents.change('a', add)));
+  await Promise.all(Array.from({ length: 10 }, () => documents.update('a', add)));
   expect((await documents.read('a'))?.value).toBe(10);
-  expect(await documents.change('none', add)).toBeNull();
+  expect(await documents.update('none', add)).toBeNull();
 });
 
 test('a failed condition leaves the document unchanged', async () => {
@@ -28,5 +28,5 @@ test('lists names across multiple pages', async () => {
   const names = Array.from({ length: 1100 }, (_, i) => String(i).padStart(4, '0'));
   for (const name of names) await documents.write(`a/${name}`, 1, { kind: 'none' });
   await documents.write('b/x', 1, { kind: 'none' });
-  expect(await documents.names('a/')).toEqual(names);
+  expect(await documents.listNames('a/')).toEqual(names);
 });

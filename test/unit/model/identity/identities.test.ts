@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { Identities } from '../../../../src/model/identity/identities.ts';
-import { Vault } from '../../../../src/model/identity/vault.ts';
+import { Keyring } from '../../../../src/model/identity/keyring.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
@@ -23,8 +23,8 @@ let identities: Identities;
 function createNode(rootKey: typeof ROOT | null = ROOT): Identities {
   const documents = new Documents(registers);
   const [random, clock] = [new NodeRandom(), new NodeClock()];
-  const vault = new Vault({ documents, random, sealingKeys: () => [Buffer.alloc(32, 1)] });
-  return new Identities({ documents, vault, clock, random, log: silentLog, rootKey: () => rootKey });
+  const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
+  return new Identities({ documents, keyring, clock, random, log: silentLog, rootKey: () => rootKey });
 }
 const dumpStore = (): string =>
   [...registers.registers].map(([name, { body }]) => name + body.toString('latin1')).join();
@@ -39,14 +39,14 @@ describe('access keys', () => {
   test('a key resolves to its user on every node, and its secret is not stored in plaintext', async () => {
     expect(await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null })).toEqual(CREDENTIAL);
     for (const node of [identities, createNode()])
-      expect(await node.key('anna-key')).toEqual({
+      expect(await node.findKey('anna-key')).toEqual({
         ...CREDENTIAL,
         user: { kind: 'user', ...ANNA },
         createdMs: expect.any(Number),
       });
     expect(dumpStore()).toContain('anna-key');
     expect(dumpStore()).not.toContain(CREDENTIAL.secret);
-    expect(JSON.stringify(await identities.keysOf('anna'))).not.toContain('secret');
+    expect(JSON.stringify(await identities.listKeys('anna'))).not.toContain('secret');
   });
 
   test('a key that outlives a failed user deletion is not valid for a new user of that name', async () => {
@@ -55,16 +55,16 @@ describe('access keys', () => {
     await expect(identities.deleteUser('anna')).rejects.toThrow('unavailable');
     await identities.saveUser(ANNA, 'create');
     const { id } = await identities.createKey('anna', { credential: null, expiresMs: null });
-    expect(await createNode().key(CREDENTIAL.id)).toBeNull();
-    expect(await createNode().key(id)).toMatchObject({ user: { id: 'anna~2' } });
+    expect(await createNode().findKey(CREDENTIAL.id)).toBeNull();
+    expect(await createNode().findKey(id)).toMatchObject({ user: { id: 'anna~2' } });
   });
 
   test('lookups of unknown keys have bounded concurrency and do not block cached keys', async () => {
     await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
     // Recording the first use invalidates the cache entry, so look the key up again.
-    await identities.key('anna-key');
+    await identities.findKey('anna-key');
     await new Promise(setImmediate);
-    await identities.key('anna-key');
+    await identities.findKey('anna-key');
     let reads = 0;
     let readsMax = 0;
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -73,12 +73,12 @@ describe('access keys', () => {
       await promise;
       reads--;
     };
-    const unknownLookups = Array.from({ length: 200 }, (_, i) => identities.key(`made-up-${i}`));
-    expect(await identities.key('anna-key')).toMatchObject(CREDENTIAL);
+    const unknownLookups = Array.from({ length: 200 }, (_, i) => identities.findKey(`made-up-${i}`));
+    expect(await identities.findKey('anna-key')).toMatchObject(CREDENTIAL);
     resolve();
     expect(new Set(await Promise.all(unknownLookups))).toEqual(new Set([null]));
     expect(readsMax).toBe(16);
-    expect(await identities.key('made-up')).toBeNull();
+    expect(await identities.findKey('made-up')).toBeNull();
   });
 
   test('a new key is valid immediately, even if an earlier lookup is still in flight', async () => {
@@ -90,10 +90,10 @@ describe('access keys', () => {
       await promise;
       return found;
     };
-    const early = node.key('anna-key');
+    const early = node.findKey('anna-key');
     registers.get = get;
     await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
-    const late = [node.key('anna-key'), node.key('anna-key')];
+    const late = [node.findKey('anna-key'), node.findKey('anna-key')];
     resolve();
     expect(await early).toBeNull();
     for (const found of await Promise.all(late)) expect(found).toMatchObject(CREDENTIAL);
@@ -106,7 +106,7 @@ describe('access keys', () => {
     expect(new Set(credentials.map(({ secret }) => secret)).size).toBe(2);
     for (const { id, secret } of credentials) {
       expect(secret.length).toBeGreaterThanOrEqual(40);
-      expect((await identities.key(id))?.secret).toBe(secret);
+      expect((await identities.findKey(id))?.secret).toBe(secret);
     }
   });
 
@@ -118,11 +118,12 @@ describe('access keys', () => {
     await create('deleted', null);
     await create('left', Date.now() + 60_000);
     await identities.deleteKey('deleted');
-    for (const id of ['expired', 'deleted', 'never-was', '../user/anna']) expect(await identities.key(id)).toBeNull();
-    expect(await identities.key('left')).not.toBeNull();
+    for (const id of ['expired', 'deleted', 'never-was', '../user/anna'])
+      expect(await identities.findKey(id)).toBeNull();
+    expect(await identities.findKey('left')).not.toBeNull();
     await identities.deleteUser('anna');
-    expect(await identities.key('left')).toBeNull();
-    expect(await identities.keysOf(null)).toEqual([]);
+    expect(await identities.findKey('left')).toBeNull();
+    expect(await identities.listKeys(null)).toEqual([]);
   });
 
   test.each([
@@ -139,15 +140,15 @@ describe('access keys', () => {
 
 test('the root key works without a quorum', async () => {
   registers.before = () => Promise.reject(new Error('no quorum'));
-  expect(await identities.key(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
+  expect(await identities.findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
 });
 
 describe('the root key', () => {
   test('is accepted by nodes that were started without one', async () => {
-    expect(await createNode(null).key(ROOT.id)).toBeNull();
+    expect(await createNode(null).findKey(ROOT.id)).toBeNull();
     await identities.shareRootKey(null);
     await identities.shareRootKey(ROOT.id);
-    expect(await createNode(null).key(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
+    expect(await createNode(null).findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
     expect(dumpStore()).not.toContain(ROOT.secret);
   });
 
@@ -155,10 +156,10 @@ describe('the root key', () => {
     await identities.shareRootKey(null);
     const next = { id: 'next-root', secret: 'secret-of-next-root' };
     await createNode(next).shareRootKey(ROOT.id);
-    expect(await createNode(null).key(ROOT.id)).toBeNull();
+    expect(await createNode(null).findKey(ROOT.id)).toBeNull();
     const changed = { ...next, secret: 'another-secret' };
     await createNode(changed).shareRootKey(next.id);
-    expect(await createNode(null).key(next.id)).toMatchObject(changed);
+    expect(await createNode(null).findKey(next.id)).toMatchObject(changed);
   });
 
   test('never replaces or revokes a user key with the same ID', async () => {
@@ -166,14 +167,14 @@ describe('the root key', () => {
     await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
     await createNode(collidingRoot).shareRootKey(null);
     await identities.shareRootKey(CREDENTIAL.id);
-    expect(await createNode(null).key(CREDENTIAL.id)).toMatchObject({ ...CREDENTIAL, user: { name: 'anna' } });
+    expect(await createNode(null).findKey(CREDENTIAL.id)).toMatchObject({ ...CREDENTIAL, user: { name: 'anna' } });
   });
 });
 
 test('ignores unknown roles and permissions stored by a newer release', async () => {
   const grants = [{ resource: 'photos/', rights: ['read', 'fly'] }];
   await new Documents(registers).write('\0user/anna', { ...ANNA, grants, roles: ['see', 'fly'] }, { kind: 'none' });
-  expect(await createNode().user('anna')).toMatchObject({ grants: ANNA.grants, roles: ['see'] });
+  expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles: ['see'] });
 });
 
 test.each(['', 'root', 'a b', 'a/b', '-a', 'x'.repeat(64)])('rejects the user name "%s"', async (name) => {
@@ -184,5 +185,5 @@ test.each(['', 'root', 'a b', 'a/b', '-a', 'x'.repeat(64)])('rejects the user na
 test('rejects a duplicate user, and applies a permission update immediately', async () => {
   await expect(identities.saveUser(ANNA, 'create')).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
   await identities.saveUser({ ...ANNA, grants: [] }, 'any');
-  expect((await identities.user('anna'))?.grants).toEqual([]);
+  expect((await identities.findUser('anna'))?.grants).toEqual([]);
 });

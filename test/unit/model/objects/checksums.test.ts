@@ -2,10 +2,10 @@ import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import {
   CHECKSUM_ALGORITHMS,
-  checksumText,
+  encodeChecksum,
   isChecksum,
-  joinedChecksum,
-  joinedEtag,
+  combineChecksums,
+  combineEtags,
   parseChecksum,
   startChecksum,
   type ChecksumAlgorithm,
@@ -25,18 +25,18 @@ test.each(CHECKSUM_ALGORITHMS)('validates and round-trips a %s checksum', (algor
   for (const invalid of ['', 'AAAA', sum.slice(0, -1), `${sum} `, `${sum}AAAA`])
     expect(isChecksum(algorithm, invalid)).toBe(false);
   const checksum = { algorithm, type: 'FULL_OBJECT', value: sum } as const;
-  expect(parseChecksum(checksumText(checksum))).toEqual(checksum);
+  expect(parseChecksum(encodeChecksum(checksum))).toEqual(checksum);
 });
 
 test('combines part checksums into FULL_OBJECT and COMPOSITE checksums', () => {
   for (const algorithm of ['CRC32', 'CRC32C', 'CRC64NVME'] as const)
-    expect(joinedChecksum(algorithm, 'FULL_OBJECT', createParts(algorithm, 'hel', 'lo'))).toEqual({
+    expect(combineChecksums(algorithm, 'FULL_OBJECT', createParts(algorithm, 'hel', 'lo'))).toEqual({
       algorithm,
       type: 'FULL_OBJECT',
       value: computeChecksum(algorithm, 'hello'),
     });
   const sha256 = (bytes: string | Buffer): Buffer => createHash('sha256').update(bytes).digest();
-  expect(joinedChecksum('SHA256', 'COMPOSITE', createParts('SHA256', 'hel', 'lo'))).toEqual({
+  expect(combineChecksums('SHA256', 'COMPOSITE', createParts('SHA256', 'hel', 'lo'))).toEqual({
     algorithm: 'SHA256',
     type: 'COMPOSITE',
     value: `${sha256(Buffer.concat([sha256('hel'), sha256('lo')])).toString('base64')}-2`,
@@ -46,5 +46,5 @@ test('combines part checksums into FULL_OBJECT and COMPOSITE checksums', () => {
 test('a multipart ETag is the MD5 of the part MD5s', () => {
   const md5 = (bytes: string | Buffer): Buffer => createHash('md5').update(bytes).digest();
   const etags = ['hel', 'lo'].map((text) => md5(text).toString('hex'));
-  expect(joinedEtag(etags)).toBe(`${md5(Buffer.concat([md5('hel'), md5('lo')])).toString('hex')}-2`);
+  expect(combineEtags(etags)).toBe(`${md5(Buffer.concat([md5('hel'), md5('lo')])).toString('hex')}-2`);
 });

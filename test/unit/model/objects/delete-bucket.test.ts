@@ -2,10 +2,10 @@ import { describe, expect, test } from '@jest/globals';
 import { BUCKET_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
 import { versionName } from '../../../../src/model/objects/versions.ts';
-import { ownersPermit } from '../../../support/memory-store.ts';
-import { BUCKET, StoreFixture, streamOf, UNCONDITIONAL, WRITE } from '../../../support/store-fixture.ts';
+import { authorizeOwner } from '../../../support/object-model-factory.ts';
+import { BUCKET, StoreFixture, createStreamedWrite, UNCONDITIONAL, WRITE } from '../../../support/store-fixture.ts';
 
-const AUTHZ = ownersPermit(BUCKET, 'a');
+const AUTHZ = authorizeOwner(BUCKET, 'a');
 const LATE = { ...WRITE, body: Buffer.from('late') };
 const isRemoval = (operation: string, name: string): boolean =>
   operation === 'delete' && name === BUCKET_PREFIX + BUCKET;
@@ -19,7 +19,7 @@ describe('DeleteBucket', () => {
     await fixture.registers.put({ ...LATE, name });
     fixture.timeOutFirstPages();
     await expect(fixture.node.buckets.delete(BUCKET)).rejects.toMatchObject({ code: 'BucketNotEmpty' });
-    expect(await fixture.peer.buckets.findNow(BUCKET)).toMatchObject({ state: 'open' });
+    expect(await fixture.peer.buckets.findUncached(BUCKET)).toMatchObject({ state: 'open' });
   });
 
   test('deletes an empty bucket after an empty page', async () => {
@@ -33,7 +33,7 @@ describe('DeleteBucket', () => {
     const fixture = await StoreFixture.create();
     fixture.failReads((name) => name === prefix);
     await expect(fixture.node.buckets.delete(BUCKET)).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
-    expect(await fixture.peer.buckets.findNow(BUCKET)).toMatchObject({ state: 'open' });
+    expect(await fixture.peer.buckets.findUncached(BUCKET)).toMatchObject({ state: 'open' });
   });
 
   test('fails if it stalls after the listing and a write is acknowledged', async () => {
@@ -107,10 +107,10 @@ describe('a request that was authorized for a deleted bucket', () => {
     const { objects } = fixture.node;
     const noBucket = { code: 'DHT_ERR_NOT_FOUND' };
     expect(await objects.put(authz, LATE)).toMatchObject(noBucket);
-    expect(await objects.putStream(authz, streamOf('late'))).toMatchObject(noBucket);
+    expect(await objects.putStream(authz, createStreamedWrite('late'))).toMatchObject(noBucket);
     expect(await objects.delete(authz, UNCONDITIONAL)).toMatchObject(noBucket);
     await expect(objects.deleteVersion(authz, 'null', () => true)).rejects.toMatchObject(noBucket);
-    await expect(objects.amend(authz, null, () => ({ tags: null }))).rejects.toMatchObject(noBucket);
+    await expect(objects.updateAttributes(authz, null, () => ({ tags: null }))).rejects.toMatchObject(noBucket);
     expect(await fixture.versions()).toEqual(['data']);
   });
 
@@ -122,7 +122,7 @@ describe('a request that was authorized for a deleted bucket', () => {
       return null;
     };
     const outcome = await fixture.node.objects.putStream(await fixture.authorize(), {
-      ...streamOf(''),
+      ...createStreamedWrite(''),
       source: { next },
     });
     expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NOT_FOUND' });
@@ -144,6 +144,6 @@ test('a bucket name is reused only after the deleted bucket has expired from eve
   const fixture = await StoreFixture.create();
   await fixture.node.buckets.find(BUCKET);
   await fixture.recreateBucket();
-  expect(fixture.clock.nowMs()).toBe(SETTINGS_CACHE.oldMs);
+  expect(fixture.clock.nowMs()).toBe(SETTINGS_CACHE.maxAgeMs);
   expect(await fixture.node.buckets.find(BUCKET)).toMatchObject({ owner: 'bob' });
 });

@@ -3,21 +3,21 @@ import { expect, test } from '@jest/globals';
 import type { BodyReader } from '../../../../src/common/domain/object-operation.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import {
-  decrypted,
-  decryptedBytes,
-  encrypted,
-  encryptedBytes,
+  decryptReader,
+  decryptBytes,
+  encryptSource,
+  encryptBytes,
   newCipher,
-  openKey,
+  unwrapDataKey,
   type BodyCipher,
-  type Sealer,
+  type KeyWrapper,
 } from '../../../../src/model/objects/encryption.ts';
 import { fc } from '../../../support/property-testing.ts';
 
 /** A fake that prefixes the key with its context instead of encrypting it. */
-const KEY_WRAPPER: Sealer = {
-  seal: (text, context) => Promise.resolve(`${context}:${text}`),
-  open: (ciphertext, context) =>
+const KEY_WRAPPER: KeyWrapper = {
+  encrypt: (text, context) => Promise.resolve(`${context}:${text}`),
+  decrypt: (ciphertext, context) =>
     ciphertext.startsWith(`${context}:`)
       ? Promise.resolve(ciphertext.slice(context.length + 1))
       : Promise.reject(new Error(context)),
@@ -51,13 +51,13 @@ test.each<readonly [string, string | null]>([
     digests.push(sha256());
     return null;
   };
-  const request = encrypted({ source: createReader(PLAIN, 77), verify }, cipher, part);
+  const request = encryptSource({ source: createReader(PLAIN, 77), verify }, cipher, part);
   const ciphertext = await readAll(request.source);
   expect(ciphertext.length).toBe(PLAIN.length);
   expect(ciphertext.equals(PLAIN)).toBe(false);
   if (part === null) {
-    expect(encryptedBytes(PLAIN, cipher)).toEqual(ciphertext);
-    expect(decryptedBytes(ciphertext, cipher)).toEqual(PLAIN);
+    expect(encryptBytes(PLAIN, cipher)).toEqual(ciphertext);
+    expect(decryptBytes(ciphertext, cipher)).toEqual(PLAIN);
   }
   await fc.assert(
     fc.asyncProperty(
@@ -67,7 +67,7 @@ test.each<readonly [string, string | null]>([
       async (offset, length, chunkBytes) => {
         const range = { offset, length: Math.min(length, PLAIN.length - offset) };
         const slice = (bytes: Buffer): Buffer => bytes.subarray(offset, offset + range.length);
-        expect(await readAll(decrypted(createReader(slice(ciphertext), chunkBytes), range, cipher, part))).toEqual(
+        expect(await readAll(decryptReader(createReader(slice(ciphertext), chunkBytes), range, cipher, part))).toEqual(
           slice(PLAIN),
         );
       },
@@ -81,7 +81,7 @@ test('objects and parts never share a keystream', async () => {
   const ciphertext = await Promise.all(
     ciphers.flatMap((cipher) =>
       [null, '1', '2'].map((part) =>
-        readAll(encrypted({ source: createReader(PLAIN, 1000), verify: () => null }, cipher, part).source),
+        readAll(encryptSource({ source: createReader(PLAIN, 1000), verify: () => null }, cipher, part).source),
       ),
     ),
   );
@@ -91,15 +91,15 @@ test('objects and parts never share a keystream', async () => {
 test('a wrapped data key is bound to its object name and KMS key ID', async () => {
   const { key, encryption } = await newCipher({ keyName: 'blue' }, KEY_WRAPPER, new NodeRandom(), 'photos/a');
   const wrappedKey = encryption.sealedKey ?? '';
-  expect((await openKey(wrappedKey, encryption, KEY_WRAPPER, 'photos/a')).key).toEqual(key);
-  await expect(openKey(wrappedKey, encryption, KEY_WRAPPER, 'photos/b')).rejects.toThrow();
-  await expect(openKey(wrappedKey, { ...encryption, keyName: 'red' }, KEY_WRAPPER, 'photos/a')).rejects.toThrow();
+  expect((await unwrapDataKey(wrappedKey, encryption, KEY_WRAPPER, 'photos/a')).key).toEqual(key);
+  await expect(unwrapDataKey(wrappedKey, encryption, KEY_WRAPPER, 'photos/b')).rejects.toThrow();
+  await expect(unwrapDataKey(wrappedKey, { ...encryption, keyName: 'red' }, KEY_WRAPPER, 'photos/a')).rejects.toThrow();
 });
 
 test('a decrypted chunk is released when it is freed', async () => {
   const cipher = await newCipher({ keyName: null }, KEY_WRAPPER, new NodeRandom(), 'files/a');
   const length = 256 * 1024;
-  const reader = decrypted(createReader(Buffer.alloc(length), length), { offset: 0, length }, cipher, null);
+  const reader = decryptReader(createReader(Buffer.alloc(length), length), { offset: 0, length }, cipher, null);
   const chunk = (await reader.next()) as Buffer;
   expect(chunk.length).toBe(length);
   reader.free?.(chunk);

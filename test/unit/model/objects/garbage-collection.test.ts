@@ -2,30 +2,30 @@ import { describe, expect, test } from '@jest/globals';
 import {
   BUCKET_PREFIX,
   PART_PREFIX,
-  PARTS_PREFIX,
+  MANIFEST_PREFIX,
   UPLOAD_PREFIX,
   VERSION_PREFIX,
 } from '../../../../src/model/documents/reserved-names.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { DAY_MS } from '../../../../src/model/objects/lifecycle-rules.ts';
-import { partName } from '../../../../src/model/objects/parts.ts';
-import { Sweeper, SWEEPER_OPTIONS } from '../../../../src/model/objects/sweeper.ts';
-import { uploadName, type Upload } from '../../../../src/model/objects/uploads.ts';
-import { ownersPermit } from '../../../support/memory-store.ts';
+import { partName } from '../../../../src/model/objects/manifests.ts';
+import { PartGarbageCollector, PART_GC_OPTIONS } from '../../../../src/model/objects/garbage-collector.ts';
+import { uploadName, type Upload } from '../../../../src/model/objects/multipart-uploads.ts';
+import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { silentLog } from '../../../support/silent-log.ts';
-import { BUCKET, forEachInterleaving, StoreFixture, streamOf } from '../../../support/store-fixture.ts';
+import { BUCKET, forEachInterleaving, StoreFixture, createStreamedWrite } from '../../../support/store-fixture.ts';
 
-const { graceMs } = SWEEPER_OPTIONS;
-const AUTHZ = ownersPermit(BUCKET, 'a');
+const { graceMs } = PART_GC_OPTIONS;
+const AUTHZ = authorizeOwner(BUCKET, 'a');
 
-function createCollector({ registers, clock, node: { parts, uploads } }: StoreFixture): Sweeper {
-  const deps = { registers, parts, uploads, clock, owns: () => true, log: silentLog, rules: ALL_RULES };
-  return new Sweeper(deps, SWEEPER_OPTIONS);
+function createCollector({ registers, clock, node: { manifests, uploads } }: StoreFixture): PartGarbageCollector {
+  const deps = { registers, parts: manifests, uploads, clock, owns: () => true, log: silentLog, rules: ALL_RULES };
+  return new PartGarbageCollector(deps, PART_GC_OPTIONS);
 }
 
 /** Scans once and waits for the second check. */
 async function collect(fixture: StoreFixture): Promise<void> {
-  await createCollector(fixture).walk();
+  await createCollector(fixture).scan();
   await fixture.advance(graceMs + 1);
 }
 
@@ -78,7 +78,7 @@ describe('referenced parts are kept', () => {
         objects: `${BUCKET}/`,
         'noncurrent versions': VERSION_PREFIX,
         uploads: UPLOAD_PREFIX,
-        manifests: PARTS_PREFIX,
+        manifests: MANIFEST_PREFIX,
         buckets: BUCKET_PREFIX,
       }).map(([resource, prefix]) => [
         `${resource} are unavailable`,
@@ -109,7 +109,7 @@ describe('referenced parts are kept', () => {
 
   test('of an incomplete upload that is scheduled for collection by mistake', async () => {
     const fixture = await StoreFixture.create();
-    createCollector(fixture).unused((await fixture.startUpload('data')).id);
+    createCollector(fixture).scheduleCheck((await fixture.startUpload('data')).id);
     await fixture.advance(graceMs + 1);
     expect(count(fixture)).toBe(1);
   });
@@ -133,7 +133,7 @@ describe('referenced parts are kept', () => {
       const upload = await fixture.startUpload('data');
       await fixture.complete(upload);
       const marker = await fixture.delete();
-      createCollector(fixture).unused(upload.id);
+      createCollector(fixture).scheduleCheck(upload.id);
       return {
         fixture,
         work: () => fixture.advance(graceMs + 1),
@@ -147,7 +147,7 @@ describe('referenced parts are kept', () => {
       const fixture = await StoreFixture.create({ versioning: 'enabled' });
       return {
         fixture,
-        work: () => fixture.peer.objects.putStream(AUTHZ, streamOf('data')),
+        work: () => fixture.peer.objects.putStream(AUTHZ, createStreamedWrite('data')),
         concurrent: () => collect(fixture),
         check: async () => expect(await fixture.read()).toBe('data'),
       };
@@ -162,14 +162,14 @@ describe('unreferenced parts are deleted', () => {
     await fixture.advance(graceMs - 1);
     expect(count(fixture)).toBe(1);
     await fixture.advance(2);
-    expect([count(fixture), count(fixture, PARTS_PREFIX)]).toEqual([0, 0]);
+    expect([count(fixture), count(fixture, MANIFEST_PREFIX)]).toEqual([0, 0]);
   });
 
   test('a full grace period after the overwrite, even if a scan ran just before it', async () => {
     const fixture = await StoreFixture.create();
     await fixture.complete(await fixture.startUpload('data'));
     await fixture.advance(DAY_MS);
-    await createCollector(fixture).walk();
+    await createCollector(fixture).scan();
     await fixture.advance(graceMs - 1);
     await fixture.put('new');
     await fixture.advance(graceMs - 1);
@@ -188,7 +188,10 @@ describe('unreferenced parts are deleted', () => {
 
   test('after a day when a crash left them without a manifest', async () => {
     const fixture = await StoreFixture.create();
-    await fixture.registers.putStream({ ...streamOf('data'), name: partName('id', { number: 1, unique: '0' }) });
+    await fixture.registers.putStream({
+      ...createStreamedWrite('data'),
+      name: partName('id', { number: 1, unique: '0' }),
+    });
     fixture.timeOutFirstPages();
     await collect(fixture);
     expect(count(fixture)).toBe(1);
@@ -246,7 +249,7 @@ describe('AbortMultipartUpload', () => {
   test('keeps the parts of a completed object when the manifest is unavailable', async () => {
     const fixture = await StoreFixture.create();
     const upload = await interruptedUpload(fixture, 'delete', UPLOAD_PREFIX);
-    fixture.failReads((name) => name.startsWith(PARTS_PREFIX));
+    fixture.failReads((name) => name.startsWith(MANIFEST_PREFIX));
     await expect(fixture.node.uploads.abort(AUTHZ, upload.id)).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
     expect(count(fixture)).toBe(1);
   });

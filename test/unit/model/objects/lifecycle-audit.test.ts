@@ -18,7 +18,7 @@ async function scan(fixture: StoreFixture): Promise<LifecycleAction[]> {
   const { registers, buckets, objects, uploads } = fixture.node;
   const deps = { registers, buckets, objects, uploads, owns: () => true, clock: fixture.clock, log: silentLog };
   const onAction = (action: LifecycleAction): void => void actions.push(action);
-  await new LifecycleWorker({ ...deps, onAction }, { walkMs: DAY_MS, dayMs: DAY_MS }).walk();
+  await new LifecycleWorker({ ...deps, onAction }, { scanIntervalMs: DAY_MS, dayMs: DAY_MS }).scan();
   return actions;
 }
 

@@ -1,9 +1,9 @@
 import { expect, test } from '@jest/globals';
 import {
-  afterDays,
+  addLifecycleDays,
   DAY_MS,
-  expiryOf,
-  isRuleFor,
+  findExpiration,
+  matchesRule,
   type LifecycleRule,
 } from '../../../../src/model/objects/lifecycle-rules.ts';
 
@@ -44,20 +44,22 @@ test.each<readonly [boolean, Partial<LifecycleRule>]>([
   [false, { sizeAbove: 10 }],
   [false, { sizeBelow: 10 }],
 ])('filter matches: %s for %j', (expected, overrides) => {
-  expect(isRuleFor(rule(overrides), OBJECT)).toBe(expected);
+  expect(matchesRule(rule(overrides), OBJECT)).toBe(expected);
 });
 
 test('expiration rounds up to midnight UTC, except with a shortened test day', () => {
-  expect(afterDays(NOON, 1, DAY_MS)).toBe(Date.UTC(2026, 0, 3));
-  expect(afterDays(Date.UTC(2026, 0, 1), 1, DAY_MS)).toBe(Date.UTC(2026, 0, 2));
-  expect(afterDays(NOON, 2, 1000)).toBe(NOON + 2000);
+  expect(addLifecycleDays(NOON, 1, DAY_MS)).toBe(Date.UTC(2026, 0, 3));
+  expect(addLifecycleDays(Date.UTC(2026, 0, 1), 1, DAY_MS)).toBe(Date.UTC(2026, 0, 2));
+  expect(addLifecycleDays(NOON, 2, 1000)).toBe(NOON + 2000);
 });
 
 test('the earliest expiration wins', () => {
   const date = { atMs: Date.UTC(2026, 0, 2) };
   const rules = [rule({ id: 'days' }), rule({ id: 'date', expiration: date }), rule({ id: 'off', isEnabled: false })];
-  expect(expiryOf(rules, OBJECT, DAY_MS)).toEqual({ atMs: date.atMs, rule: 'date' });
-  expect(expiryOf(rules.slice(0, 1), OBJECT, DAY_MS)).toEqual({ atMs: Date.UTC(2026, 0, 3), rule: 'days' });
-  expect(expiryOf([rule({ prefix: 'other/' })], OBJECT, DAY_MS)).toBeNull();
-  expect(expiryOf([rule({ expiration: { markers: true } }), rule({ expiration: null })], OBJECT, DAY_MS)).toBeNull();
+  expect(findExpiration(rules, OBJECT, DAY_MS)).toEqual({ atMs: date.atMs, rule: 'date' });
+  expect(findExpiration(rules.slice(0, 1), OBJECT, DAY_MS)).toEqual({ atMs: Date.UTC(2026, 0, 3), rule: 'days' });
+  expect(findExpiration([rule({ prefix: 'other/' })], OBJECT, DAY_MS)).toBeNull();
+  expect(
+    findExpiration([rule({ expiration: { markers: true } }), rule({ expiration: null })], OBJECT, DAY_MS),
+  ).toBeNull();
 });

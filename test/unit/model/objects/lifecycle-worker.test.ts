@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { BUCKET_PREFIX, UPLOAD_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
-import { tagsText, type Attributes } from '../../../../src/model/objects/attributes.ts';
+import { encodeTags, type Attributes } from '../../../../src/model/objects/attributes.ts';
 import type { BucketSettings } from '../../../../src/model/objects/bucket.ts';
 import { DAY_MS, type LifecycleRule } from '../../../../src/model/objects/lifecycle-rules.ts';
 import { WALL_START_MS } from '../../../simulation/harness/sim-clock.ts';
@@ -17,7 +17,7 @@ const NONCURRENT = { noncurrent: { days: 1, kept: 0 } };
 const MARKERS = { expiration: { markers: true } } as const;
 const ABORT = { abortUploadsDays: 1 };
 const TEMPORARY = [['class', 'temporary']] as const;
-const TAGGED = { tags: tagsText(TEMPORARY) };
+const TAGGED = { tags: encodeTags(TEMPORARY) };
 
 function setUp(rule: Partial<LifecycleRule>, versioning: BucketSettings['versioning'] = 'enabled') {
   return StoreFixture.create({ versioning, lifecycle: [lifecycleRule(rule)] });
@@ -25,7 +25,7 @@ function setUp(rule: Partial<LifecycleRule>, versioning: BucketSettings['version
 
 async function scanAfter(fixture: StoreFixture, days: number): Promise<(string | null)[]> {
   await fixture.advance(days * DAY_MS);
-  await fixture.node.lifecycle.walk();
+  await fixture.node.lifecycle.scan();
   return await fixture.versions();
 }
 
@@ -71,7 +71,7 @@ describe('Expiration', () => {
       let isChanged = false;
       return {
         fixture,
-        work: () => fixture.node.lifecycle.walk(),
+        work: () => fixture.node.lifecycle.scan(),
         concurrent: async () => (isChanged = await change(fixture)),
         check: async () => expect(await fixture.read()).toBe(isChanged ? 'data' : null),
       };
@@ -169,7 +169,7 @@ describe('NoncurrentVersionExpiration', () => {
       let exists = false;
       return {
         fixture,
-        work: () => fixture.node.lifecycle.walk(),
+        work: () => fixture.node.lifecycle.scan(),
         concurrent: async () => (exists = await change(fixture, old, marker)),
         check: async () => {
           await fixture.put('next');
@@ -246,7 +246,7 @@ describe('ExpiredObjectDeleteMarker', () => {
       await fixture.delete();
       return {
         fixture,
-        work: () => fixture.node.lifecycle.walk(),
+        work: () => fixture.node.lifecycle.scan(),
         concurrent: () => fixture.put('new'),
         check: async () => expect(await fixture.versions()).toEqual(['new']),
       };
@@ -333,7 +333,7 @@ describe('a scan', () => {
     for (const key of ['a', 'b']) await fixture.put(key, {}, key);
     await fixture.advance(2 * DAY_MS);
     const recover = fixture.failReads((name) => name === `${BUCKET_PREFIX}broken` || name === `${BUCKET}/a`);
-    await fixture.node.lifecycle.walk();
+    await fixture.node.lifecycle.scan();
     recover();
     expect(await fixture.versions()).toEqual(['a', 'marker', 'b']);
   });

@@ -1,14 +1,14 @@
 /** Compares bucket listings with a naive model that sorts, filters and groups all keys at once. */
 import { expect, test } from '@jest/globals';
-import { owner } from '../../../../src/model/access/principal.ts';
+import { adminUser } from '../../../../src/model/access/principal.ts';
 import { compareNames } from '../../../../src/common/domain/name-order.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
-import type { Sealer } from '../../../../src/model/objects/encryption.ts';
+import type { KeyWrapper } from '../../../../src/model/objects/encryption.ts';
 import { DAY_MS } from '../../../../src/model/objects/lifecycle-rules.ts';
-import { listKeys, listVersions, type ListPlace, type VersionsPage } from '../../../../src/model/objects/listing.ts';
-import { ObjectStore } from '../../../../src/model/objects/object-store.ts';
-import { SWEEPER_OPTIONS } from '../../../../src/model/objects/sweeper.ts';
+import { listKeys, listVersions, type ListPosition, type VersionsPage } from '../../../../src/model/objects/listing.ts';
+import { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import { PART_GC_OPTIONS } from '../../../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { fc } from '../../../support/property-testing.ts';
 import { silentLog } from '../../../support/silent-log.ts';
@@ -58,7 +58,7 @@ test('pagination returns every key once and in order, and reports truncation exa
       const sorted = keys.filter((key) => key.startsWith(prefix)).sort(compareNames);
       const expected = [...new Set(sorted.map((key) => toEntry(key, prefix, delimiter)))];
       const found: string[] = [];
-      let after: ListPlace | null = null;
+      let after: ListPosition | null = null;
       do {
         const page = await listKeys((item) => registers.list(item), { bucket: BUCKET, ...options, after });
         const entries = [
@@ -83,17 +83,20 @@ test('pagination returns every version once; ListObjects omits prefixes with onl
     fc.asyncProperty(changes, request, async (operations, { prefix, delimiter, limit }) => {
       const registers = new MemoryObjects();
       const [clock, random] = [new NodeClock(), new NodeRandom()];
-      const keyWrapper: Sealer = { seal: () => Promise.reject(new Error()), open: () => Promise.reject(new Error()) };
-      const store = new ObjectStore(
-        { registers, clock, random, log: silentLog, owns: () => true, sealer: keyWrapper },
-        { sweeper: SWEEPER_OPTIONS, lifecycle: { walkMs: DAY_MS, dayMs: DAY_MS } },
+      const keyWrapper: KeyWrapper = {
+        encrypt: () => Promise.reject(new Error()),
+        decrypt: () => Promise.reject(new Error()),
+      };
+      const store = new ObjectModel(
+        { registers, clock, random, log: silentLog, owns: () => true, keyWrapper },
+        { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
       );
       await store.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, true);
       const bucket = await store.buckets.get(BUCKET);
       const versions = new Map<string, string[]>();
       for (const [key, isPut] of operations) {
-        const query = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
-        const authz = await store.gatekeeper.permit(query, bucket, key);
+        const query = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+        const authz = await store.authorizer.authorize(query, bucket, key);
         if (authz === null) throw new Error('access denied');
         const write = { condition: { kind: 'none' }, opId: null } as const;
         const outcome = isPut

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
-import { attributesMeta, type Attributes } from '../../../../src/model/objects/attributes.ts';
+import { encodeAttributes, type Attributes } from '../../../../src/model/objects/attributes.ts';
 import type { Bucket } from '../../../../src/model/objects/bucket.ts';
 import { defaultRetention, isLocked } from '../../../../src/model/objects/object-lock.ts';
 
@@ -16,7 +16,7 @@ test.each<readonly [string, Attributes, boolean, boolean]>([
   ['expired compliance retention', until('COMPLIANCE', NOW), false, false],
   ['a legal hold with governance retention', { ...until('GOVERNANCE', NOW + 1), 'legal-hold': 'ON' }, true, true],
 ])('%s', (_name, attributes, isHeld, isHeldWithBypass) => {
-  const record = { meta: attributesMeta(attributes) } as LiveRecord;
+  const record = { meta: encodeAttributes(attributes) } as LiveRecord;
   expect([isLocked(record, NOW, false), isLocked(record, NOW, true)]).toEqual([isHeld, isHeldWithBypass]);
 });
 

@@ -1,28 +1,28 @@
 /** Quota enforcement and usage counting. */
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import type { Permit } from '../../../../src/model/access/decision.ts';
+import type { Authorization } from '../../../../src/model/access/decision.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { BodySource, PutOutcome } from '../../../../src/common/domain/object-operation.ts';
 import type { BucketSettings, QuotaLimits } from '../../../../src/model/objects/bucket.ts';
-import type { Upload } from '../../../../src/model/objects/uploads.ts';
-import type { ObjectStore } from '../../../../src/model/objects/object-store.ts';
+import type { Upload } from '../../../../src/model/objects/multipart-uploads.ts';
+import type { ObjectModel } from '../../../../src/model/objects/object-model.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
-import { memoryStore, ownersPermit } from '../../../support/memory-store.ts';
+import { createTestObjectStore, authorizeOwner } from '../../../support/object-model-factory.ts';
 
 const UNCONDITIONAL = { condition: { kind: 'none' }, opId: null } as const;
 const WRITE = { ...UNCONDITIONAL, contentType: '', meta: [] } as const;
 
 let registers: MemoryObjects;
-let store: ObjectStore;
+let store: ObjectModel;
 
 async function createBucket(limits: QuotaLimits, settings: Partial<BucketSettings> = {}): Promise<void> {
   await store.buckets.create('photos', { owner: 'anna', quota: { ...limits, used: null }, ...settings }, false);
 }
 
 const put = (key: string, size: number, node = store): Promise<PutOutcome> =>
-  node.objects.put(ownersPermit('photos', key), { ...WRITE, body: Buffer.alloc(size) });
+  node.objects.put(authorizeOwner('photos', key), { ...WRITE, body: Buffer.alloc(size) });
 const remove = (key: string): Promise<{ readonly kind: string }> =>
-  store.objects.delete(ownersPermit('photos', key), UNCONDITIONAL);
+  store.objects.delete(authorizeOwner('photos', key), UNCONDITIONAL);
 
 /** A body of `count` ten-byte chunks. `taken` counts the chunks that were read. */
 function source(count: number, size: number | null = null): BodySource & { taken: number } {
@@ -34,7 +34,7 @@ function source(count: number, size: number | null = null): BodySource & { taken
   return body;
 }
 const putStream = (key: string, body: BodySource): Promise<PutOutcome> =>
-  store.objects.putStream(ownersPermit('photos', key), {
+  store.objects.putStream(authorizeOwner('photos', key), {
     ...WRITE,
     source: body,
     expectedSize: null,
@@ -43,12 +43,12 @@ const putStream = (key: string, body: BodySource): Promise<PutOutcome> =>
 
 /** Creates a multipart upload. */
 async function createUpload(): Promise<{
-  authz: Permit;
+  authz: Authorization;
   upload: Upload;
   part: (body: BodySource) => Promise<PutOutcome>;
 }> {
-  const authz = ownersPermit('photos', 'film');
-  const upload = await store.uploads.begin({
+  const authz = authorizeOwner('photos', 'film');
+  const upload = await store.uploads.create({
     bucket: 'photos',
     key: 'film',
     owner: null,
@@ -67,7 +67,7 @@ const STORED = { kind: 'stored' };
 
 beforeEach(() => {
   registers = new MemoryObjects();
-  store = memoryStore(registers, ALL_RULES);
+  store = createTestObjectStore(registers, ALL_RULES);
 });
 
 describe('a byte quota', () => {
@@ -94,7 +94,9 @@ describe('a byte quota', () => {
     expect(outcomes.filter(({ kind }) => kind === 'stored')).toHaveLength(2);
     await remove('a');
     const write = { ...WRITE, condition: { kind: 'absent' }, body: Buffer.alloc(50) } as const;
-    expect(await store.objects.put(ownersPermit('photos', 'b'), write)).toMatchObject({ kind: 'precondition-failed' });
+    expect(await store.objects.put(authorizeOwner('photos', 'b'), write)).toMatchObject({
+      kind: 'precondition-failed',
+    });
     expect(await put('d', 50)).toMatchObject(STORED);
   });
 
@@ -159,10 +161,10 @@ test('an object quota counts versions and always allows deletes', async () => {
 
 test('a usage scan includes writes through other nodes', async () => {
   await createBucket({ bytes: 100, objects: null });
-  const other = memoryStore(registers, ALL_RULES, 'other');
+  const other = createTestObjectStore(registers, ALL_RULES, 'other');
   expect(await put('a', 60)).toMatchObject(STORED);
   expect(await put('b', 60, other)).toMatchObject(STORED);
-  await store.usage.walk();
+  await store.usage.scan();
   expect(await put('c', 1)).toMatchObject(FULL);
   expect(await remove('b')).toMatchObject({ kind: 'deleted' });
   expect(await put('c', 40)).toMatchObject(STORED);
@@ -179,6 +181,6 @@ test('a usage scan takes effect even if the previous one has a future timestamp'
 test('a bucket without a quota is neither counted nor limited', async () => {
   await store.buckets.create('photos', { owner: 'anna' }, false);
   expect(await put('a', 1000)).toMatchObject(STORED);
-  await store.usage.walk();
+  await store.usage.scan();
   expect((await store.buckets.get('photos')).quota).toBeNull();
 });

@@ -4,26 +4,26 @@ import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { attributeOf, tagsOf } from '../../../../src/model/objects/attributes.ts';
+import { getAttribute, getTags } from '../../../../src/model/objects/attributes.ts';
 import { listVersions } from '../../../../src/model/objects/listing.ts';
 import { hasLegalHold } from '../../../../src/model/objects/object-lock.ts';
-import type { ObjectStore } from '../../../../src/model/objects/object-store.ts';
-import { sourceOf } from '../../../../src/model/objects/parts.ts';
+import type { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import { bufferSource } from '../../../../src/model/objects/manifests.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
-import { memoryStore, ownersPermit } from '../../../support/memory-store.ts';
+import { createTestObjectStore, authorizeOwner } from '../../../support/object-model-factory.ts';
 
-const AUTHZ = ownersPermit('photos', 'a');
+const AUTHZ = authorizeOwner('photos', 'a');
 const NO_CONDITION = { condition: { kind: 'none' }, opId: null } as const;
 const READ = { consistency: 'linearizable', wantBody: true } as const;
 
-async function createBucket(versioning: 'off' | 'enabled'): Promise<{ registers: MemoryObjects; store: ObjectStore }> {
+async function createBucket(versioning: 'off' | 'enabled'): Promise<{ registers: MemoryObjects; store: ObjectModel }> {
   const registers = new MemoryObjects();
-  const store = memoryStore(registers, ALL_RULES);
+  const store = createTestObjectStore(registers, ALL_RULES);
   await store.buckets.create('photos', { owner: 'anna', versioning }, false);
   return { registers, store };
 }
 
-async function put(store: ObjectStore, text: string): Promise<string> {
+async function put(store: ObjectModel, text: string): Promise<string> {
   const write = { ...NO_CONDITION, body: Buffer.from(text), contentType: '', meta: [] };
   const outcome = await store.objects.put(AUTHZ, write);
   if (outcome.kind !== 'stored') throw new Error(outcome.kind);
@@ -35,10 +35,10 @@ test('tags set on a promoted version survive when it becomes noncurrent again', 
   const prepare = await put(store, 'first');
   const second = await put(store, 'second');
   await store.objects.deleteVersion(AUTHZ, second, () => true);
-  await store.objects.amend(AUTHZ, null, () => ({ tags: JSON.stringify([['album', 'summer']]) }));
+  await store.objects.updateAttributes(AUTHZ, null, () => ({ tags: JSON.stringify([['album', 'summer']]) }));
   await put(store, 'third');
   const found = await store.objects.get(AUTHZ, READ, prepare);
-  expect(found.kind === 'found' && tagsOf(found.record)).toEqual([['album', 'summer']]);
+  expect(found.kind === 'found' && getTags(found.record)).toEqual([['album', 'summer']]);
 });
 
 test('ExpiredObjectDeleteMarker keeps an object that concurrently replaced the marker', async () => {
@@ -54,14 +54,14 @@ test('ExpiredObjectDeleteMarker keeps an object that concurrently replaced the m
     registers.before = () => Promise.resolve();
     await put(store, 'new');
   };
-  await store.lifecycle.walk();
+  await store.lifecycle.scan();
   const found = await store.objects.get(AUTHZ, READ);
   expect(found.kind === 'found' && found.body?.toString()).toBe('new');
 });
 
 test('DeleteBucket fails if the bucket is reopened concurrently', async () => {
   const { registers, store } = await createBucket('off');
-  const other = memoryStore(registers, ALL_RULES, 'other');
+  const other = createTestObjectStore(registers, ALL_RULES, 'other');
   let writes = 0;
   registers.before = async (operation) => {
     // After the bucket is marked as closing, before that state is read back.
@@ -92,7 +92,7 @@ test('retried writes and deletes are idempotent in a versioned bucket', async ()
       store.objects.putStream(AUTHZ, {
         ...identity,
         opId,
-        source: sourceOf(Buffer.from('large')),
+        source: bufferSource(Buffer.from('large')),
         expectedSize: null,
         verify: () => null,
       }),
@@ -113,7 +113,7 @@ test('retried writes and deletes are idempotent in a versioned bucket', async ()
 test('two writes of one key that race with DeleteBucket are both rolled back', async () => {
   const registers = new MemoryObjects();
   const clock = new NodeClock();
-  const [item, two] = ['one', 'two'].map((name) => memoryStore(registers, ALL_RULES, name, clock));
+  const [item, two] = ['one', 'two'].map((name) => createTestObjectStore(registers, ALL_RULES, name, clock));
   await item?.buckets.create('photos', { owner: 'anna', versioning: 'enabled' }, false);
   for (const store of [item, two]) await store?.buckets.find('photos');
   const writes: Promise<unknown>[] = [];
@@ -129,7 +129,7 @@ test('two writes of one key that race with DeleteBucket are both rolled back', a
     // The second write has made the first noncurrent.
     expect(registers.names().filter((found) => found.includes('photos/a'))).toHaveLength(2);
   };
-  await memoryStore(registers, ALL_RULES, 'three', clock).buckets.delete('photos');
+  await createTestObjectStore(registers, ALL_RULES, 'three', clock).buckets.delete('photos');
   const rejection = { kind: 'not-applied', code: 'DHT_ERR_NOT_FOUND' };
   expect(await Promise.all(writes)).toMatchObject([rejection, rejection]);
   expect(registers.names()).toEqual([]);
@@ -138,7 +138,7 @@ test('two writes of one key that race with DeleteBucket are both rolled back', a
 test('CompleteMultipartUpload can be retried after a crash before unused parts are deleted', async () => {
   const { registers, store } = await createBucket('off');
   const { uploads } = store;
-  const upload = await uploads.begin({
+  const upload = await uploads.create({
     ...{ bucket: 'photos', key: 'a', owner: null, contentType: '', meta: [] },
     ...{ storageClass: null, checksum: null },
   });
@@ -164,7 +164,7 @@ test('CompleteMultipartUpload can be retried after a crash before unused parts a
   registers.before = () => Promise.resolve();
   await complete();
   const found = await store.objects.get(AUTHZ, READ);
-  expect(found.kind === 'found' && attributeOf(found.record, 'parts')).toBe(upload.id);
+  expect(found.kind === 'found' && getAttribute(found.record, 'parts')).toBe(upload.id);
   // The bucket, the object, its manifest and its part.
   expect(registers.names()).toHaveLength(4);
 });
@@ -196,11 +196,11 @@ describe('a legal hold that races with deletion either protects the version or f
 
   test.each([
     ['alone', async () => undefined],
-    ['after a newer version is written', async (store: ObjectStore) => void (await put(store, 'between'))],
+    ['after a newer version is written', async (store: ObjectModel) => void (await put(store, 'between'))],
   ])('%s', async (_name, prepare) => {
     for (let step = 0, isDone = false; !isDone; step++) {
       const { registers, store } = await createBucket('enabled');
-      const other = memoryStore(registers, ALL_RULES, 'other');
+      const other = createTestObjectStore(registers, ALL_RULES, 'other');
       await put(store, 'earlier');
       const version = await put(store, 'held');
       let isHeld = false;
@@ -210,7 +210,7 @@ describe('a legal hold that races with deletion either protects the version or f
       };
       isDone = !(await interleave(registers, step, remove, async () => {
         await prepare(other);
-        isHeld = (await other.objects.amend(AUTHZ, version, () => HELD)) !== null;
+        isHeld = (await other.objects.updateAttributes(AUTHZ, version, () => HELD)) !== null;
       }));
       await put(store, 'next');
       const found = await other.objects.get(AUTHZ, READ, version);

@@ -1,29 +1,29 @@
 /** Requests in flight, and nodes with cached bucket settings, must not destroy a version that is now protected. */
 import { describe, expect, test } from '@jest/globals';
-import { owner } from '../../../../src/model/access/principal.ts';
+import { adminUser } from '../../../../src/model/access/principal.ts';
 import { BUCKET_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
 import { must } from '../../../../src/common/domain/assert.ts';
 import { hasLegalHold } from '../../../../src/model/objects/object-lock.ts';
 import type { Objects } from '../../../../src/model/objects/objects.ts';
-import { ownersPermit } from '../../../support/memory-store.ts';
+import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import {
   BUCKET,
   forEachInterleaving,
   LEGAL_HOLD,
   StoreFixture,
-  streamOf,
+  createStreamedWrite,
   UNCONDITIONAL,
   WRITE,
 } from '../../../support/store-fixture.ts';
 
-const AUTHZ = ownersPermit(BUCKET, 'a');
+const AUTHZ = authorizeOwner(BUCKET, 'a');
 const LATE = { ...WRITE, body: Buffer.from('late') };
 const LOCK_ENABLED = { versioning: 'enabled', objectLock: { default: null } } as const;
 const RETRY = { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED' };
 const WRITES: Record<string, (objects: Objects) => Promise<unknown>> = {
   PutObject: (objects) => objects.put(AUTHZ, LATE),
-  'streamed PutObject': (objects) => objects.putStream(AUTHZ, streamOf('late')),
+  'streamed PutObject': (objects) => objects.putStream(AUTHZ, createStreamedWrite('late')),
   DeleteObject: (objects) => objects.delete(AUTHZ, UNCONDITIONAL),
   DeleteObjectVersion: (objects) => objects.deleteVersion(AUTHZ, 'null', (record) => !hasLegalHold(record)),
 };
@@ -76,7 +76,7 @@ test('a write under suspended versioning keeps a noncurrent null version that is
         const current = fixture.registers.registers.get(name)?.record;
         if (current?.kind !== 'object') return;
         const meta = [...current.meta, ['!legal-hold', 'ON'] as const];
-        isLocked = (await fixture.registers.amend({ ...WRITE, name, current, meta })).kind === 'stored';
+        isLocked = (await fixture.registers.updateMetadata({ ...WRITE, name, current, meta })).kind === 'stored';
       },
       check: () => Promise.resolve(expect(fixture.registers.names().includes(name)).toBe(isLocked)),
     };
@@ -133,14 +133,14 @@ test('a locked version that is left over from a deleted bucket is not overwritte
 
 describe('a slow unversioned upload fails', () => {
   const uploadWhile = (action: () => Promise<unknown>) => ({
-    ...streamOf(''),
+    ...createStreamedWrite(''),
     source: { next: () => action().then(() => null) },
   });
 
   test('if versioning was enabled while its body arrived', async () => {
     const fixture = await StoreFixture.create();
     await fixture.put('data');
-    const enable = () => fixture.run(fixture.peer.buckets.updateEverywhere(BUCKET, () => ({ versioning: 'enabled' })));
+    const enable = () => fixture.run(fixture.peer.buckets.updateOnAllNodes(BUCKET, () => ({ versioning: 'enabled' })));
     expect(await fixture.node.objects.putStream(AUTHZ, uploadWhile(enable))).toMatchObject(RETRY);
     expect(await fixture.versions()).toEqual(['data']);
   });
@@ -151,7 +151,7 @@ describe('a slow unversioned upload fails', () => {
       const fixture = await StoreFixture.create({ versioning });
       await fixture.put('data');
       const encryption = { keyName: null };
-      const enable = () => fixture.run(fixture.peer.buckets.updateEverywhere(BUCKET, () => ({ encryption })));
+      const enable = () => fixture.run(fixture.peer.buckets.updateOnAllNodes(BUCKET, () => ({ encryption })));
       expect(await fixture.node.objects.putStream(AUTHZ, uploadWhile(enable))).toMatchObject(RETRY);
       expect(await fixture.node.objects.put(AUTHZ, { ...LATE, cipher: null })).toMatchObject(RETRY);
       expect(await fixture.versions()).toEqual(['data']);
@@ -162,7 +162,7 @@ describe('a slow unversioned upload fails', () => {
     const fixture = await StoreFixture.create();
     await fixture.put('data');
     const upload = uploadWhile(async () => {
-      await fixture.advance(SETTINGS_CACHE.oldMs);
+      await fixture.advance(SETTINGS_CACHE.maxAgeMs);
       fixture.failReads((name) => name === BUCKET_PREFIX + BUCKET);
     });
     expect(await fixture.node.objects.putStream(AUTHZ, upload)).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
@@ -172,8 +172,8 @@ describe('a slow unversioned upload fails', () => {
   test('through /v1 if a bucket was created over its name', async () => {
     const fixture = await StoreFixture.create();
     await fixture.peer.buckets.delete(BUCKET);
-    const request = { principal: owner('anna'), action: 's3:PutObject', valuesOf: () => [] } as const;
-    const authz = must(await fixture.node.gatekeeper.permitName(request, AUTHZ.name), 'authorization');
+    const request = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+    const authz = must(await fixture.node.authorizer.authorizeName(request, AUTHZ.name), 'authorization');
     const upload = uploadWhile(async () => {
       await fixture.run(fixture.peer.buckets.create(BUCKET, { owner: 'bob' }, false));
       await fixture.put('data');
@@ -213,7 +213,7 @@ describe('a legal hold stays in effect', () => {
     const fixture = await StoreFixture.create(LOCK_ENABLED);
     const versionId = await fixture.put('data');
     restoreBeforeRead(fixture, await fixture.delete(), () => Promise.resolve());
-    await fixture.node.objects.amend(AUTHZ, versionId, () => LEGAL_HOLD);
+    await fixture.node.objects.updateAttributes(AUTHZ, versionId, () => LEGAL_HOLD);
     expect(await isHeld(fixture, versionId)).toBe(true);
   });
 
@@ -278,7 +278,7 @@ describe('DeleteObjectVersion', () => {
     let isFlagged = false;
     fixture.before(
       (operation) => {
-        isFlagged ||= operation === 'amend';
+        isFlagged ||= operation === 'updateMetadata';
         return isFlagged && operation === 'get';
       },
       () => fixture.put('new'),

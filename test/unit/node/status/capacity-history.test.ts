@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
-import { CapacityHistory, thinned } from '../../../../src/node/status/capacity-history.ts';
+import { CapacityHistory, downsample } from '../../../../src/node/status/capacity-history.ts';
 import { ManualClock } from '../../../support/replica-ring.ts';
 import { testSimDisk } from '../../storage/test-disk.ts';
 
@@ -23,7 +23,7 @@ test('downsamples older samples and drops those older than a year', () => {
   const end = START_MS + 400 * DAY_MS;
   // Sample hourly to keep the test fast, and at full resolution on the last day.
   for (let atMs = START_MS; atMs <= end; atMs += atMs < end - DAY_MS ? HOUR_MS : 5 * MINUTE_MS)
-    samples = thinned([...samples, { atMs, usedBytes: 0, bodyBytes: 0 }], atMs);
+    samples = downsample([...samples, { atMs, usedBytes: 0, bodyBytes: 0 }], atMs);
   const agesMs = samples.map(({ atMs }) => end - atMs);
   const countBelow = (ageMs: number): number => agesMs.filter((age) => age < ageMs).length;
   expect([countBelow(3 * HOUR_MS), countBelow(4 * DAY_MS)]).toEqual([36, 36 + 93]);
@@ -40,7 +40,7 @@ describe('CapacityHistory', () => {
     new CapacityHistory({ clock, disk, directory: '/data', measure: () => ({ usedBytes: ++usedBytes, bodyBytes: 7 }) });
   /** Advances the clock and polls the history once per minute. */
   const run = async (history: CapacityHistory, durationMs: number): Promise<void> => {
-    for (const end = clock.wallMs + durationMs; clock.wallMs < end; clock.wallMs += MINUTE_MS) history.look();
+    for (const end = clock.wallMs + durationMs; clock.wallMs < end; clock.wallMs += MINUTE_MS) history.sampleIfDue();
     await history.close();
   };
 

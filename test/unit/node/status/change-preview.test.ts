@@ -2,24 +2,28 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { foundingLayout } from '../../../../src/cluster/layout/founding-layout.ts';
-import { shares } from '../../../../src/cluster/ring/shares.ts';
-import { COPY_BYTES_PER_SECOND, plannedChange, previewChange } from '../../../../src/node/status/change-preview.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
+import {
+  DEFAULT_STREAM_BYTES_PER_SECOND,
+  planChange,
+  previewChange,
+} from '../../../../src/node/status/change-preview.ts';
 import type { ChangePreview, MemberCapacity } from '../../../../src/node/status/node-service.ts';
-import { joinerOf, nodeIdOf, randomIdOf } from '../../cluster/ring/ring-fixture.ts';
+import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 
 const GIB = 2 ** 30;
 /** Total object size, excluding replicas. */
 const LOGICAL_BYTES = 100 * GIB;
 
 function buildLayout(memberCount: number): Layout {
-  return foundingLayout({
-    clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
+  return createInitialLayout({
+    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
     keyBits: 32,
     replicas: 3,
     tokensPerNode: 16,
     candidatesPerToken: 8,
-    members: Array.from({ length: memberCount }, (_, i) => joinerOf(`n${i}:1`)),
+    members: Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
   });
 }
 
@@ -35,9 +39,9 @@ function preview(
   name: string,
   { down = [], volume = {} }: ClusterState = {},
 ): ChangePreview {
-  const isUp = (nodeId: NodeId): boolean => !down.map((downName) => randomIdOf(downName)).includes(nodeId);
+  const isUp = (nodeId: NodeId): boolean => !down.map((downName) => toHashedNodeId(downName)).includes(nodeId);
   const capacity = new Map(
-    [...shares(layout)]
+    [...computeRingShares(layout)]
       .filter(([nodeId]) => isUp(nodeId))
       .map(([nodeId, { heldShare }]): [NodeId, MemberCapacity] => [
         nodeId,
@@ -52,7 +56,7 @@ function preview(
         },
       ]),
   );
-  return previewChange(plannedChange({ kind, name }, layout), { layout, isUp, capacity });
+  return previewChange(planChange({ kind, name }, layout), { layout, isUp, capacity });
 }
 
 describe('adding a node', () => {
@@ -63,7 +67,7 @@ describe('adding a node', () => {
     // Three replicas on six nodes: each node holds half of the data.
     expect(bytes / (LOGICAL_BYTES / 2)).toBeGreaterThan(0.85);
     expect(bytes / (LOGICAL_BYTES / 2)).toBeLessThan(1.15);
-    expect(seconds).toBeCloseTo(bytes / COPY_BYTES_PER_SECOND);
+    expect(seconds).toBeCloseTo(bytes / DEFAULT_STREAM_BYTES_PER_SECOND);
     expect(isPaceMeasured).toBe(false);
     expect(risks).toEqual([
       'During the rebalance, each object has at least 3 replicas.',
@@ -87,14 +91,14 @@ describe('adding a node', () => {
     const layout = buildLayout(4);
     expect(preview(layout, 'add', 'n1:1').refusal).toBe('n1:1 is already a member.');
     expect(preview({ ...layout, phase: 'moving' }, 'add', 'new:1').refusal).toContain('A rebalance is in progress');
-    expect(() => plannedChange({ kind: 'add', name: 'nowhere' }, layout)).toThrow('expected host:port');
+    expect(() => planChange({ kind: 'add', name: 'nowhere' }, layout)).toThrow('expected host:port');
   });
 });
 
 describe('removing a node', () => {
   test('streams its data to the remaining nodes', () => {
     const layout = buildLayout(5);
-    const heldShare = shares(layout).get(randomIdOf('n1:1'))?.heldShare ?? 0;
+    const heldShare = computeRingShares(layout).get(toHashedNodeId('n1:1'))?.heldShare ?? 0;
     const { refusal, bytes, receivers, arcs } = preview(layout, 'remove', 'n1:1');
     expect(refusal).toBeNull();
     expect(bytes).toBeCloseTo(heldShare * LOGICAL_BYTES, -3);
@@ -134,7 +138,7 @@ describe('removing a node', () => {
   });
 
   test('is rejected for an unknown member', () => {
-    expect(() => plannedChange({ kind: 'remove', name: 'n9:1' }, buildLayout(4))).toThrow('Unknown member "n9:1"');
+    expect(() => planChange({ kind: 'remove', name: 'n9:1' }, buildLayout(4))).toThrow('Unknown member "n9:1"');
   });
 });
 

@@ -1,6 +1,6 @@
 /** Tests the cluster usage history and the disk-full forecast. */
 import { describe, expect, test } from '@jest/globals';
-import { firstFull, usedOverTime } from '../../../../src/node/status/growth.ts';
+import { predictFirstFull, sumUsageHistory } from '../../../../src/node/status/growth.ts';
 
 const HOUR_MS = 3600_000;
 const GIB = 2 ** 30;
@@ -12,7 +12,7 @@ const hourly = (bytes: readonly number[], offsetMs = 0): { atMs: number; usedByt
 describe('usage history', () => {
   test('sums all members despite clock skew', () => {
     const members = [{ samples: hourly([1, 2, 3]) }, { samples: hourly([10, 20, 30], 900) }];
-    expect(usedOverTime(members).map(({ bodyBytes }) => bodyBytes)).toEqual([11, 22, 33]);
+    expect(sumUsageHistory(members).map(({ bodyBytes }) => bodyBytes)).toEqual([11, 22, 33]);
   });
 
   test('counts a member from its first sample and carries its last value across gaps', () => {
@@ -20,13 +20,16 @@ describe('usage history', () => {
       { samples: hourly([1, 1, 1, 1]) },
       { samples: hourly([0, 10, 0, 30]).filter((_, i) => i % 2 === 1) },
     ];
-    expect(usedOverTime(members).map(({ bodyBytes }) => bodyBytes)).toEqual([1, 11, 11, 31]);
-    expect(usedOverTime([])).toEqual([]);
+    expect(sumUsageHistory(members).map(({ bodyBytes }) => bodyBytes)).toEqual([1, 11, 11, 31]);
+    expect(sumUsageHistory([])).toEqual([]);
   });
 });
 
 describe('disk-full forecast', () => {
-  const member = (name: string, samples: ReturnType<typeof hourly>): Parameters<typeof firstFull>[0][number] => ({
+  const member = (
+    name: string,
+    samples: ReturnType<typeof hourly>,
+  ): Parameters<typeof predictFirstFull>[0][number] => ({
     name,
     totalBytes: 100 * GIB,
     freeBytes: 50 * GIB,
@@ -34,7 +37,7 @@ describe('disk-full forecast', () => {
   });
 
   test('selects the fastest-growing member and the time until it rejects writes', () => {
-    const forecast = firstFull([
+    const forecast = predictFirstFull([
       member('slow:1', hourly([0, 1 * GIB, 2 * GIB])),
       member('fast:1', hourly([0, 2 * GIB, 4 * GIB])),
       member('shrinking:1', hourly([9, 5, 1])),
@@ -44,6 +47,6 @@ describe('disk-full forecast', () => {
   });
 
   test('is null without growth or with too little history', () => {
-    expect(firstFull([member('a:1', hourly([5, 5])), member('b:1', hourly([5])), member('c:1', [])])).toBeNull();
+    expect(predictFirstFull([member('a:1', hourly([5, 5])), member('b:1', hourly([5])), member('c:1', [])])).toBeNull();
   });
 });

@@ -2,18 +2,18 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { foundingLayout } from '../../../../src/cluster/layout/founding-layout.ts';
-import { downInWords, recoveryWarnings, removalInWords } from '../../../../src/node/status/member-report.ts';
-import { joinerOf, nodeIdOf, randomIdOf as id } from '../../cluster/ring/ring-fixture.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { describeDownMember, listRecoveryWarnings, assessRemoval } from '../../../../src/node/status/member-report.ts';
+import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../../cluster/ring/ring-fixture.ts';
 
 const buildLayout = (count: number): Layout =>
-  foundingLayout({
-    clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
+  createInitialLayout({
+    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
     keyBits: 16,
     replicas: 3,
     tokensPerNode: 2,
     candidatesPerToken: 2,
-    members: Array.from({ length: count }, (_, i) => joinerOf(`n${i}:1`)),
+    members: Array.from({ length: count }, (_, i) => buildJoiningNode(`n${i}:1`)),
   });
 const allUp = (): boolean => true;
 const allUpExcept =
@@ -23,15 +23,15 @@ const allUpExcept =
 
 describe('down member status', () => {
   test('reports the downtime and the automatic removal status', () => {
-    const down = { downForMs: 90_000, watchedForMs: 90_000 };
-    expect(downInWords({ ...down, verdict: { kind: 'scheduled', leftMs: 510_000 } })).toBe(
+    const down = { downForMs: 90_000, observedForMs: 90_000 };
+    expect(describeDownMember({ ...down, decision: { kind: 'scheduled', remainingMs: 510_000 } })).toBe(
       'down for 90 s; will be removed in 9 min unless it returns',
     );
-    expect(downInWords({ ...down, verdict: { kind: 'due' } })).toContain('is being removed');
+    expect(describeDownMember({ ...down, decision: { kind: 'due' } })).toContain('is being removed');
     expect(
-      downInWords({
+      describeDownMember({
         ...down,
-        verdict: { kind: 'blocked', reason: { kind: 'no-spare-node', up: 2, members: 3, needed: 3 } },
+        decision: { kind: 'blocked', reason: { kind: 'no-spare-node', up: 2, members: 3, needed: 3 } },
       }),
     ).toBe('down for 90 s; will not be removed: only 3 members: no spare node can replace it');
   });
@@ -39,25 +39,23 @@ describe('down member status', () => {
 
 describe('removal safety', () => {
   test('allows leaving and reports the remaining replicas', () => {
-    expect(removalInWords(buildLayout(4), id('n0:1'), allUp, 0)).toEqual({
+    expect(assessRemoval(buildLayout(4), id('n0:1'), allUp, 0)).toEqual({
       isRemovable: true,
       removal: 'Yes, with "dht leave", which hands off its data first.',
     });
-    expect(removalInWords(buildLayout(3), id('n0:1'), allUp, 0).removal).toContain('will then have only 2 replicas');
-    expect(removalInWords(buildLayout(2), id('n0:1'), allUp, 0).removal).toContain(
+    expect(assessRemoval(buildLayout(3), id('n0:1'), allUp, 0).removal).toContain('will then have only 2 replicas');
+    expect(assessRemoval(buildLayout(2), id('n0:1'), allUp, 0).removal).toContain(
       'will then have only one replica. Do not simply stop the node',
     );
   });
 
   test('rejects removal of the last member, during a rebalance or repair, and while another node is down', () => {
-    expect(removalInWords(buildLayout(1), id('n0:1'), allUp, 0).removal).toContain('No: this is the last member');
-    expect(removalInWords({ ...buildLayout(4), phase: 'moving' }, id('n0:1'), allUp, 0).removal).toContain(
+    expect(assessRemoval(buildLayout(1), id('n0:1'), allUp, 0).removal).toContain('No: this is the last member');
+    expect(assessRemoval({ ...buildLayout(4), phase: 'moving' }, id('n0:1'), allUp, 0).removal).toContain(
       'No: a rebalance is in progress',
     );
-    expect(removalInWords(buildLayout(4), id('n0:1'), allUp, 3).removal).toContain(
-      'No: 3 objects are under-replicated',
-    );
-    expect(removalInWords(buildLayout(4), id('n0:1'), allUpExcept('n2:1'), 0)).toMatchObject({
+    expect(assessRemoval(buildLayout(4), id('n0:1'), allUp, 3).removal).toContain('No: 3 objects are under-replicated');
+    expect(assessRemoval(buildLayout(4), id('n0:1'), allUpExcept('n2:1'), 0)).toMatchObject({
       isRemovable: false,
       removal: 'No: n2:1 is not up, and some token ranges would lose their quorum.',
     });
@@ -70,11 +68,11 @@ describe('warnings', () => {
       ...buildLayout(2),
       recoveries: [{ epoch: 99, fromEpoch: 7, atMs: 0, by: 'n0:1', lost: ['n2:1'] }],
     };
-    const [recoveryWarning, forkWarning] = recoveryWarnings(layout, { epoch: 300, members: ['n2:1'] });
+    const [recoveryWarning, forkWarning] = listRecoveryWarnings(layout, { epoch: 300, members: ['n2:1'] });
     expect(recoveryWarning).toContain(
       'recovered with possible data loss at 1970-01-01T00:00:00.000Z by n0:1, which removed n2:1 (epoch 7 to 99)',
     );
     expect(forkWarning).toContain('Split brain: n2:1 is in another cluster (epoch 300)');
-    expect(recoveryWarnings(buildLayout(2), null)).toEqual([]);
+    expect(listRecoveryWarnings(buildLayout(2), null)).toEqual([]);
   });
 });

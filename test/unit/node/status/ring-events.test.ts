@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { EventLog } from '../../../../src/node/status/event-log.ts';
 import type { RingEvent } from '../../../../src/node/status/node-service.ts';
-import { NO_LOOK, ringChanges } from '../../../../src/node/status/ring-events.ts';
+import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots } from '../../../../src/node/status/ring-events.ts';
 import { Scenario } from '../../../support/scenario.ts';
 
 const NAMES = ['a:1', 'b:1', 'c:1'];
@@ -14,16 +14,16 @@ async function collectEvents(): Promise<readonly RingEvent[]> {
   const scenario = new Scenario(ALL_RULES);
   let events: readonly RingEvent[] = [];
   const violations = await scenario.run(async () => {
-    const [a, b] = await scenario.found(NAMES);
+    const [a, b] = await scenario.bootstrap(NAMES);
     if (a === undefined || b === undefined) throw new Error('Expected at least two nodes.');
     scenario.add('d:1', NAMES, 3);
-    await scenario.rest();
+    await scenario.waitUntilQuiescent();
     await scenario.put(a, 'x', 'one');
     b.kill();
     await scenario.sleep(10_000);
     await scenario.put(a, 'x', 'two');
     b.start();
-    await scenario.rest();
+    await scenario.waitUntilQuiescent();
     await scenario.sleep(5_000);
     events = scenario.program(a).service.events.after(null);
   });
@@ -47,9 +47,13 @@ describe('cluster events', () => {
   });
 
   test('are not emitted without a change or for a partial repair', () => {
-    expect(ringChanges(NO_LOOK, NO_LOOK)).toEqual([]);
-    expect(ringChanges({ ...NO_LOOK, unrepaired: 3 }, { ...NO_LOOK, unrepaired: 1 })).toEqual([]);
-    expect(ringChanges({ ...NO_LOOK, unrepaired: 3 }, NO_LOOK)).toMatchObject([{ kind: 'repaired', count: 3 }]);
+    expect(diffSnapshots(EMPTY_CLUSTER_SNAPSHOT, EMPTY_CLUSTER_SNAPSHOT)).toEqual([]);
+    expect(
+      diffSnapshots({ ...EMPTY_CLUSTER_SNAPSHOT, unrepaired: 3 }, { ...EMPTY_CLUSTER_SNAPSHOT, unrepaired: 1 }),
+    ).toEqual([]);
+    expect(diffSnapshots({ ...EMPTY_CLUSTER_SNAPSHOT, unrepaired: 3 }, EMPTY_CLUSTER_SNAPSHOT)).toMatchObject([
+      { kind: 'repaired', count: 3 },
+    ]);
   });
 });
 

@@ -1,29 +1,29 @@
 /** Tests the cluster health summary behind `dht status`, the console and `dht_ring_safe`. */
 import { expect, test } from '@jest/globals';
-import { foundingLayout } from '../../../../src/cluster/layout/founding-layout.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
-import { ringReport } from '../../../../src/node/status/ring-report.ts';
-import { joinerOf, nodeIdOf, randomIdOf } from '../../cluster/ring/ring-fixture.ts';
+import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
+import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 
 function buildReport(memberCount: number, replicas: number, downCount = 0): RingView {
-  const downIds = Array.from({ length: downCount }, (_, i) => randomIdOf(`n${i + 1}:1`));
-  return ringReport({
-    layout: foundingLayout({
-      clusterId: nodeIdOf('cluster') as unknown as Layout['clusterId'],
+  const downIds = Array.from({ length: downCount }, (_, i) => toHashedNodeId(`n${i + 1}:1`));
+  return buildRingReport({
+    layout: createInitialLayout({
+      clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
       keyBits: 16,
       replicas,
       tokensPerNode: 2,
       candidatesPerToken: 2,
-      members: Array.from({ length: memberCount }, (_, i) => joinerOf(`n${i}:1`)),
+      members: Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
     }),
     keyBits: 16,
-    self: randomIdOf('n0:1'),
+    self: toHashedNodeId('n0:1'),
     liveness: (nodeId) => (downIds.includes(nodeId) ? 'down' : 'alive'),
     down: new Map(),
     fork: null,
     overload: { full: new Set(), slow: new Set() },
-    storageTrouble: null,
+    storageProblem: null,
     moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
     repair: { underReplicatedObjects: 0, comparisonsLeft: 0, summary: '' } as unknown as RingView['repair'],
   });

@@ -89,7 +89,11 @@ describe('coordination through the Secret', () => {
     new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
 
   test('concurrent nodes agree on one generated secret', async () => {
-    const [a, b, c] = await Promise.all([agreement().secret(), agreement().secret(), agreement().secret()]);
+    const [a, b, c] = await Promise.all([
+      agreement().ensureSecret(),
+      agreement().ensureSecret(),
+      agreement().ensureSecret(),
+    ]);
     expect(a).toMatch(/^[0-9a-f]{64}$/);
     expect(b).toBe(a);
     expect(c).toBe(a);
@@ -101,33 +105,33 @@ describe('coordination through the Secret', () => {
       api.write({ clusterId: 'first' });
     };
     expect(await agreement().recordMember('second', 'u1')).toBe('first');
-    expect(await agreement().secret()).toBe('an operator-provided cluster secret');
+    expect(await agreement().ensureSecret()).toBe('an operator-provided cluster secret');
   });
 
   test('concurrent nodes of a new installation agree on one initial token', async () => {
-    const [a, b] = await Promise.all([agreement().tokens(true), agreement().tokens(true)]);
+    const [a, b] = await Promise.all([agreement().ensureTokens(true), agreement().ensureTokens(true)]);
     expect(a).toMatch(/^first:[0-9a-f]{48}$/);
     expect(b).toBe(a);
     await agreement().recordMember('bootstrapped', 'u1');
-    expect(await agreement().tokens(true)).toBe(a);
+    expect(await agreement().ensureTokens(true)).toBe(a);
   });
 
   test('a cluster that predates tokens keeps anonymous access, unless the caller disallows it', async () => {
     api.write({ secret: 'an operator-provided cluster secret', clusterId: 'old' });
-    expect(await agreement().tokens(true)).toBe('anonymous');
-    expect(await agreement().tokens(false)).toBe('anonymous');
+    expect(await agreement().ensureTokens(true)).toBe('anonymous');
+    expect(await agreement().ensureTokens(false)).toBe('anonymous');
     api.write({ tokens: '' });
-    expect(await agreement().tokens(false)).toMatch(/^first:/);
+    expect(await agreement().ensureTokens(false)).toMatch(/^first:/);
   });
 
   test('keeps tokens set by an operator', async () => {
     api.write({ tokens: 'web:a-token-of-the-operator\n' });
-    expect(await agreement().tokens(true)).toBe('web:a-token-of-the-operator');
+    expect(await agreement().ensureTokens(true)).toBe('web:a-token-of-the-operator');
   });
 
   test('retries until the API recovers', async () => {
     api.fault = 503;
-    const pendingSecret = agreement().secret();
+    const pendingSecret = agreement().ensureSecret();
     await new Promise((resolve) => {
       setTimeout(resolve, 400);
     });

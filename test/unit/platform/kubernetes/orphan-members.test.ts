@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { orphanMembers, type OrphanEvidence } from '../../../../src/platform/kubernetes/orphan-members.ts';
-import { ordinalOf } from '../../../../src/platform/kubernetes/ordinal.ts';
+import { findOrphanMembers, type OrphanEvidence } from '../../../../src/platform/kubernetes/orphan-members.ts';
+import { parseOrdinal } from '../../../../src/platform/kubernetes/ordinal.ts';
 import type { DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
 
 const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
@@ -20,7 +20,7 @@ const evidence = (overrides: Partial<OrphanEvidence> = {}): OrphanEvidence => ({
 });
 
 test('only a member beyond the replica count that has been down long enough is an orphan', () => {
-  expect(orphanMembers(evidence())).toEqual(['dht-3:7400']);
+  expect(findOrphanMembers(evidence())).toEqual(['dht-3:7400']);
 });
 
 describe('no member is an orphan if', () => {
@@ -37,13 +37,13 @@ describe('no member is an orphan if', () => {
     ],
     ['the StatefulSet was recreated', { now: { ...THREE_REPLICAS, uid: 'other' } }],
   ])('%s', (_name, overrides) => {
-    expect(orphanMembers(evidence(overrides))).toEqual([]);
+    expect(findOrphanMembers(evidence(overrides))).toEqual([]);
   });
 });
 
 test('parses the ordinal suffix of a pod name', () => {
-  expect(ordinalOf('dht-0', 'dht')).toBe(0);
-  expect(ordinalOf('my-dht-12', 'my-dht')).toBe(12);
+  expect(parseOrdinal('dht-0', 'dht')).toBe(0);
+  expect(parseOrdinal('my-dht-12', 'my-dht')).toBe(12);
   for (const name of ['dht', 'dht-', 'dht-01', 'dht-x', 'other-1', 'dht-1-2', 'dht--1'])
-    expect(ordinalOf(name, 'dht')).toBeNull();
+    expect(parseOrdinal(name, 'dht')).toBeNull();
 });

@@ -15,7 +15,7 @@ const evidence = (overrides: Partial<ShutdownEvidence> = {}): ShutdownEvidence =
   ordinal: 4,
   uidAtStart: 'u1',
   desired: knownStatefulSet(),
-  isEveryArcAvailable: true,
+  isEveryRangeAvailable: true,
   memberCount: 5,
   ...overrides,
 });
@@ -42,11 +42,11 @@ describe('decideShutdown', () => {
     ['the StatefulSet is scaled to zero', { desired: knownStatefulSet({ replicas: 0 }) }],
     ['the StatefulSet was recreated', { desired: knownStatefulSet({ uid: 'u2' }) }],
     ['the pod has no ordinal', { ordinal: null }],
-    ['a token range has no quorum', { isEveryArcAvailable: false }],
+    ['a token range has no quorum', { isEveryRangeAvailable: false }],
     ['this is the last member', { memberCount: 1 }],
     ['the policy is "never"', { policy: 'never' }],
     ['the policy is "always" but this is the last member', { policy: 'always', memberCount: 1 }],
-    ['the policy is "always" but a token range has no quorum', { policy: 'always', isEveryArcAvailable: false }],
+    ['the policy is "always" but a token range has no quorum', { policy: 'always', isEveryRangeAvailable: false }],
   ])('restarts when %s', (_name, overrides) => {
     expect(decideShutdown(evidence(overrides)).kind).toBe('restart');
   });

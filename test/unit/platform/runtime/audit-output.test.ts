@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { expect, jest, test } from '@jest/globals';
-import { auditOutput, bufferedOutput } from '../../../../src/platform/runtime/audit-output.ts';
+import { openAuditOutput, createBufferedOutput } from '../../../../src/platform/runtime/audit-output.ts';
 
 const recordEvents = (): { onFailure: jest.Mock; onLost: jest.Mock } => ({ onFailure: jest.fn(), onLost: jest.fn() });
 
@@ -19,7 +19,7 @@ test.each(['EAGAIN', 'ENOSPC'])(
       return count;
     };
     const events = recordEvents();
-    const output = bufferedOutput(write, events, 8);
+    const output = createBufferedOutput(write, events, 8);
     for (const line of ['one\n', 'two\n', 'six\n', 'ten\n']) output.write(line);
     await new Promise((resolve) => setTimeout(resolve, 80));
     space = Infinity;
@@ -31,7 +31,7 @@ test.each(['EAGAIN', 'ENOSPC'])(
 test('reopens the file after it is renamed', () => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'dht-audit-'));
   const file = path.join(directory, 'audit');
-  const output = auditOutput(file, recordEvents());
+  const output = openAuditOutput(file, recordEvents());
   output.write('before\n');
   renameSync(file, `${file}.1`);
   const now = jest.spyOn(performance, 'now').mockReturnValue(performance.now() + 2_000);

@@ -1,34 +1,41 @@
 import { describe, expect, test } from '@jest/globals';
-import { connectionLimits, openFilesMax, requestsWithin } from '../../../../src/platform/runtime/connection-limits.ts';
+import {
+  fitConnectionLimits,
+  getOpenFileLimit,
+  capConcurrentRequests,
+} from '../../../../src/platform/runtime/connection-limits.ts';
 
 const CONFIGURED = { gateway: 10_000, admin: 256, console: 256, probes: 32, peers: 2_048, handshakes: 1_024 };
 
 describe('connection limits', () => {
   test('are unchanged if the open file limit is high', () => {
-    expect(connectionLimits(1_048_576, CONFIGURED)).toEqual(CONFIGURED);
-    expect(connectionLimits(Number.MAX_SAFE_INTEGER, CONFIGURED)).toEqual(CONFIGURED);
+    expect(fitConnectionLimits(1_048_576, CONFIGURED)).toEqual(CONFIGURED);
+    expect(fitConnectionLimits(Number.MAX_SAFE_INTEGER, CONFIGURED)).toEqual(CONFIGURED);
   });
 
   test.each([256, 512, 1024, 4096, 16_384])(
     'reserve at least a quarter of %i descriptors for disk I/O and peer connections',
     (filesMax) => {
-      const limits = Object.values(connectionLimits(filesMax, CONFIGURED)) as number[];
+      const limits = Object.values(fitConnectionLimits(filesMax, CONFIGURED)) as number[];
       expect(limits.reduce((sum, limit) => sum + limit)).toBeLessThanOrEqual(filesMax * 0.75);
       expect(Math.min(...limits)).toBeGreaterThanOrEqual(8);
     },
   );
 
   test('never exceed the configured values', () => {
-    expect(connectionLimits(16_384, { ...CONFIGURED, gateway: 5, peers: 5 })).toMatchObject({ gateway: 5, peers: 5 });
+    expect(fitConnectionLimits(16_384, { ...CONFIGURED, gateway: 5, peers: 5 })).toMatchObject({
+      gateway: 5,
+      peers: 5,
+    });
   });
 });
 
 test('the request limit is capped at 75% of the connection limit', () => {
-  expect(requestsWithin(10_000, 1024)).toBe(1024);
-  expect(requestsWithin(417, 1024)).toBe(312);
-  expect(requestsWithin(1, 1024)).toBe(1);
+  expect(capConcurrentRequests(10_000, 1024)).toBe(1024);
+  expect(capConcurrentRequests(417, 1024)).toBe(312);
+  expect(capConcurrentRequests(1, 1024)).toBe(1);
 });
 
 test('reads the open file limit of the process', () => {
-  expect(openFilesMax()).toBeGreaterThanOrEqual(64);
+  expect(getOpenFileLimit()).toBeGreaterThanOrEqual(64);
 });

@@ -1,8 +1,8 @@
 /** Tests log formatting, and that a full or stalled output only drops lines. */
 import { describe, expect, test } from '@jest/globals';
 import type { Log } from '../../../../src/common/ports/log.ts';
-import { createLogger } from '../../../../src/platform/runtime/json-log.ts';
-import { lineWriter, waitingWriter } from '../../../../src/platform/runtime/log-output.ts';
+import { createLogger } from '../../../../src/platform/runtime/logger.ts';
+import { createLineWriter, createBufferedLineWriter } from '../../../../src/platform/runtime/log-output.ts';
 
 const logTo = (lines: string[], format: 'json' | 'text'): Log =>
   createLogger((line) => lines.push(line), { level: 'info', format, fields: { node: 'a:1' } });
@@ -67,7 +67,7 @@ describe('a full output', () => {
     let written = '';
     let freeBytes = 20;
     const lostCounts: number[] = [];
-    const write = lineWriter({
+    const write = createLineWriter({
       write: (bytes) => {
         if (freeBytes === 0) throw Object.assign(new Error('full'), { code: 'ENOSPC' });
         const accepted = bytes.subarray(0, freeBytes);
@@ -96,7 +96,7 @@ describe('an output with a stalled reader', () => {
     let written = '';
     let isStalled = false;
     const lostCounts: number[] = [];
-    const write = waitingWriter({
+    const write = createBufferedLineWriter({
       write: (bytes) => {
         if (isStalled) throw Object.assign(new Error('later'), { code: 'EAGAIN' });
         const accepted = bytes.subarray(0, 300_000);

@@ -1,18 +1,18 @@
 import { describe, expect, test } from '@jest/globals';
-import { indexBytesMax, memoryLimit } from '../../../../src/platform/runtime/memory-limit.ts';
+import { getIndexMemoryBudget, getMemoryLimit } from '../../../../src/platform/runtime/memory-limit.ts';
 
 const GIB = 2 ** 30;
 
 describe('memory limit', () => {
   test("is the container limit, capped at the machine's memory", () => {
-    expect(memoryLimit(GIB, 16 * GIB)).toBe(GIB);
+    expect(getMemoryLimit(GIB, 16 * GIB)).toBe(GIB);
     // Without a limit, Linux reports the maximum integer and other systems report 0.
-    expect(memoryLimit(2 ** 64, 16 * GIB)).toBe(16 * GIB);
-    expect(memoryLimit(0, 16 * GIB)).toBe(16 * GIB);
+    expect(getMemoryLimit(2 ** 64, 16 * GIB)).toBe(16 * GIB);
+    expect(getMemoryLimit(0, 16 * GIB)).toBe(16 * GIB);
   });
 
   test('is twice the index budget unless that is configured', () => {
-    expect(indexBytesMax(null, GIB)).toBe(GIB / 2);
-    expect(indexBytesMax(700, GIB)).toBe(700 * 2 ** 20);
+    expect(getIndexMemoryBudget(null, GIB)).toBe(GIB / 2);
+    expect(getIndexMemoryBudget(700, GIB)).toBe(700 * 2 ** 20);
   });
 });

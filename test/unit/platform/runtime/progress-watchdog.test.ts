@@ -9,10 +9,10 @@ class FakeSocket {
   bytesRead = 0;
   bytesWritten = 0;
   writableLength = 0;
-  isCut = false;
+  isDestroyed = false;
 
   destroy(): never {
-    this.isCut = true;
+    this.isDestroyed = true;
     return undefined as never;
   }
 }
@@ -27,7 +27,7 @@ describe('ProgressWatchdog', () => {
     const watchdog = new ProgressWatchdog({
       intervalMs: 10_000,
       sentBytesMin: MIN_PROGRESS_BYTES,
-      takingLooksMax: MAX_STALLED_CHECKS,
+      stalledChecksMax: MAX_STALLED_CHECKS,
     });
     socket = new FakeSocket();
     Object.assign(req, { complete: false, readableFlowing: true, socket });
@@ -37,16 +37,16 @@ describe('ProgressWatchdog', () => {
       exchange: { req: req as unknown as IncomingMessage, res: res as unknown as ServerResponse },
     };
     check = () => {
-      watchdog.look([connection]);
+      watchdog.check([connection]);
     };
   });
 
   test('disconnects an upload that is below the minimum rate', () => {
     check();
-    expect(socket.isCut).toBe(false);
+    expect(socket.isDestroyed).toBe(false);
     socket.bytesRead += MIN_PROGRESS_BYTES - 1;
     check();
-    expect(socket.isCut).toBe(true);
+    expect(socket.isDestroyed).toBe(true);
   });
 
   test('keeps a slow upload that makes progress', () => {
@@ -54,18 +54,18 @@ describe('ProgressWatchdog', () => {
       check();
       socket.bytesRead += MIN_PROGRESS_BYTES;
     }
-    expect(socket.isCut).toBe(false);
+    expect(socket.isDestroyed).toBe(false);
   });
 
   test('disconnects a stalled download, ignoring bytes that are only queued', () => {
     req.complete = true;
     res.writableEnded = true;
     for (let i = 0; i <= MAX_STALLED_CHECKS; i++) {
-      expect(socket.isCut).toBe(false);
+      expect(socket.isDestroyed).toBe(false);
       socket.bytesWritten = socket.writableLength = 100_000 * i;
       check();
     }
-    expect(socket.isCut).toBe(true);
+    expect(socket.isDestroyed).toBe(true);
   });
 
   test('keeps a download that progresses in bursts', () => {
@@ -75,20 +75,20 @@ describe('ProgressWatchdog', () => {
       check();
       if (i % MAX_STALLED_CHECKS === 0) socket.bytesWritten += 1;
     }
-    expect(socket.isCut).toBe(false);
+    expect(socket.isDestroyed).toBe(false);
     for (let i = 0; i <= MAX_STALLED_CHECKS; i++) check();
-    expect(socket.isCut).toBe(true);
+    expect(socket.isDestroyed).toBe(true);
   });
 
   test('does not penalize a client for server-side backpressure', () => {
     req.readableFlowing = false;
     for (let i = 0; i < 10; i++) check();
-    expect(socket.isCut).toBe(false);
+    expect(socket.isDestroyed).toBe(false);
     req.readableFlowing = true;
     check();
-    expect(socket.isCut).toBe(false);
+    expect(socket.isDestroyed).toBe(false);
     check();
-    expect(socket.isCut).toBe(true);
+    expect(socket.isDestroyed).toBe(true);
   });
 
   test('ignores clients that are waiting for the server or between requests', () => {
@@ -96,7 +96,7 @@ describe('ProgressWatchdog', () => {
     for (let i = 0; i < 10; i++) check();
     res.writableEnded = res.closed = true;
     for (let i = 0; i < 10; i++) check();
-    expect(socket.isCut).toBe(false);
+    expect(socket.isDestroyed).toBe(false);
   });
 
   test('gives a new request a full interval', () => {
@@ -104,6 +104,6 @@ describe('ProgressWatchdog', () => {
     check();
     req.complete = false;
     check();
-    expect(socket.isCut).toBe(false);
+    expect(socket.isDestroyed).toBe(false);
   });
 });

@@ -1,14 +1,14 @@
 /** Tests body connections: ordering, backpressure and isolation from small calls. */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { chunksInUse, freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { countLiveChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import { FRAME_BODY_BYTES_MAX } from '../../../../src/common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import type { PeerReply, StageRequest } from '../../../../src/rpc/protocol/message.ts';
-import { helloBytes } from './hello-bytes.ts';
-import { CLUSTER, inWorld } from './sim-world.ts';
+import { encodeFakeHello } from './hello-bytes.ts';
+import { CLUSTER, runPeerSimulation } from './peer-simulation.ts';
 
 const A = 'a:1';
 const B = { advertise: 'b:1', nodeId: null };
@@ -36,17 +36,17 @@ const readReply: PeerReply = {
 
 describe('large body transfer', () => {
   test('delivers chunks of any size intact and in order across concurrent uploads', async () => {
-    await inWorld(1, { splitProbability: 0.4, lossProbability: 0.1 }, async ({ node }) => {
+    await runPeerSimulation(1, { splitProbability: 0.4, lossProbability: 0.1 }, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       const offsetsByBody = new Map<BodyId, number[]>();
-      b.answer = (_from, request) => {
+      b.handle = (_from, request) => {
         if (request.kind === 'stage-end') return Promise.resolve({ kind: 'stage-end-reply', state: 'held' });
         if (request.kind !== 'stage') throw new Error(request.kind);
         expect(request.body.every((byte) => byte === request.offset % 256)).toBe(true);
         offsetsByBody.set(request.bodyId, [...(offsetsByBody.get(request.bodyId) ?? []), request.offset]);
         return Promise.resolve(stageReply(request.body.length));
       };
-      const sizes = [1, 5000, CHUNK, FRAME_BODY_BYTES_MAX, 0, 70_000];
+      const sizes = [1, 5000, CHUNK, MAX_FRAME_BODY_BYTES, 0, 70_000];
       const calls: Promise<CallOutcome<'stage' | 'stage-end'>>[] = [];
       for (const [offset, bytes] of sizes.entries()) {
         for (let body = 0; body < 12; body++) calls.push(a.client.call(B, stage(body, offset, bytes), 60_000));
@@ -67,9 +67,9 @@ describe('large body transfer', () => {
   });
 
   test('uses one connection per body and at most four in total', async () => {
-    await inWorld(2, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(2, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
-      b.answer = () => Promise.resolve(stageReply(1));
+      b.handle = () => Promise.resolve(stageReply(1));
       for (let offset = 0; offset < 40; offset++) void a.client.call(B, stage(1, offset, CHUNK), 60_000);
       await sleep(5000);
       expect(network.connectionCount(A)).toBe(1);
@@ -81,30 +81,30 @@ describe('large body transfer', () => {
   });
 
   test('receives fetched chunks in pooled buffers', async () => {
-    const before = chunksInUse();
-    await inWorld(6, {}, async ({ node }) => {
+    const before = countLiveChunks();
+    await runPeerSimulation(6, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
-      b.answer = () =>
+      b.handle = () =>
         Promise.resolve({ kind: 'body-fetch-reply', isHeld: true, size: 40 * CHUNK, body: Buffer.alloc(CHUNK, 7) });
       for (let i = 0; i < 40; i++) {
         const outcome = await a.client.call(B, fetchRequest(i * CHUNK, CHUNK), 60_000);
         const body = outcome.kind === 'reply' && 'body' in outcome.reply ? outcome.reply.body : null;
-        expect([body?.length, body?.at(-1), chunksInUse()]).toEqual([CHUNK, 7, before + 1]);
+        expect([body?.length, body?.at(-1), countLiveChunks()]).toEqual([CHUNK, 7, before + 1]);
         if (body !== null) freeBody(body);
       }
       await a.stop();
       await b.stop();
     });
-    expect(chunksInUse()).toBe(before);
+    expect(countLiveChunks()).toBe(before);
   });
 
   test('applies backpressure without failing calls or blocking other channels', async () => {
-    await inWorld(3, {}, async ({ node, sleep }) => {
-      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInWorkMax: 4 })];
+    await runPeerSimulation(3, {}, async ({ node, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 4 })];
       let isUnblocked = false;
       let inFlight = 0;
       let maxInFlight = 0;
-      b.answer = async (_from, request) => {
+      b.handle = async (_from, request) => {
         if (request.kind !== 'stage')
           return request.kind === 'read' ? readReply : { kind: 'layout-reply', layout: null };
         maxInFlight = Math.max(maxInFlight, ++inFlight);
@@ -135,16 +135,16 @@ describe('large body transfer', () => {
   });
 
   test('never sends a chunk that times out in the queue', async () => {
-    await inWorld(4, {}, async ({ node, sleep }) => {
-      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInWorkMax: 1 })];
+    await runPeerSimulation(4, {}, async ({ node, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 })];
       const started: number[] = [];
-      b.answer = async (_from, request) => {
+      b.handle = async (_from, request) => {
         if (request.kind === 'stage') started.push(request.offset);
         await sleep(1000);
         return stageReply(1);
       };
-      const before = [0, 1, 2].map((offset) => a.client.call(B, stage(1, offset, FRAME_BODY_BYTES_MAX), 10_000));
-      const shortDeadlineCall = a.client.call(B, stage(1, 3, FRAME_BODY_BYTES_MAX), 300);
+      const before = [0, 1, 2].map((offset) => a.client.call(B, stage(1, offset, MAX_FRAME_BODY_BYTES), 10_000));
+      const shortDeadlineCall = a.client.call(B, stage(1, 3, MAX_FRAME_BODY_BYTES), 300);
       const last = a.client.call(B, stage(1, 4), 10_000);
       expect(await shortDeadlineCall).toMatchObject({ kind: 'not-sent' });
       for (const call of [...before, last]) expect(await call).toMatchObject({ kind: 'reply' });
@@ -155,10 +155,10 @@ describe('large body transfer', () => {
   });
 
   test('fails pending chunks when the connection breaks, then reconnects', async () => {
-    await inWorld(5, {}, async ({ node, network, sim, sleep }) => {
+    await runPeerSimulation(5, {}, async ({ node, network, sim, sleep }) => {
       const a = await node(A, '1');
-      const b = await node(B.advertise, '2', { bodyRequestsInWorkMax: 1 });
-      b.answer = () => new Promise(() => {});
+      const b = await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 });
+      b.handle = () => new Promise(() => {});
       const calls = Array.from({ length: 20 }, (_, offset) => a.client.call(B, stage(1, offset, CHUNK), 60_000));
       await sleep(100);
       network.crash(B.advertise);
@@ -169,7 +169,7 @@ describe('large body transfer', () => {
       expect(sentCount).toBeGreaterThan(0);
       expect(kinds).toEqual(kinds.map((_, i) => (i < sentCount ? 'no-answer' : 'not-sent')));
       const restarted = await node(B.advertise, '2');
-      restarted.answer = () => Promise.resolve(stageReply(7));
+      restarted.handle = () => Promise.resolve(stageReply(7));
       expect(await a.client.call(B, stage(1, 0), 1000)).toMatchObject({ kind: 'reply', reply: { length: 7 } });
       await a.stop();
       await restarted.stop();
@@ -177,7 +177,7 @@ describe('large body transfer', () => {
   });
 
   test('is rejected from a node without a cluster', async () => {
-    await inWorld(6, {}, async ({ node }) => {
+    await runPeerSimulation(6, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       a.self.clusterId = null;
       expect(await a.client.call(B, stage(1, 0), 500)).toMatchObject({
@@ -193,28 +193,28 @@ describe('large body transfer', () => {
 
 describe('body fetch', () => {
   test('spreads 1 MiB requests over the least loaded connections, with bounded server concurrency', async () => {
-    await inWorld(7, {}, async ({ node, network, sleep }) => {
-      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInWorkMax: 4 })];
+    await runPeerSimulation(7, {}, async ({ node, network, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 4 })];
       let inFlight = 0;
       let maxInFlight = 0;
-      b.answer = async (_from, request) => {
+      b.handle = async (_from, request) => {
         if (request.kind !== 'body-fetch') throw new Error(request.kind);
         maxInFlight = Math.max(maxInFlight, ++inFlight);
         await sleep(1);
         inFlight--;
         return { kind: 'body-fetch-reply', isHeld: true, size: 1, body: Buffer.alloc(request.length, request.offset) };
       };
-      expect(await a.client.call(B, fetchRequest(0, FRAME_BODY_BYTES_MAX), 1000)).toMatchObject({ kind: 'reply' });
-      expect(await a.client.call(B, fetchRequest(1, FRAME_BODY_BYTES_MAX), 1000)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(B, fetchRequest(0, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(B, fetchRequest(1, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
       // Sequential requests need only one connection.
       expect(network.connectionCount(A)).toBe(1);
       const outcomes = await Promise.all(
-        Array.from({ length: 48 }, (_, offset) => a.client.call(B, fetchRequest(offset, FRAME_BODY_BYTES_MAX), 60_000)),
+        Array.from({ length: 48 }, (_, offset) => a.client.call(B, fetchRequest(offset, MAX_FRAME_BODY_BYTES), 60_000)),
       );
       outcomes.forEach((outcome, offset) => {
         if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply')
           throw new Error(JSON.stringify(outcome));
-        expect(outcome.reply.body?.equals(Buffer.alloc(FRAME_BODY_BYTES_MAX, offset))).toBe(true);
+        expect(outcome.reply.body?.equals(Buffer.alloc(MAX_FRAME_BODY_BYTES, offset))).toBe(true);
       });
       expect(network.connectionCount(A)).toBe(4);
       expect(maxInFlight).toBeLessThanOrEqual(4 * 4);
@@ -224,9 +224,9 @@ describe('body fetch', () => {
   });
 
   test.each([0, 1, 2, 3, 4, 5])('reuses the idle connection opened for body %i', async (body) => {
-    await inWorld(10, {}, async ({ node, network }) => {
+    await runPeerSimulation(10, {}, async ({ node, network }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
-      b.answer = (_from, request) =>
+      b.handle = (_from, request) =>
         Promise.resolve(
           request.kind === 'stage' ? stageReply(1) : { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null },
         );
@@ -239,25 +239,25 @@ describe('body fetch', () => {
   });
 
   test('stops processing requests while the client is not reading', async () => {
-    await inWorld(9, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(9, {}, async ({ node, network, sleep }) => {
       const b = await node(B.advertise, '2');
       let started = 0;
-      b.answer = () => {
+      b.handle = () => {
         started++;
         return Promise.resolve({
           kind: 'body-fetch-reply',
           isHeld: true,
           size: 1,
-          body: Buffer.alloc(FRAME_BODY_BYTES_MAX),
+          body: Buffer.alloc(MAX_FRAME_BODY_BYTES),
         });
       };
       const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
       stream.start({ onBytes: () => {}, onDrain: () => {}, onClose: () => {} });
-      stream.write([helloBytes('body')]);
+      stream.write([encodeFakeHello('body')]);
       await sleep(100);
       stream.pause();
       for (let i = 1; i <= 50; i++) {
-        const request = encodeMessage(fetchRequest(i, FRAME_BODY_BYTES_MAX), {
+        const request = encodeMessage(fetchRequest(i, MAX_FRAME_BODY_BYTES), {
           reqId: i,
           epoch: 1,
           deadlineMs: 60_000,
@@ -276,10 +276,10 @@ describe('body fetch', () => {
   });
 
   test('uses an open connection during dial backoff', async () => {
-    await inWorld(8, {}, async ({ node, sleep }) => {
+    await runPeerSimulation(8, {}, async ({ node, sleep }) => {
       const a = await node(A, '1');
       const b = await node(B.advertise, '2', { acceptedConnectionsMax: 1 });
-      b.answer = async () => {
+      b.handle = async () => {
         await sleep(300);
         return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
       };

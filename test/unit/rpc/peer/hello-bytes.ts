@@ -2,9 +2,9 @@
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { encodeHello } from '../../../../src/rpc/protocol/hello.ts';
 import type { Channel } from '../../../../src/rpc/protocol/message.ts';
-import { CLUSTER } from './sim-world.ts';
+import { CLUSTER } from './peer-simulation.ts';
 
-export function helloBytes(channel: Channel = 'data'): Buffer {
+export function encodeFakeHello(channel: Channel = 'data'): Buffer {
   return encodeHello({
     versionMin: 3,
     versionMax: 3,

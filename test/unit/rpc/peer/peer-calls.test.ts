@@ -8,8 +8,8 @@ import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/
 import { FrameDecoder } from '../../../../src/rpc/protocol/frame.ts';
 import { HELLO_TYPE } from '../../../../src/rpc/protocol/hello.ts';
 import type { FindSuccessorRequest, PeerReply, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
-import { helloBytes } from './hello-bytes.ts';
-import { CLUSTER, inWorld, type PeerNode } from './sim-world.ts';
+import { encodeFakeHello } from './hello-bytes.ts';
+import { CLUSTER, runPeerSimulation, type PeerNode } from './peer-simulation.ts';
 
 const A = 'a:1';
 const B = 'b:1';
@@ -45,7 +45,7 @@ describe('mixed protocol versions', () => {
   const NEWER_REQUEST = { kind: 'capacity' } as const;
 
   test('sends only messages that the negotiated version supports, in both directions', async () => {
-    await inWorld(31, {}, async ({ node }) => {
+    await runPeerSimulation(31, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.versions = { min: 3, max: 3 };
       for (const [from, to] of [
@@ -64,7 +64,7 @@ describe('mixed protocol versions', () => {
   });
 
   test('replies to an unsupported request with a fault and keeps the connection open', async () => {
-    await inWorld(32, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(32, {}, async ({ node, network, sleep }) => {
       const b = await node(B, '2');
       const stream = await network.endpoint('old:1').dial({ host: 'b', port: 1 }, 1000);
       const frames: PeerReply['kind'][] = [];
@@ -83,7 +83,7 @@ describe('mixed protocol versions', () => {
           isClosed = true;
         },
       });
-      stream.write([helloBytes()]);
+      stream.write([encodeFakeHello()]);
       for (const [i, request] of ([NEWER_REQUEST, FIND_SUCCESSOR] as const).entries()) {
         const encoded = encodeMessage(request, { reqId: i + 1, epoch: 1, deadlineMs: 1000 });
         if (encoded.kind === 'encoded') stream.write(encoded.chunks);
@@ -99,7 +99,7 @@ describe('mixed protocol versions', () => {
 
 describe('a successful call', () => {
   test('returns the reply and the responder ID', async () => {
-    await inWorld(1, {}, async ({ node }) => {
+    await runPeerSimulation(1, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       const outcome = await a.client.call(target(B, '2'), FIND_SUCCESSOR, 1000);
       expect(outcome).toMatchObject({
@@ -113,10 +113,10 @@ describe('a successful call', () => {
   });
 
   test('transfers bodies intact in both directions', async () => {
-    await inWorld(2, { splitProbability: 0.5 }, async ({ node }) => {
+    await runPeerSimulation(2, { splitProbability: 0.5 }, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let storedBody: Buffer | null = null;
-      b.answer = (_from, request) => {
+      b.handle = (_from, request) => {
         if (request.kind === 'prepare') storedBody = request.body;
         return Promise.resolve(
           request.kind === 'prepare' ? { kind: 'stale-epoch', epoch: 2, layout: null } : readReply(storedBody),
@@ -135,9 +135,9 @@ describe('a successful call', () => {
   });
 
   test('shares one connection per channel and matches out-of-order replies', async () => {
-    await inWorld(3, { splitProbability: 0.2 }, async ({ node, network, sim }) => {
+    await runPeerSimulation(3, { splitProbability: 0.2 }, async ({ node, network, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      b.answer = async (_from, request) => {
+      b.handle = async (_from, request) => {
         await sim.clock.sleep(sim.random.float() * 50);
         return request.kind === 'read'
           ? { kind: 'stale-epoch', epoch: request.epoch, layout: null }
@@ -156,9 +156,9 @@ describe('a successful call', () => {
   });
 
   test('opens more data connections under load, up to the limit', async () => {
-    await inWorld(4, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(4, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1', { spreadCallsMin: 4, dataConnectionsMax: 3 }), await node(B, '2')];
-      b.answer = neverReply;
+      b.handle = neverReply;
       for (let i = 0; i < 40; i++) {
         void a.client.call(target(B), READ, 60_000);
         await sleep(5);
@@ -170,11 +170,11 @@ describe('a successful call', () => {
   });
 
   test('to the local node bypasses the network, starts asynchronously and respects its deadline', async () => {
-    await inWorld(5, {}, async ({ node, network }) => {
+    await runPeerSimulation(5, {}, async ({ node, network }) => {
       const a = await node(A, '1');
       let started = false;
-      const defaultHandler = a.answer;
-      a.answer = (...request) => {
+      const defaultHandler = a.handle;
+      a.handle = (...request) => {
         started = true;
         return defaultHandler(...request);
       };
@@ -183,7 +183,7 @@ describe('a successful call', () => {
       expect(await call).toMatchObject({ kind: 'reply', reply: { hops: 4 } });
       expect(await a.client.call(target(A), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
       expect(await a.client.call(target(A, '9'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'wrong-node' });
-      a.answer = neverReply;
+      a.handle = neverReply;
       expect(await a.client.call(target(A), FIND_SUCCESSOR, 100)).toMatchObject({ kind: 'no-answer' });
       expect(network.connectionCount(A)).toBe(0);
       await a.stop();
@@ -191,10 +191,10 @@ describe('a successful call', () => {
   });
 
   test('propagates the remaining deadline', async () => {
-    await inWorld(6, { latencyMinMs: 50, latencyMaxMs: 50 }, async ({ node }) => {
+    await runPeerSimulation(6, { latencyMinMs: 50, latencyMaxMs: 50 }, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       const deadlines: number[] = [];
-      b.answer = (_from, _request, deadlineMs) => {
+      b.handle = (_from, _request, deadlineMs) => {
         deadlines.push(deadlineMs);
         return Promise.resolve({ kind: 'layout-reply', layout: null });
       };
@@ -209,7 +209,7 @@ describe('a successful call', () => {
 
 describe('a failed call', () => {
   test('is not-sent if the connection is refused, and fails immediately during backoff', async () => {
-    await inWorld(7, {}, async ({ node, sim }) => {
+    await runPeerSimulation(7, {}, async ({ node, sim }) => {
       const a = await node(A, '1');
       expect(await a.client.call(target(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       const before = sim.clock.nowMs();
@@ -221,7 +221,7 @@ describe('a failed call', () => {
   });
 
   test('is not-sent if the address is invalid', async () => {
-    await inWorld(8, {}, async ({ node }) => {
+    await runPeerSimulation(8, {}, async ({ node }) => {
       const a = await node(A, '1');
       expect(await a.client.call(target('nonsense'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       await a.stop();
@@ -229,9 +229,9 @@ describe('a failed call', () => {
   });
 
   test('is not-sent if it times out before connecting', async () => {
-    await inWorld(9, {}, async ({ node, network, sim }) => {
+    await runPeerSimulation(9, {}, async ({ node, network, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      network.cut(A, B);
+      network.block(A, B);
       const before = sim.clock.nowMs();
       expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'not-sent' });
       expect(sim.clock.nowMs() - before).toBe(500);
@@ -241,9 +241,9 @@ describe('a failed call', () => {
   });
 
   test('is no-answer if it times out after being sent', async () => {
-    await inWorld(10, {}, async ({ node, sim }) => {
+    await runPeerSimulation(10, {}, async ({ node, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      b.answer = neverReply;
+      b.handle = neverReply;
       await a.client.call(target(B), { kind: 'layout-fetch' }, 10);
       const before = sim.clock.nowMs();
       const [slow, quick] = [
@@ -260,9 +260,9 @@ describe('a failed call', () => {
   });
 
   test('is no-answer if the connection breaks after it was sent', async () => {
-    await inWorld(11, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(11, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      b.answer = neverReply;
+      b.handle = neverReply;
       const call = a.client.call(target(B), FIND_SUCCESSOR, 60_000);
       await sleep(100);
       network.crash(B);
@@ -274,13 +274,13 @@ describe('a failed call', () => {
   test('is never not-sent if the request was delivered', async () => {
     const counts = { reply: 0, 'no-answer': 0, 'not-sent': 0, 'wrong-node': 0 };
     for (let seed = 100; seed < 140; seed++) {
-      await inWorld(
+      await runPeerSimulation(
         seed,
         { resetProbability: 0.05, splitProbability: 0.3, lossProbability: 0.05 },
         async ({ node, sleep, sim }) => {
           const [a, b] = [await node(A, '1'), await node(B, '2')];
           const arrived = new Set<number>();
-          b.answer = async (_from, request) => {
+          b.handle = async (_from, request) => {
             if (request.kind === 'body-fetch') arrived.add(request.offset);
             await sim.clock.sleep(sim.random.float() * 40);
             return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
@@ -317,7 +317,7 @@ describe('a failed call', () => {
 
 describe('a peer', () => {
   test('is reachable within a second of restarting', async () => {
-    await inWorld(12, {}, async ({ node, network, sleep, sim }) => {
+    await runPeerSimulation(12, {}, async ({ node, network, sleep, sim }) => {
       const a = await node(A, '1');
       await node(B, '2');
       expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
@@ -335,10 +335,10 @@ describe('a peer', () => {
   });
 
   test('is reachable soon after a partition heals', async () => {
-    await inWorld(13, {}, async ({ node, network, sleep, sim }) => {
+    await runPeerSimulation(13, {}, async ({ node, network, sleep, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       await a.client.call(target(B), FIND_SUCCESSOR, 500);
-      network.cut(B, A);
+      network.block(B, A);
       for (let i = 0; i < 16; i++) {
         void a.client.call(target(B), FIND_SUCCESSOR, 500).then((outcome) => {
           expect(outcome.kind).not.toBe('reply');
@@ -356,10 +356,10 @@ describe('a peer', () => {
   });
 
   test('with an unexpected node ID receives no request but is reported to onPeerSeen', async () => {
-    await inWorld(14, {}, async ({ node }) => {
+    await runPeerSimulation(14, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let calls = 0;
-      b.answer = () => {
+      b.handle = () => {
         calls++;
         return neverReply();
       };
@@ -374,7 +374,7 @@ describe('a peer', () => {
   });
 
   test('from another cluster is rejected, counted and logged', async () => {
-    await inWorld(15, {}, async ({ node }) => {
+    await runPeerSimulation(15, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.self.clusterId = 'd'.repeat(32) as ClusterId;
       expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({
@@ -390,7 +390,7 @@ describe('a peer', () => {
   });
 
   test('without a cluster may send control requests but not data requests', async () => {
-    await inWorld(16, {}, async ({ node }) => {
+    await runPeerSimulation(16, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.clusterId = null;
       expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'reply' });
@@ -399,7 +399,7 @@ describe('a peer', () => {
         reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
       });
       a.self.clusterId = CLUSTER;
-      b.answer = () => Promise.resolve(readReply(null));
+      b.handle = () => Promise.resolve(readReply(null));
       expect(await a.client.call(target(B), READ, 500)).toMatchObject({ kind: 'reply', reply: { kind: 'read-reply' } });
       await a.stop();
       await b.stop();
@@ -407,7 +407,7 @@ describe('a peer', () => {
   });
 
   test('is disconnected when it joins a different cluster', async () => {
-    await inWorld(17, {}, async ({ node }) => {
+    await runPeerSimulation(17, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.clusterId = null;
       expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
@@ -420,7 +420,7 @@ describe('a peer', () => {
   });
 
   test('reports its epoch in every frame', async () => {
-    await inWorld(18, {}, async ({ node }) => {
+    await runPeerSimulation(18, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       await a.client.call(target(B), FIND_SUCCESSOR, 500);
       b.self.epoch = 7;
@@ -435,11 +435,11 @@ describe('a peer', () => {
 
 describe('a server', () => {
   test('limits concurrent requests per connection and eventually serves all of them', async () => {
-    await inWorld(19, {}, async ({ node, sim }) => {
-      const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInWorkMax: 8 })];
+    await runPeerSimulation(19, {}, async ({ node, sim }) => {
+      const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInFlightMax: 8 })];
       let inFlight = 0;
       let maxInFlight = 0;
-      b.answer = async () => {
+      b.handle = async () => {
         maxInFlight = Math.max(maxInFlight, ++inFlight);
         await sim.clock.sleep(1);
         inFlight--;
@@ -454,10 +454,10 @@ describe('a server', () => {
   });
 
   test('drops requests that expire while queued', async () => {
-    await inWorld(20, {}, async ({ node, sim }) => {
-      const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInWorkMax: 1 })];
+    await runPeerSimulation(20, {}, async ({ node, sim }) => {
+      const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInFlightMax: 1 })];
       let startedCount = 0;
-      b.answer = async () => {
+      b.handle = async () => {
         startedCount++;
         await sim.clock.sleep(80);
         return readReply(null);
@@ -472,9 +472,9 @@ describe('a server', () => {
   });
 
   test('replaces an oversized reply with a fault', async () => {
-    await inWorld(21, {}, async ({ node }) => {
+    await runPeerSimulation(21, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      b.answer = () => Promise.resolve(readReply(Buffer.alloc(200_000)));
+      b.handle = () => Promise.resolve(readReply(Buffer.alloc(200_000)));
       expect(await a.client.call(target(B), READ, 500)).toMatchObject({
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_INTERNAL' },
@@ -485,10 +485,10 @@ describe('a server', () => {
   });
 
   test('bounds buffering for a peer that stops reading, then disconnects it', async () => {
-    await inWorld(22, {}, async ({ node, network, sim }) => {
-      const b = await node(B, '2', { queuedBytesMax: 1024 * 1024, requestsInWorkMax: 8 });
+    await runPeerSimulation(22, {}, async ({ node, network, sim }) => {
+      const b = await node(B, '2', { queuedBytesMax: 1024 * 1024, requestsInFlightMax: 8 });
       let startedCount = 0;
-      b.answer = () => {
+      b.handle = () => {
         startedCount++;
         return Promise.resolve(readReply(Buffer.alloc(128 * 1024)));
       };
@@ -501,7 +501,7 @@ describe('a server', () => {
           isClosed = true;
         },
       });
-      stream.write([helloBytes()]);
+      stream.write([encodeFakeHello()]);
       await sim.clock.sleep(100);
       stream.pause();
       for (let i = 1; i <= 100; i++) {
@@ -519,7 +519,7 @@ describe('a server', () => {
   });
 
   test('closes connections above its limit', async () => {
-    await inWorld(23, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(23, {}, async ({ node, network, sleep }) => {
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
       for (let i = 0; i < 10; i++) {
         const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
@@ -540,7 +540,7 @@ describe('a server at its connection limit', () => {
   const noopListeners = { onBytes: () => {}, onDrain: () => {}, onClose: () => {} };
 
   test('evicts connections without a handshake to admit members', async () => {
-    await inWorld(25, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(25, {}, async ({ node, network, sleep }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
       expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
@@ -556,7 +556,7 @@ describe('a server at its connection limit', () => {
   });
 
   test('evicts a non-member, but not a member, to admit a new connection', async () => {
-    await inWorld(26, {}, async ({ node }) => {
+    await runPeerSimulation(26, {}, async ({ node }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 1 });
       b.self.isMember = false;
@@ -574,11 +574,11 @@ describe('invalid input', () => {
     bytes: (node: PeerNode) => readonly Buffer[],
     check: (b: PeerNode) => void,
   ): Promise<void> {
-    await inWorld(24, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(24, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let calls = 0;
-      const defaultHandler = b.answer;
-      b.answer = (...request) => {
+      const defaultHandler = b.handle;
+      b.handle = (...request) => {
         calls++;
         return defaultHandler(...request);
       };
@@ -623,7 +623,7 @@ describe('invalid input', () => {
 
   test('closes the connection on an oversized frame', async () => {
     const oversizedFrame = Buffer.alloc(40);
-    helloBytes().copy(oversizedFrame, 0, 0, 40);
+    encodeFakeHello().copy(oversizedFrame, 0, 0, 40);
     oversizedFrame.writeUInt32BE(1 << 30, 32);
     await expectDisconnect(
       () => [oversizedFrame],
@@ -634,7 +634,7 @@ describe('invalid input', () => {
   test('closes the connection on an unsolicited reply', async () => {
     const reply = encodeMessage({ kind: 'notify-reply' }, { reqId: 1, epoch: 1, deadlineMs: 0 });
     await expectDisconnect(
-      () => [helloBytes(), ...(reply.kind === 'encoded' ? reply.chunks.map((chunk) => Buffer.from(chunk)) : [])],
+      () => [encodeFakeHello(), ...(reply.kind === 'encoded' ? reply.chunks.map((chunk) => Buffer.from(chunk)) : [])],
       () => {},
     );
   });
@@ -642,16 +642,20 @@ describe('invalid input', () => {
 
 test('runs are deterministic for a given seed', async () => {
   const run = (seed: number): Promise<string> =>
-    inWorld(seed, { resetProbability: 0.02, splitProbability: 0.3, lossProbability: 0.1 }, async ({ node, sleep }) => {
-      const [a, b] = [await node(A, '1'), await node(B, '2')];
-      for (let i = 0; i < 50; i++) {
-        void a.client.call(target(B), FIND_SUCCESSOR, 200);
-        void b.client.call(target(A), READ, 200);
-        await sleep(7);
-      }
-      await a.stop();
-      await b.stop();
-    });
+    runPeerSimulation(
+      seed,
+      { resetProbability: 0.02, splitProbability: 0.3, lossProbability: 0.1 },
+      async ({ node, sleep }) => {
+        const [a, b] = [await node(A, '1'), await node(B, '2')];
+        for (let i = 0; i < 50; i++) {
+          void a.client.call(target(B), FIND_SUCCESSOR, 200);
+          void b.client.call(target(A), READ, 200);
+          await sleep(7);
+        }
+        await a.stop();
+        await b.stop();
+      },
+    );
   expect(await run(77)).toBe(await run(77));
   expect(await run(77)).not.toBe(await run(78));
 });

@@ -2,9 +2,9 @@
 import { fc } from '../../../support/property-testing.ts';
 import { SPACE_LEVELS } from '../../../../src/common/domain/space-level.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
-import { ERRORS, type ErrorCode } from '../../../../src/common/domain/error-catalogue.ts';
+import { ERRORS, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../../src/common/domain/ids.ts';
-import { EPOCH_MAX, OBJECT_BYTES_MAX } from '../../../../src/common/domain/limits.ts';
+import { MAX_EPOCH, MAX_OBJECT_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
@@ -18,7 +18,7 @@ const clusterId = hex(16).map((id) => id as ClusterId);
 const bodyId = hex(16).map((id) => id as BodyId);
 const sha256 = hex(32);
 const key = hex(20).map((k) => k as ObjectKey);
-const epoch = fc.nat({ max: EPOCH_MAX });
+const epoch = fc.nat({ max: MAX_EPOCH });
 const u64 = fc.maxSafeNat();
 const count = fc.nat({ max: 2 ** 32 - 1 });
 const u16 = fc.nat({ max: 65_535 });
@@ -75,7 +75,7 @@ const record: fc.Arbitrary<ObjectRecord> = fc.oneof(
     ops,
     body: fc.record({
       bodyId,
-      size: fc.nat({ max: OBJECT_BYTES_MAX }),
+      size: fc.nat({ max: MAX_OBJECT_BYTES }),
       sha256,
       where: fc.constantFrom('inline' as const, 'file' as const),
       chunkCrcs: list(count),
@@ -111,7 +111,7 @@ const layout: fc.Arbitrary<Layout> = fc.uniqueArray(nodeId, { minLength: 1, maxL
     ),
     voters: someIds,
     phase: fc.constantFrom('stable' as const, 'moving' as const),
-    arcs: list(
+    ranges: list(
       fc.record({
         end: position,
         old: someIds,
@@ -136,7 +136,7 @@ const records: fc.Arbitrary<PeerMessage> = fc
       kind: 'records-reply',
       epoch: e,
       records: transferred,
-      answered: coveredCount,
+      coveredKeys: coveredCount,
       body: Buffer.concat(items.map(([, , , , bytes]) => bytes)),
     };
   });
@@ -156,14 +156,14 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     gossip,
   }),
   probe: fc.record({ kind: k('probe'), target: node }),
-  'probe-reply': fc.record({ kind: k('probe-reply'), isAnswered: fc.boolean() }),
+  'probe-reply': fc.record({ kind: k('probe-reply'), isReachable: fc.boolean() }),
   'who-are-you': fc.record({ kind: k('who-are-you'), from: node }),
   'who-are-you-reply': fc.record({
     kind: k('who-are-you-reply'),
     from: node,
     state: fc.constantFrom('empty' as const, 'member' as const),
     clusterId: orNull(clusterId),
-    promisedFounder: orNull(nodeId),
+    promisedBootstrapNode: orNull(nodeId),
     zone: text,
     weight: fc.double({ min: 0.1, max: 10, noNaN: true }),
     keyBits: fc.integer({ min: 8, max: 48 }),
@@ -187,7 +187,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: k('leave-reply'),
     state: fc.constantFrom('accepted' as const, 'gone' as const, 'refused' as const),
   }),
-  notify: fc.record({ kind: k('notify'), leaver: node, successor: node }),
+  notify: fc.record({ kind: k('notify'), leavingNode: node, successor: node }),
   'notify-reply': fc.record({ kind: k('notify-reply') }),
   'layout-fetch': fc.record({ kind: k('layout-fetch') }),
   'layout-reply': fc.record({ kind: k('layout-reply'), layout: orNull(layout) }),
@@ -209,7 +209,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'recover-prepare-reply': fc.record({
     kind: k('recover-prepare-reply'),
     state: fc.constantFrom('promised' as const, 'refused' as const),
-    isHalfDone: fc.boolean(),
+    hasPendingVote: fc.boolean(),
     detail: text,
   }),
   'recover-adopt': fc.record({ kind: k('recover-adopt'), layout, ballot }),
@@ -218,7 +218,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     state: fc.constantFrom('adopted' as const, 'refused' as const),
     detail: text,
   }),
-  caught: fc.record({ kind: k('caught'), nodeId, epoch, arcEnds: list(position) }),
+  caught: fc.record({ kind: k('caught'), nodeId, epoch, rangeEnds: list(position) }),
   'caught-reply': fc.record({ kind: k('caught-reply') }),
   'position-check': fc.record({ kind: k('position-check'), nodeId, boot }),
   'position-check-reply': fc.record({ kind: k('position-check-reply'), isConfirmed: fc.boolean(), remembered: boot }),
@@ -342,7 +342,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: k('describe-reply'),
     records: list(fc.option(record, { nil: null })),
   }),
-  'missed-reply': fc.record({ kind: k('missed-reply'), taken: count }),
+  'missed-reply': fc.record({ kind: k('missed-reply'), queued: count }),
   history: fc.record({ kind: k('history'), name }),
   'history-reply': fc.record({ kind: k('history-reply'), ops }),
   capacity: fc.record({ kind: k('capacity') }),

@@ -2,15 +2,15 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
-import { FRAME_BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX, NAME_BYTES_MAX } from '../../../../src/common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
-import { FRAME_HEADER_BYTES, FrameDecoder, sealFrame, type Frame } from '../../../../src/rpc/protocol/frame.ts';
-import { LISTED_BYTES_MAX, listedEntryBytes } from '../../../../src/rpc/protocol/list-messages.ts';
+import { FRAME_HEADER_BYTES, FrameDecoder, writeFrameHeader, type Frame } from '../../../../src/rpc/protocol/frame.ts';
+import { MAX_LIST_REPLY_BYTES, measureListedEntry } from '../../../../src/rpc/protocol/list-messages.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import {
   isReplyTo,
   MESSAGE_KINDS,
-  sinceVersion,
+  getMinProtocolVersion,
   isRequest,
   REQUEST_KINDS,
   type ListedEntry,
@@ -60,7 +60,7 @@ describe('message codec', () => {
       fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
         const { head, body, type } = parseFrame(encode(message));
         const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head, extra]);
-        sealFrame(longer, body, type, ENVELOPE);
+        writeFrameHeader(longer, body, type, ENVELOPE);
         expect(decodeMessage(parseFrame(Buffer.concat([longer, body])))).toEqual({ kind: 'message', message });
       }),
       { numRuns: 200 },
@@ -128,7 +128,7 @@ describe('message codec', () => {
   });
 
   test('rejects a message that exceeds the frame limit', () => {
-    const body = Buffer.alloc(INLINE_BODY_BYTES_MAX + 1);
+    const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
     const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
     expect(
       encodeMessage({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body }, ENVELOPE).kind,
@@ -142,7 +142,7 @@ describe('message codec', () => {
   });
 
   test('encodes a maximum-size body without copying it', () => {
-    const body = Buffer.alloc(FRAME_BODY_BYTES_MAX, 9);
+    const body = Buffer.alloc(MAX_FRAME_BODY_BYTES, 9);
     const outcome = encodeMessage(
       { kind: 'stage', name: 'a', bodyId: '1'.repeat(32) as BodyId, offset: 0, body },
       ENVELOPE,
@@ -155,7 +155,7 @@ describe('message codec', () => {
           name: 'a',
           bodyId: '1'.repeat(32) as BodyId,
           offset: 0,
-          body: Buffer.alloc(FRAME_BODY_BYTES_MAX + 1),
+          body: Buffer.alloc(MAX_FRAME_BODY_BYTES + 1),
         },
         ENVELOPE,
       ).kind,
@@ -163,7 +163,7 @@ describe('message codec', () => {
     expect(encodeMessage({ kind: 'body-fetch-reply', isHeld: true, size: 5, body }, ENVELOPE).kind).toBe('encoded');
   });
 
-  test.each([1, 7, NAME_BYTES_MAX])(
+  test.each([1, 7, MAX_NAME_BYTES])(
     'computes exactly how many listing entries with %i-byte keys fit in a frame',
     (nameBytes) => {
       const entry: ListedEntry = {
@@ -173,7 +173,7 @@ describe('message codec', () => {
         recordKind: 'object',
         size: 1,
       };
-      const entries = new Array<ListedEntry>(Math.floor(LISTED_BYTES_MAX / listedEntryBytes(entry))).fill(entry);
+      const entries = new Array<ListedEntry>(Math.floor(MAX_LIST_REPLY_BYTES / measureListedEntry(entry))).fill(entry);
       const message: PeerMessage = { kind: 'list-reply', epoch: 1, entries, isLast: false };
       expect(decodeMessage(parseFrame(encode(message)))).toEqual({ kind: 'message', message });
       expect(encodeMessage({ ...message, entries: [...entries, entry] }, ENVELOPE).kind).toBe('too-large');
@@ -213,7 +213,7 @@ describe('message codec', () => {
   test('assigns every message kind to a supported protocol version', () => {
     const { min, max } = PROTOCOL_VERSIONS;
     for (const kind of MESSAGE_KINDS) {
-      expect([kind, sinceVersion(kind) >= min && sinceVersion(kind) <= max]).toEqual([kind, true]);
+      expect([kind, getMinProtocolVersion(kind) >= min && getMinProtocolVersion(kind) <= max]).toEqual([kind, true]);
     }
   });
 });

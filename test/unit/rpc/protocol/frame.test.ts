@@ -2,7 +2,12 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { freeBody } from '../../../../src/common/domain/body-memory.ts';
 import { encodeMessage, FRAME_LIMITS, decodeMessage } from '../../../../src/rpc/protocol/codec.ts';
-import { FRAME_HEADER_BYTES, FrameDecoder, sealFrame, type FrameResult } from '../../../../src/rpc/protocol/frame.ts';
+import {
+  FRAME_HEADER_BYTES,
+  FrameDecoder,
+  writeFrameHeader,
+  type FrameResult,
+} from '../../../../src/rpc/protocol/frame.ts';
 import type { PeerMessage } from '../../../../src/rpc/protocol/message.ts';
 import { anyMessage } from './arbitrary-messages.ts';
 
@@ -39,7 +44,7 @@ function decodeChunks(chunks: readonly Buffer[]): {
 
 function buildHeader(change: (buildHeader: Buffer) => void, type = PING_TYPE): Buffer {
   const bytes = Buffer.alloc(FRAME_HEADER_BYTES);
-  sealFrame(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, deadlineMs: 3 });
+  writeFrameHeader(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, deadlineMs: 3 });
   change(bytes);
   return bytes;
 }
@@ -47,7 +52,7 @@ function buildHeader(change: (buildHeader: Buffer) => void, type = PING_TYPE): B
 describe('FrameDecoder', () => {
   test('decodes the same messages for a split at every offset', () => {
     const messages: PeerMessage[] = [
-      { kind: 'probe-reply', isAnswered: true },
+      { kind: 'probe-reply', isReachable: true },
       { kind: 'notify-reply' },
       { kind: 'body-fetch-reply', isHeld: true, size: 100, body: Buffer.alloc(100, 7) },
       { kind: 'read', epoch: 4, name: 'a name', wantBody: false },
@@ -73,7 +78,7 @@ describe('FrameDecoder', () => {
           const { messages: decoded, last, decoder } = decodeChunks(chunks);
           expect(decoded).toEqual(messages);
           expect(last.kind).toBe('need-more');
-          expect(decoder.heldBytes).toBe(0);
+          expect(decoder.bufferedBytes).toBe(0);
         },
       ),
       { numRuns: 300 },
@@ -155,7 +160,7 @@ describe('FrameDecoder', () => {
       const { last, decoder } = decodeChunks([...chunks, encodeAll([{ kind: 'notify-reply' }])]);
       expect(last).toMatchObject({ kind: 'invalid', reason });
       expect(decoder.next()).toMatchObject({ kind: 'invalid', reason });
-      expect(decoder.heldBytes).toBe(0);
+      expect(decoder.bufferedBytes).toBe(0);
     }
   });
 
@@ -206,7 +211,7 @@ describe('FrameDecoder', () => {
             const outcome = frame.kind === 'frame' ? decodeMessage(frame) : null;
             if (outcome?.kind === 'message') decoded.push(outcome.message);
           }
-          decoder.giveBack();
+          decoder.detach();
           chunk.fill(0xff);
         }
         expect(decoded).toEqual(expected);

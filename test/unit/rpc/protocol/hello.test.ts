@@ -4,7 +4,13 @@ import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versio
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import { FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder, type Frame } from '../../../../src/rpc/protocol/frame.ts';
-import { decodeHello, encodeHello, encodeRefusal, judgeHello, type Hello } from '../../../../src/rpc/protocol/hello.ts';
+import {
+  decodeHello,
+  encodeHello,
+  encodeRejection,
+  negotiateHello,
+  type Hello,
+} from '../../../../src/rpc/protocol/hello.ts';
 import { anyHello } from './arbitrary-messages.ts';
 
 const CLUSTER_A = 'a'.repeat(32) as ClusterId;
@@ -41,7 +47,7 @@ describe('HELLO', () => {
 
   test('round-trips a rejection with its error code', () => {
     const rejection = { code: 'DHT_ERR_CLUSTER_FOREIGN', detail: 'x' } as const;
-    expect(decodeHello(parseFrame(encodeRefusal(rejection)))).toEqual({ kind: 'rejection', rejection });
+    expect(decodeHello(parseFrame(encodeRejection(rejection)))).toEqual({ kind: 'rejection', rejection });
   });
 
   test.each([
@@ -51,7 +57,7 @@ describe('HELLO', () => {
     ['two empty nodes', null, null, 'accepted'],
     ['different clusters', CLUSTER_A, CLUSTER_B, 'rejected'],
   ])('checks cluster IDs for %s', (_title, local, remote, result) => {
-    expect(judgeHello(hello({ clusterId: local }), hello({ clusterId: remote })).kind).toBe(result);
+    expect(negotiateHello(hello({ clusterId: local }), hello({ clusterId: remote })).kind).toBe(result);
   });
 
   test.each([
@@ -61,7 +67,7 @@ describe('HELLO', () => {
     [1, 1, 2, 3, null],
     [2, 3, 1, 1, null],
   ])('negotiates versions %i-%i and %i-%i to %p', (localMin, localMax, remoteMin, remoteMax, version) => {
-    const result = judgeHello(
+    const result = negotiateHello(
       hello({ versionMin: localMin, versionMax: localMax }),
       hello({ versionMin: remoteMin, versionMax: remoteMax }),
     );
@@ -77,7 +83,7 @@ describe('HELLO', () => {
       'old:1 supports peer protocol versions up to 2, but a:1 requires at least version 3; ' +
       'upgrade old:1 one minor release at a time';
     const expected = { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
-    expect(judgeHello(current, outdated)).toEqual(expected);
-    expect(judgeHello(outdated, current)).toEqual(expected);
+    expect(negotiateHello(current, outdated)).toEqual(expected);
+    expect(negotiateHello(outdated, current)).toEqual(expected);
   });
 });

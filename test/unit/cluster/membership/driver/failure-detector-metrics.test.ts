@@ -4,27 +4,31 @@ import type { NodeId } from '../../../../../src/common/domain/ids.ts';
 import { PromMeter } from '../../../../../src/platform/metrics/prom-meter.ts';
 import {
   registerFailureDetectorMetrics,
-  type SuspicionView,
+  type FailureDetectorSnapshot,
 } from '../../../../../src/cluster/membership/driver/failure-detector-metrics.ts';
 
-const peer = (nodeId: string, level: number, heardAt: number | null): SuspicionView['suspicions'][number] => ({
+const peer = (
+  nodeId: string,
+  level: number,
+  heardAt: number | null,
+): FailureDetectorSnapshot['suspicions'][number] => ({
   nodeId: nodeId as NodeId,
   level,
-  heardAt: heardAt as MonotonicMs | null,
+  lastContactAt: heardAt as MonotonicMs | null,
 });
-const view = (...suspicions: SuspicionView['suspicions']): SuspicionView => ({
+const view = (...suspicions: FailureDetectorSnapshot['suspicions']): FailureDetectorSnapshot => ({
   awareness: 2,
-  newsWaiting: 5,
+  gossipQueueLength: 5,
   suspicions,
-  wallTimeOf: (at) => 1_000_000 + at,
+  toWallTime: (at) => 1_000_000 + at,
 });
 
 /** Scrapes the metrics once per view and returns the samples of each scrape. */
 async function scrape(
   isPerPeer: boolean,
-  views: readonly (SuspicionView | null)[],
+  views: readonly (FailureDetectorSnapshot | null)[],
 ): Promise<readonly Readonly<Record<string, string>>[]> {
-  let currentView: SuspicionView | null = null;
+  let currentView: FailureDetectorSnapshot | null = null;
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
   registerFailureDetectorMetrics(meter, { isPerPeer }, () => currentView);
   const scrapes: Readonly<Record<string, string>>[] = [];

@@ -1,0 +1,64 @@
+/** Admin API handlers that preview a membership change or remove a member. */
+import type { z } from 'zod';
+import type { PreviewJson, RingJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeService } from '../../node/status/node-service.ts';
+import { getAudit } from '../http/audit-log.ts';
+import { validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import { previewQuery, type removeMemberBody } from '../request-schemas.ts';
+
+/** Describes how nodes are added and removed in the deployment environment, such as Kubernetes. */
+export interface Hosting {
+  /**
+   * Returns the next node to add and the command that starts it. The command contains no secrets.
+   *
+   * @param host - The host of the new node, or "" if unspecified.
+   * @param members - The names of the current members.
+   */
+  describeNextNode(host: string, members: readonly string[]): NextNode;
+  /** Returns null if the cluster can remove the member without an external command. */
+  describeRemoval(member: string, members: readonly string[]): Removal | null;
+}
+
+export interface NextNode {
+  /** `host:port`. */
+  readonly name: string;
+  readonly command: string;
+  /** Whether the node runs on another machine, so that the user must supply its host name. Public field name. */
+  readonly isElsewhere: boolean;
+}
+
+/** The command that removes a member, or the reason why it cannot be removed. Public field names. */
+export type Removal = { readonly command: string } | { readonly refusal: string };
+
+export async function previewChange(
+  hosting: Hosting,
+  node: NodeService,
+  { req }: JsonRequest<undefined>,
+): Promise<PreviewJson> {
+  const { add, remove = '' } = validateQuery(previewQuery, req);
+  const members = node.ring().members.map(({ name }) => name);
+  if (add !== undefined) {
+    const { name, ...instructions } = hosting.describeNextNode(add, members);
+    return { ...(await node.preview({ kind: 'add', name })), ...instructions };
+  }
+  const preview = await node.preview({ kind: 'remove', name: remove });
+  return { ...preview, command: null, ...hosting.describeRemoval(remove, members) };
+}
+
+export async function removeMember(
+  hosting: Hosting,
+  node: NodeService,
+  { req, body: { member } }: JsonRequest<z.infer<typeof removeMemberBody>>,
+): Promise<RingJson> {
+  getAudit(req)?.set({ member });
+  const members = node.ring().members.map(({ name }) => name);
+  const removal = hosting.describeRemoval(member, members);
+  if (removal !== null) {
+    const detail = 'refusal' in removal ? removal.refusal : `To remove this member, run: ${removal.command}`;
+    throw new DhtError('DHT_ERR_CONFLICT', detail);
+  }
+  const outcome = await node.remove(member);
+  if (outcome.kind === 'failed') throw new DhtError(outcome.code, outcome.detail);
+  return node.ring();
+}

@@ -1,0 +1,376 @@
+/**
+ * Authenticates requests on the gateway and admin ports, and checks roles for the admin and user APIs. Bucket and
+ * object authorization is in access/decision.ts.
+ *
+ * A request may present an access key (as an AWS signature or in plain form), a token from the gateway tokens file, or
+ * the operator token derived from the cluster secret. A cluster without any keys has authentication disabled ("open"):
+ * all requests are allowed except cross-site ones (cross-site.ts), and invalid credentials are ignored. The cross-site
+ * check also applies to Basic credentials, which browsers attach automatically.
+ */
+import type { IncomingMessage } from 'node:http';
+import {
+  ANONYMOUS,
+  hasRole,
+  getPrincipalName,
+  adminUser,
+  retainsPermissions,
+  type Principal,
+  type User,
+} from '../../model/access/principal.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { S3Error, type S3Code } from '../../model/objects/s3-error.ts';
+import { getAudit, redactKeyId, type AuditLog, type RequestAudit } from './audit-log.ts';
+import {
+  isSameToken,
+  findTokenName,
+  parseAuthorizationToken,
+  createTokenUser,
+  type BearerToken,
+  type PresentedToken,
+} from './bearer-tokens.ts';
+import { checkCrossSite, type HostNames } from './cross-site.ts';
+import { joinRepeatedHeaders } from './header-values.ts';
+import { getRemoteClient } from './remote-client.ts';
+import { isApiPath, getRequestHost, parseRequestTarget } from './request-target.ts';
+import { recheckInFlight } from './revocation.ts';
+import type { SignInThrottle } from './sign-in-throttle.ts';
+import { expectPayload } from './signed-body.ts';
+import { maybeSigned, parseSignature, type Payload, type Signature } from './signature.ts';
+
+/**
+ * The role that a route requires, by its public name: "see" (viewer) for status, "run" (operator) for membership
+ * changes, and "own" (admin) for users and keys. "open" routes expose no user or object data and need no role.
+ */
+export type RequiredRole = 'see' | 'run' | 'own' | 'open';
+
+export interface AuthenticatorOptions {
+  readonly hosts: HostNames;
+  /** Whether authentication is disabled. */
+  readonly isOpen: () => boolean;
+  /**
+   * Returns null if `isOpen` is already accurate. Otherwise returns a promise that resolves once it is, or rejects with
+   * a DhtError.
+   */
+  readonly resolveAuthMode?: () => Promise<void> | null;
+  /** Returns the current contents of the tokens file. */
+  readonly gatewayTokens: () => readonly BearerToken[];
+  /** Returns the token derived from the cluster secret, or null if no secret is available. */
+  readonly operatorToken: () => string | null;
+  /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
+  readonly key: (id: string) => Promise<ResolvedAccessKey | null>;
+  readonly wallNow: () => number;
+  /** Returns the bucket of a virtual-hosted-style request, or "". */
+  readonly hostBucket?: (req: IncomingMessage) => string;
+  /** Whether the admin port is reachable from other machines. If so, operator routes always require credentials. */
+  readonly isAdminExposed: boolean;
+  /** Limits failed sign-ins. If omitted, there is no limit. */
+  readonly throttle?: SignInThrottle;
+  /** Null or omitted if auditing is off. */
+  readonly audit?: AuditLog | null;
+  /** Called when a request has been authenticated. */
+  readonly onUser?: (req: IncomingMessage, user: string) => void;
+}
+
+export interface AuthRejection {
+  readonly kind: 'rejected';
+  readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
+  readonly detail: string;
+  /** The equivalent error for S3 clients. */
+  readonly s3: S3Error;
+}
+
+export interface RequestIdentity {
+  readonly kind: 'accepted';
+  readonly principal: Principal;
+  /** How the signature covers the body, or null if the request is unsigned. */
+  readonly payload: Payload | null;
+  /** Whether the request uses a presigned URL. */
+  readonly isPresigned: boolean;
+}
+
+export type RoleDecision = AuthRejection | { readonly kind: 'allowed'; readonly user: string | null };
+
+/** Resolves to the current user of a credential, or to null or undefined if the credential is no longer valid. */
+type LoadUser = () => Promise<User | null | undefined>;
+
+const OPERATOR = 'operator';
+const OPEN_ACCESS_USER = adminUser('anonymous');
+
+export class Authenticator {
+  readonly #log: Log;
+  readonly #options: AuthenticatorOptions;
+  readonly #preAuthenticated = new WeakMap<IncomingMessage, { readonly user: User; readonly reload: LoadUser }>();
+  readonly #exposed = new WeakSet<IncomingMessage>();
+
+  constructor(log: Log, options: AuthenticatorOptions) {
+    this.#log = log;
+    this.#options = options;
+  }
+
+  /** Starts the request's audit, if it has none yet. Returns undefined if auditing is off. */
+  beginAudit(req: IncomingMessage): RequestAudit | undefined {
+    return this.#options.audit?.begin(req);
+  }
+
+  /** Whether authentication is disabled. */
+  get isOpen(): boolean {
+    return this.#options.isOpen();
+  }
+
+  get throttle(): SignInThrottle | undefined {
+    return this.#options.throttle;
+  }
+
+  /** Marks the request as already authenticated, for example by a console session. */
+  markAuthenticated(req: IncomingMessage, user: User, reload: LoadUser): void {
+    this.#preAuthenticated.set(req, { user, reload });
+  }
+
+  /** Marks a request forwarded from an externally reachable port. It is treated as if the admin port were exposed. */
+  markExposed(req: IncomingMessage): void {
+    this.#exposed.add(req);
+  }
+
+  /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
+  findKey(id: string): Promise<ResolvedAccessKey | null> {
+    return this.#options.key(id);
+  }
+
+  /** Authenticates the request. Rejects with a DhtError if the credentials cannot be looked up. */
+  authenticate(req: IncomingMessage, requestId: string): Promise<RequestIdentity | AuthRejection> {
+    const modeResolution = this.#options.resolveAuthMode?.() ?? null;
+    return modeResolution === null
+      ? this.#authenticateAndAudit(req, requestId)
+      : modeResolution.then(() => this.#authenticateAndAudit(req, requestId));
+  }
+
+  async #authenticateAndAudit(req: IncomingMessage, requestId: string): Promise<RequestIdentity | AuthRejection> {
+    const result = await this.#authenticate(req).catch(rejectIfThrottled);
+    const name = result.kind === 'accepted' ? getPrincipalName(result.principal) : null;
+    getAudit(req)?.set({ user: name });
+    if (result.kind === 'rejected') {
+      getAudit(req)?.recordAuthenticationFailure();
+      this.#log.debug('Authentication failed', {
+        requestId,
+        method: req.method,
+        reason: result.detail,
+        remote: getRemoteClient(req).address,
+      });
+    } else if (result.principal !== OPEN_ACCESS_USER && name !== null) {
+      this.#options.onUser?.(req, name);
+      this.#log.debug('Request authenticated', { requestId, method: req.method, user: name });
+    }
+    return result;
+  }
+
+  /** Authenticates the request and checks its role. Not for bucket or object routes. */
+  async checkRole(req: IncomingMessage, role: RequiredRole, requestId: string): Promise<RoleDecision> {
+    const { isOpen, isAdminExposed, hosts } = this.#options;
+    // A URL presigned for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
+    if (role !== 'open' && maybeSigned(req) && this.#getHostBucket(req) !== '')
+      return createRejection(
+        'DHT_ERR_UNAUTHORIZED',
+        new S3Error('AccessDenied', 'The request is signed for a bucket.'),
+      );
+    // Health and status must be available before the cluster is readable.
+    const result = await (role === 'own'
+      ? this.authenticate(req, requestId)
+      : this.#authenticateAndAudit(req, requestId));
+    const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
+    if (result.kind === 'rejected' && (role !== 'open' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
+    const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#exposed.has(req));
+    const hasRequiredRole = principal !== OPEN_ACCESS_USER && hasRole(principal, role === 'open' ? 'see' : role);
+    const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
+    if (hasRequiredRole || (isOpen() && !isOperatorNeeded)) return allowDecision;
+    if (role !== 'open') return rejectUnauthorized(principal !== ANONYMOUS && !isOpen(), isOperatorNeeded);
+    const detail = checkCrossSite(req, hosts);
+    return detail === null ? allowDecision : rejectCrossSite(detail);
+  }
+
+  async #authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
+    // A CORS preflight request has no credentials, but repeats the query of a presigned URL.
+    if (
+      req.method === 'OPTIONS' &&
+      (this.#getHostBucket(req) !== '' || !isApiPath(parseRequestTarget(req.url ?? '').path))
+    )
+      return createIdentity(ANONYMOUS);
+    const preAuthenticated = this.#preAuthenticated.get(req);
+    if (preAuthenticated !== undefined) {
+      recheckUser(req, preAuthenticated.user, preAuthenticated.reload);
+      return createIdentity(preAuthenticated.user);
+    }
+    const signature = this.#parseSignature(req);
+    if (signature instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', signature);
+    if (signature !== null) return await this.#verifySignature(req, signature);
+    const credential = parseAuthorizationToken(req);
+    const user = credential === null ? null : await this.#authenticateToken(req, credential);
+    if (user !== null) {
+      const detail = credential?.isSentByBrowsers === true ? checkCrossSite(req, this.#options.hosts) : null;
+      return detail === null ? createIdentity(user) : rejectCrossSite(detail);
+    }
+    if (!this.#options.isOpen())
+      return credential === null ? createIdentity(ANONYMOUS) : rejectUnauthorized(true, false);
+    const detail = checkCrossSite(req, this.#options.hosts);
+    return detail === null ? createIdentity(OPEN_ACCESS_USER) : rejectCrossSite(detail);
+  }
+
+  #getHostBucket(req: IncomingMessage): string {
+    return this.#options.hostBucket?.(req) ?? '';
+  }
+
+  #parseSignature(req: IncomingMessage): Signature | S3Error | null {
+    if (!maybeSigned(req)) return null;
+    const { method = '', url = '' } = req;
+    const joinedHeaders = joinRepeatedHeaders(req);
+    const headers = url.startsWith('/') ? joinedHeaders : { ...joinedHeaders, host: getRequestHost(req) };
+    try {
+      const request = { ...parseRequestTarget(url), headers, method, hostBucket: this.#getHostBucket(req) };
+      return parseSignature(request, this.#options.wallNow());
+    } catch (error) {
+      if (error instanceof S3Error) return error;
+      throw error;
+    }
+  }
+
+  async #verifySignature(req: IncomingMessage, signature: Signature): Promise<RequestIdentity | AuthRejection> {
+    const { keyId, isPresigned, unverifiedPayload } = signature;
+    const key = await findAndAuditKey(req, keyId, this.#options.key);
+    if (key === null) {
+      // S3 clients always sign, so an unknown key is accepted when authentication is disabled.
+      if (!this.#options.isOpen())
+        return createRejection(
+          'DHT_ERR_UNAUTHORIZED',
+          new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.', {
+            details: { AWSAccessKeyId: keyId },
+          }),
+        );
+      const detail = checkCrossSite(req, this.#options.hosts);
+      if (detail !== null) return rejectCrossSite(detail);
+      applySignature(req, signature, unverifiedPayload);
+      return { ...createIdentity(OPEN_ACCESS_USER), payload: unverifiedPayload };
+    }
+    const payload = signature.verify(key.secret);
+    await this.throttle?.check(req, {
+      mechanism: 'signature',
+      keyId,
+      isValid: payload !== null,
+      isDelegated: isPresigned,
+    });
+    if (payload === null)
+      return createRejection(
+        'DHT_ERR_UNAUTHORIZED',
+        new S3Error(
+          'SignatureDoesNotMatch',
+          'The signature does not match. Check the secret key, and that no proxy changes host, path or headers.',
+          { details: { AWSAccessKeyId: keyId } },
+        ),
+      );
+    applySignature(req, signature, payload);
+    recheckKey(req, key, this.#options.key);
+    return { kind: 'accepted', principal: key.user, payload, isPresigned };
+  }
+
+  /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
+  async #authenticateToken(req: IncomingMessage, credential: PresentedToken): Promise<User | null> {
+    const { user, keyId } = await this.#findTokenUser(credential, (id) => findAndAuditKey(req, id, this.#options.key));
+    // A file token is accepted with any Basic user name, so the name must not select the throttling bucket.
+    const attempt = {
+      mechanism: 'token',
+      keyId: credential.name === null ? keyId : '',
+      isValid: user !== null,
+    } as const;
+    if (!this.#options.isOpen()) await this.throttle?.check(req, { ...attempt, user: user?.name });
+    if (user !== null)
+      recheckUser(req, user, async () => (await this.#findTokenUser(credential, this.#options.key)).user);
+    return user;
+  }
+
+  /** `keyId` is the existing access key that the token names, even if its secret is wrong, or "". */
+  async #findTokenUser(
+    { token, name }: PresentedToken,
+    findKey: AuthenticatorOptions['key'],
+  ): Promise<{ readonly user: User | null; readonly keyId: string }> {
+    const { operatorToken, gatewayTokens } = this.#options;
+    const expectedOperatorToken = operatorToken();
+    if (expectedOperatorToken !== null && isSameToken(token, expectedOperatorToken))
+      return { user: adminUser(OPERATOR), keyId: '' };
+    // The "ID:" prefix is required for a secret key and optional for a file token.
+    const at = name === null ? token.indexOf(':') : -1;
+    const id = name ?? token.slice(0, Math.max(at, 0));
+    const secret = token.slice(at + 1);
+    const fileTokenName = findTokenName(secret, gatewayTokens());
+    if (fileTokenName !== null && (at < 0 || fileTokenName === id))
+      return { user: createTokenUser(fileTokenName), keyId: at < 0 ? '' : id };
+    const result = id === '' ? null : await findKey(id);
+    if (result === null) return { user: null, keyId: '' };
+    return { user: isSameToken(secret, result.secret) ? result.user : null, keyId: id };
+  }
+}
+
+/** Looks up the access key that a client names, and records its ID in the request's audit. */
+export async function findAndAuditKey(
+  req: IncomingMessage,
+  id: string,
+  findKey: AuthenticatorOptions['key'],
+): Promise<ResolvedAccessKey | null> {
+  const audit = getAudit(req);
+  audit?.set({ accessKeyId: redactKeyId(id) });
+  const key = await findKey(id);
+  if (key !== null) audit?.set({ accessKeyId: id });
+  return key;
+}
+
+/** Closes the request if its access key is deleted or the key's user loses a permission while it is in flight. */
+export function recheckKey(
+  req: IncomingMessage,
+  { id, secret, user }: ResolvedAccessKey,
+  findKey: AuthenticatorOptions['key'],
+): void {
+  recheckUser(req, user, async () => {
+    const current = await findKey(id);
+    return current?.secret === secret ? current.user : null;
+  });
+}
+
+function recheckUser(req: IncomingMessage, user: User, reload: LoadUser): void {
+  recheckInFlight(req, 'credential', async () => retainsPermissions(user, await reload()));
+}
+
+/** Replaces the request's headers, so that no later code can act on a value other than the signed one. */
+function applySignature(req: IncomingMessage, signature: Signature, payload: Payload): void {
+  req.headers = signature.headers;
+  expectPayload(req, payload);
+}
+
+function rejectIfThrottled(error: unknown): AuthRejection {
+  if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_TOO_MANY_ATTEMPTS') throw error;
+  return createRejection(error.code, new S3Error('SlowDown', error.message));
+}
+
+function createIdentity(principal: Principal): RequestIdentity {
+  return { kind: 'accepted', principal, payload: null, isPresigned: false };
+}
+
+function createRejection(code: AuthRejection['code'], s3: S3Error): AuthRejection {
+  return { kind: 'rejected', code, detail: s3.message, s3 };
+}
+
+function rejectUnauthorized(hasCredentials: boolean, needsOperator: boolean): AuthRejection {
+  const reason = hasCredentials ? 'Invalid token or insufficient permissions.' : 'Missing bearer token.';
+  const detail = needsOperator
+    ? `${reason} Use the operator token derived from the cluster secret, or the access key of a user with the "run" ` +
+      'role.'
+    : reason;
+  return createRejection('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied' satisfies S3Code, detail));
+}
+
+function rejectCrossSite(detail: string): AuthRejection {
+  return createRejection('DHT_ERR_CROSS_SITE', new S3Error('AccessDenied', detail));
+}
+
+/** Returns the rejection for an anonymous request that requires credentials. */
+export function rejectMissingCredentials(): AuthRejection {
+  return rejectUnauthorized(false, false);
+}

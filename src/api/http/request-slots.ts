@@ -1,0 +1,107 @@
+/**
+ * Slots for in-flight requests, shared fairly between clients. When none is free, the slowest request below a minimum
+ * transfer rate is evicted, which defeats Slowloris attacks. Rates are measured only when a slot is needed.
+ *
+ * Cost: acquiring and releasing are O(1). All requests are scanned at most once per MEASUREMENT_WINDOW_MS.
+ */
+import { FairShares } from '../../common/pacing/fair-shares.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { SlotMap } from '../../common/domain/slot-map.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+
+/** Requests below this rate may be evicted. It is far below the speed of any usable link. */
+const SLOW_BYTES_PER_SECOND = 16 * 1024;
+/** The minimum period over which a rate is measured. */
+const MEASUREMENT_WINDOW_MS = 2_000;
+
+export interface EvictableRequest {
+  /** When processing started, or null while the request is queued. */
+  readonly startedAt: MonotonicMs | null;
+  /** Returns the bytes transferred on the connection in both directions. */
+  transferredBytes(): number;
+  /** Whether progress depends on the client sending more of the body or reading more of the response. */
+  isBlockedOnClient(): boolean;
+  /** Closes the connection. */
+  evict(): void;
+}
+
+interface Slot {
+  /** The key in the SlotMap. */
+  number: number;
+  readonly request: EvictableRequest;
+  readonly client: string;
+  /** The request's progress at the previous scan. */
+  before: { readonly at: MonotonicMs; readonly bytes: number; readonly isAwaited: boolean };
+}
+
+export class RequestSlots {
+  readonly #clock: Clock;
+  readonly #shares: FairShares;
+  readonly #slots = new SlotMap<Slot>();
+  /** Eviction candidates, slowest last. */
+  #evictionCandidates: Slot[] = [];
+  #scannedAt: MonotonicMs | null = null;
+
+  constructor(clock: Clock, capacity: number) {
+    this.#clock = clock;
+    this.#shares = new FairShares(capacity);
+  }
+
+  get usedCount(): number {
+    return this.#slots.size;
+  }
+
+  /** Returns a function that releases the slot, or null if none is available to the client. */
+  acquire(request: EvictableRequest, client: string): (() => void) | null {
+    if (!this.#shares.canAcquire(client) && !this.#evictSlowest()) return null;
+    const slot: Slot = { number: 0, request, client, before: sampleProgress(request, this.#clock.monotonicNow()) };
+    slot.number = this.#slots.add(slot);
+    this.#shares.acquire(client);
+    return () => {
+      this.#release(slot);
+    };
+  }
+
+  #release(slot: Slot): void {
+    if (this.#slots.delete(slot.number)) this.#shares.release(slot.client);
+  }
+
+  #evictSlowest(): boolean {
+    const now = this.#clock.monotonicNow();
+    if (
+      this.#evictionCandidates.length === 0 &&
+      (this.#scannedAt === null || elapsedMs(this.#scannedAt, now) >= MEASUREMENT_WINDOW_MS)
+    )
+      this.#scan(now);
+    for (
+      let slowest = this.#evictionCandidates.pop();
+      slowest !== undefined;
+      slowest = this.#evictionCandidates.pop()
+    ) {
+      if (this.#slots.get(slowest.number) === undefined || !slowest.request.isBlockedOnClient()) continue;
+      this.#release(slowest);
+      slowest.request.evict();
+      return true;
+    }
+    return false;
+  }
+
+  #scan(now: MonotonicMs): void {
+    this.#scannedAt = now;
+    const candidates: { readonly taken: Slot; readonly rate: number }[] = [];
+    for (const slot of this.#slots.values()) {
+      const { before, request } = slot;
+      const ms = Math.min(elapsedMs(before.at, now), elapsedMs(request.startedAt ?? now, now));
+      if (ms < MEASUREMENT_WINDOW_MS) continue;
+      const state = sampleProgress(request, now);
+      slot.before = state;
+      const rate = ((state.bytes - before.bytes) * 1000) / ms;
+      if (before.isAwaited && state.isAwaited && rate < SLOW_BYTES_PER_SECOND) candidates.push({ taken: slot, rate });
+    }
+    this.#evictionCandidates = candidates.sort((a, b) => b.rate - a.rate).map(({ taken: slot }) => slot);
+  }
+}
+
+function sampleProgress(request: EvictableRequest, at: MonotonicMs): Slot['before'] {
+  return { at, bytes: request.transferredBytes(), isAwaited: request.isBlockedOnClient() };
+}

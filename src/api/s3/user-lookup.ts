@@ -1,0 +1,40 @@
+/** Resolves grantees and policy principals. Access is never given to a name that a future user could claim. */
+import type { Policy, PrincipalIds } from '../../model/access/policy.ts';
+import { isAdmin, adminUser, ROOT_USER, toUserName, type User } from '../../model/access/principal.ts';
+import type { Bucket } from '../../model/objects/bucket.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import type { S3Request } from './s3-request.ts';
+
+/** Returns the user with exactly this name or canonical ID, or null. */
+export async function findUser({ service }: S3Request, nameOrId: string): Promise<User | null> {
+  if (nameOrId === ROOT_USER) return adminUser(ROOT_USER);
+  const user = await service.findUser(toUserName(nameOrId));
+  return user?.name === nameOrId || user?.id === nameOrId ? user : null;
+}
+
+/**
+ * Binds the user names in a new policy to canonical IDs. A deleted user named in the current policy stays valid, so
+ * that a policy can be read, edited and written back.
+ *
+ * @throws S3Error MalformedPolicy if a principal does not exist, or if a Deny names an administrator.
+ */
+export async function resolvePrincipals(request: S3Request, policy: Policy, bucket: Bucket): Promise<PrincipalIds> {
+  const denied = namedPrincipals(policy.filter(({ isDeny }) => isDeny));
+  const bound = new Map(bucket.policyPrincipalIds);
+  const current = namedPrincipals(bucket.access.policy ?? []);
+  const ids: [string, string][] = [];
+  for (const name of namedPrincipals(policy)) {
+    const user = await findUser(request, name);
+    if (user === null && !bound.has(name) && !current.has(name))
+      throw new S3Error('MalformedPolicy', `Invalid principal in policy: user "${name}" does not exist.`);
+    if (user !== null && isAdmin(user) && denied.has(name))
+      throw new S3Error('MalformedPolicy', `Cannot deny "${name}": bucket policies do not apply to administrators.`);
+    const id = user === null ? bound.get(name) : user.id;
+    if (id !== undefined) ids.push([name, id]);
+  }
+  return ids;
+}
+
+function namedPrincipals(policy: Policy): ReadonlySet<string> {
+  return new Set(policy.flatMap(({ principals }) => principals).filter((name) => name !== '*'));
+}

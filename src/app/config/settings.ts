@@ -1,0 +1,307 @@
+/**
+ * The schema of a node's settings. The NodeSettings type, the parser, `--help` and docs/reference/settings.md are all
+ * derived from it. Flag and variable names follow the property name: `httpPort` is --http-port and DHT_HTTP_PORT, so
+ * renaming a property is a breaking change.
+ */
+import { z } from 'zod';
+import { assert } from '../../common/domain/assert.ts';
+import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
+import { MAX_KEY_BITS, MIN_KEY_BITS } from '../../common/domain/ring-position.ts';
+import {
+  ACCESS_KEY,
+  ADDRESS,
+  BOOLEAN,
+  BUCKET_NAMES,
+  FILE,
+  HOST,
+  HOST_PATTERNS,
+  integer,
+  IP_RANGES,
+  KUBERNETES_NAME,
+  matching,
+  oneOf,
+  ORIGIN,
+  PORT,
+  seconds,
+  SECRET,
+  SECRET_KEY,
+  SEED_ADDRESSES,
+  type ValueType,
+} from './value-types.ts';
+
+export const DEFAULT_HTTP_CONNECTIONS = 4096;
+/** Lower, because OpenSSL buffers a ClientHello of up to 128 KiB and Node cannot limit that: 250 KiB per connection. */
+export const DEFAULT_HTTPS_CONNECTIONS = 1536;
+
+/** Variables that configure the CLI. A node ignores them. */
+export const COMMAND_LINE_ENVIRONMENT: readonly string[] = ['DHT_URL', 'DHT_ADMIN_URL', 'DHT_TOKEN', 'DHT_TOKEN_FILE'];
+
+const MONTH_SECONDS = 30 * 86_400;
+
+interface SettingOptions {
+  readonly help: string;
+  /** Describes a default that is computed at startup. */
+  readonly defaultText?: string;
+  /** For secrets, which `ps` would expose if they were flags. */
+  readonly isEnvironmentOnly?: true;
+}
+
+type SettingMetadata = Omit<ValueType<unknown>, 'schema'> & SettingOptions & { readonly defaultText: string };
+
+const metadata = new Map<z.ZodType, SettingMetadata>();
+
+function setting<T, Default extends T | null>(
+  { schema, ...type }: ValueType<T>,
+  defaultValue: Default,
+  options: SettingOptions,
+): z.ZodType<T | Extract<Default, null>, string | undefined> {
+  const field = schema.optional().transform((value) => value ?? (defaultValue as T));
+  metadata.set(field, { ...type, defaultText: [defaultValue].join() || 'none', ...options });
+  return field;
+}
+
+/** Parses the text of each setting. An absent setting gets its default, which is null if it is optional. */
+export const settingsSchema = z.object({
+  host: setting(HOST, 'localhost', {
+    help: "Host name of this node. Together with --port, it determines the node's name, ring key and directory.",
+  }),
+  port: setting(PORT, 7400, { help: 'Port for connections from other nodes.' }),
+  advertise: setting(ADDRESS, null, {
+    help: 'Address that other nodes connect to, if it differs from --host and --port.',
+    defaultText: 'host:port',
+  }),
+  listen: setting(HOST, null, {
+    help: 'Interface to bind for the peer port.',
+    defaultText: 'loopback if --host is loopback, otherwise all interfaces',
+  }),
+  httpListen: setting(HOST, null, {
+    help: 'Interface to bind for the gateway and the console.',
+    defaultText: 'loopback if --host is loopback, otherwise all interfaces',
+  }),
+  adminListen: setting(HOST, null, {
+    help: 'Interface to bind for the admin port. If it is not loopback, every POST requires the admin token.',
+    defaultText: 'loopback',
+  }),
+  httpPort: setting(PORT, 8080, { help: 'Gateway port, which serves the S3 and /v1 object APIs.' }),
+  adminPort: setting(PORT, 9464, {
+    help: 'Admin port, which serves health checks, metrics, and node and cluster administration.',
+  }),
+  consolePort: setting(PORT, 0, {
+    help: 'Web console port. 0 selects 9080 if it is free, otherwise an ephemeral port, which is logged.',
+  }),
+  publicUrl: setting(ORIGIN, null, {
+    help: 'External URL of the gateway, used in the presigned URLs that the console generates.',
+    defaultText: "the console's host with the gateway's port",
+  }),
+  probePort: setting(PORT, null, {
+    help:
+      'Dedicated port for Kubernetes probes (/livez, /readyz and /startupz), unaffected by load on the admin ' +
+      'port. Binds the same interface as the peer port.',
+  }),
+  dataDir: setting({ ...FILE, placeholder: 'DIRECTORY' }, './data', {
+    help: 'Data directory. This node stores its files in DIRECTORY/<host>_<port>/.',
+  }),
+  join: setting(SEED_ADDRESSES, [], { help: 'Seed nodes of the cluster to join. One reachable seed is sufficient.' }),
+  bootstrapExpect: setting(integer(1, 100), 1, {
+    help:
+      'Number of nodes that bootstrap a new cluster: the first COUNT addresses of --join. Use the same list on ' +
+      'every node, including the node itself. The cluster is created only if all of them are reachable and empty.',
+  }),
+  noJoin: setting(BOOLEAN, false, {
+    help: 'Wait for POST /v1/node/join. By default, an empty node without --join bootstraps a new cluster.',
+  }),
+  replicas: setting(integer(1, 9), 3, {
+    help: "Replication factor. Applies only at bootstrap; a joining node adopts the cluster's value.",
+  }),
+  keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'M'), MAX_KEY_BITS, {
+    help: 'Size of the key space in bits; the ring has 2^M positions. Applies only at bootstrap.',
+  }),
+  tokens: setting(integer(1, 256), 16, {
+    help:
+      'Ring tokens (virtual nodes) per node. More tokens balance data more evenly; fewer produce larger token ' +
+      'ranges. Applies only at bootstrap.',
+  }),
+  candidates: setting(integer(1, 64), 8, {
+    help:
+      'Candidate positions evaluated for each token; the one that balances the ring best is used. Applies only at ' +
+      'bootstrap.',
+  }),
+  zone: setting(matching('NAME', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), '', {
+    help: 'Failure domain of this node. Replicas are placed in different zones if there are enough.',
+  }),
+  outAfter: setting(seconds(0, MONTH_SECONDS), 600, {
+    help:
+      'Time that a member may be down before it is automatically removed and its data is re-replicated, provided ' +
+      'that enough other members are up. 0 disables automatic removal. Use the same value on all nodes.',
+  }),
+  protocolMax: setting(integer(PROTOCOL_VERSIONS.min, PROTOCOL_VERSIONS.max, 'VERSION'), PROTOCOL_VERSIONS.max, {
+    help:
+      'Highest peer protocol version to negotiate. To keep a rollback possible during an upgrade, set it to the ' +
+      'version of the oldest node.',
+  }),
+  clusterSecret: setting(SECRET, null, {
+    help: 'Cluster secret, which authenticates and encrypts traffic between nodes.',
+    isEnvironmentOnly: true,
+  }),
+  clusterSecretFile: setting(FILE, null, {
+    help:
+      'File containing the cluster secret (at least 32 bytes; generate one with openssl rand -hex 32). Required ' +
+      'for a non-loopback host. On loopback, the bootstrap node generates a secret.',
+    defaultText: 'cluster-secret in the data directory (loopback only)',
+  }),
+  insecureTransport: setting(BOOLEAN, false, {
+    help:
+      'Use unauthenticated, unencrypted TCP between nodes. Intended for debugging or for a service mesh that ' +
+      'provides encryption.',
+  }),
+  gatewayTokensFile: setting(FILE, null, {
+    help:
+      'File with one name:token pair per line; each token needs at least 16 random characters. If set, object ' +
+      'requests and all admin endpoints except health and metrics require a bearer token. For S3, the name is the ' +
+      'access key and the token is the secret key. The token named "first" has full access; other tokens cannot ' +
+      'administer the cluster or manage users. Changes are reloaded within seconds.',
+  }),
+  rootAccessKey: setting(ACCESS_KEY, null, {
+    help:
+      'Root access key, which has full access and is used to create other users and keys. Setting it enables ' +
+      'authentication. Use the same value on all nodes.',
+    isEnvironmentOnly: true,
+  }),
+  rootSecretKey: setting(SECRET_KEY, null, { help: 'Secret key for DHT_ROOT_ACCESS_KEY.', isEnvironmentOnly: true }),
+  anonymous: setting(BOOLEAN, false, {
+    help:
+      'Allow unauthenticated access through this node even if other nodes have a root key. By default, once a ' +
+      'cluster has had a root key, nodes started without credentials also require authentication.',
+  }),
+  usersFile: setting(FILE, null, {
+    help:
+      'File of users to create at startup if they do not exist: a JSON array of {"name", "grants": [{"resource": ' +
+      '"photos/", "rights": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}.',
+  }),
+  rootKeyFile: setting(FILE, null, {
+    help: 'File containing ACCESS_KEY:SECRET_KEY, as an alternative to DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY.',
+  }),
+  buckets: setting(BUCKET_NAMES, [], { help: 'Buckets to create at startup if they do not exist.' }),
+  s3Domain: setting(HOST, null, {
+    help:
+      'Base domain for virtual-hosted-style requests. With s3.example.org, the bucket photos is served at ' +
+      'photos.s3.example.org.',
+  }),
+  s3Region: setting(
+    matching('NAME', /^[a-z0-9-]{1,64}$/, 'up to 64 lowercase letters, digits or hyphens'),
+    'us-east-1',
+    { help: 'Region reported to S3 clients. Signatures for any region are accepted.' },
+  ),
+  lifecycleDay: setting(seconds(1, 86_400), 86_400, {
+    help: 'Length of a day in lifecycle rules. Lower it to test rules.',
+  }),
+  allowedHosts: setting(HOST_PATTERNS, [], {
+    help:
+      'Additional host names accepted in the Host header of unauthenticated requests. IP addresses, single-label ' +
+      'names, --host, --advertise and the names in the TLS certificate are always accepted. Cross-origin browser ' +
+      'requests are allowed only from the hosts listed here.',
+  }),
+  trustedProxies: setting(IP_RANGES, [], {
+    help:
+      'Reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers determine the client address and ' +
+      'scheme.',
+  }),
+  tlsCertFile: setting(FILE, null, {
+    help:
+      'PEM certificate for the gateway, followed by any intermediate certificates. Enables HTTPS and requires ' +
+      '--tls-key-file. Changes apply to new connections within seconds.',
+  }),
+  tlsKeyFile: setting(FILE, null, { help: 'PEM private key for --tls-cert-file.' }),
+  kubernetesNamespace: setting(KUBERNETES_NAME, null, {
+    help:
+      'Namespace of this pod. Enables the Kubernetes integration, which reads the desired replica count and ' +
+      'shares the cluster secret and ID through a Secret.',
+  }),
+  kubernetesStatefulSet: setting(KUBERNETES_NAME, null, {
+    help: 'StatefulSet of this pod. --host must then be the pod name, which ends with its ordinal.',
+  }),
+  kubernetesSecret: setting(KUBERNETES_NAME, null, {
+    help:
+      'Secret shared by all nodes. The nodes populate its "secret" and "clusterId" entries if they are empty. An ' +
+      'existing --cluster-secret-file takes precedence over the "secret" entry.',
+  }),
+  kubernetesTokens: setting(BOOLEAN, false, {
+    help:
+      'Read the gateway tokens from the "tokens" entry of --kubernetes-secret until --gateway-tokens-file is ' +
+      'mounted. If the entry is empty, a node generates an initial token, or writes "anonymous" (no ' +
+      'authentication) for an existing cluster that was bootstrapped without tokens.',
+  }),
+  leavePolicy: setting(oneOf('POLICY', ['auto', 'never', 'always']), 'never', {
+    help:
+      'Whether the node leaves the cluster on a stop signal. "never" keeps its membership for a restart. "auto" ' +
+      'leaves only if its StatefulSet was scaled down past its ordinal. "always" leaves whenever that is safe.',
+  }),
+  reapAfter: setting(seconds(60, MONTH_SECONDS), 600, {
+    help:
+      "Time that a member whose ordinal is beyond the StatefulSet's replica count may be down before it is " +
+      'removed.',
+  }),
+  drainDelay: setting(seconds(0, 300), 0, {
+    help:
+      'Time that the gateway keeps serving after a stop signal while reporting not ready, so that load balancers ' +
+      'can deregister it.',
+  }),
+  httpDrain: setting(seconds(0, 3600), 3, { help: 'Grace period for in-flight requests at shutdown.' }),
+  httpConnectionsMax: setting(integer(1, 1_000_000), null, {
+    help:
+      'Maximum concurrent gateway connections. At the limit, the longest-idle connection is closed to admit a new ' +
+      'one. The open file limit (ulimit -n) may reduce this value. With TLS, allow 250 KiB of memory per ' +
+      'connection.',
+    defaultText: `${DEFAULT_HTTP_CONNECTIONS}, or ${DEFAULT_HTTPS_CONNECTIONS} with TLS`,
+  }),
+  httpRequestsMax: setting(integer(1, 100_000), 1024, {
+    help:
+      'Maximum concurrent object requests, capped at 75% of the connection limit. Excess requests get 503 with ' +
+      'Retry-After. One user or IP address may use at most 75% of the limit. Allow 256 KiB of memory per request, ' +
+      'because a stalled download holds one chunk.',
+  }),
+  indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
+    help:
+      'Memory budget for the key index, in MiB. Each object replica on this node uses about 80 bytes, plus the ' +
+      'part of its key that is not shared with adjacent keys. Above 80% usage, new keys are rejected with 507; ' +
+      'overwrites and deletes still succeed.',
+    defaultText: "half of the container's or machine's memory",
+  }),
+  metricsPerPeer: setting(BOOLEAN, false, {
+    help:
+      'Export the suspicion level and time since last contact for each peer. In a cluster of n nodes, each of ' +
+      'these metrics has n^2 series.',
+  }),
+  logLevel: setting(oneOf('LEVEL', ['debug', 'info', 'warn', 'error']), 'info', { help: 'Minimum log level.' }),
+  auditLog: setting({ ...FILE, allowed: 'a path or "-"' }, null, {
+    help:
+      'Audit log file, or "-" for standard output. Records one JSON line for every write, denied request, console ' +
+      'sign-in and lifecycle deletion. The format is described in docs/operations/audit-log.md.',
+  }),
+  auditReads: setting(BOOLEAN, false, {
+    help: 'Also record authorized reads and listings in the audit log. Has no effect without --audit-log.',
+  }),
+  logFormat: setting(oneOf('FORMAT', ['auto', 'json', 'text']), 'auto', {
+    help: 'Log format. "auto" selects text on a terminal and JSON lines otherwise.',
+  }),
+});
+
+export type NodeSettings = Readonly<z.output<typeof settingsSchema>>;
+
+export const DEFAULT_SETTINGS: NodeSettings = settingsSchema.parse({});
+
+export interface Setting extends SettingMetadata {
+  /** The property of NodeSettings. */
+  readonly key: string;
+  /** The flag without its leading dashes, or null for an environment-only setting. */
+  readonly flag: string | null;
+  readonly environment: string;
+}
+
+export const SETTINGS: readonly Setting[] = Object.entries(settingsSchema.shape).map(([key, field]) => {
+  const details = metadata.get(field);
+  assert(details !== undefined, 'every field must be created with setting()');
+  const words = key.split(/(?=[A-Z])/);
+  const flag = details.isEnvironmentOnly ? null : words.join('-').toLowerCase();
+  return { ...details, key, flag, environment: `DHT_${words.join('_').toUpperCase()}` };
+});

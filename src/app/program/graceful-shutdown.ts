@@ -1,0 +1,65 @@
+/** Handles a stop signal: drains clients, then either leaves the cluster or stops for a restart. */
+import type { NodeSettings } from '../config/settings.ts';
+import type { Installation } from '../../platform/kubernetes/installation.ts';
+import { decideShutdown } from '../../platform/kubernetes/shutdown-decision.ts';
+import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { HttpServer } from '../../platform/runtime/http-server.ts';
+
+export interface GracefulShutdownDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly node: DhtNode;
+  readonly gateway: HttpServer;
+  /** Null outside Kubernetes. */
+  readonly installation: Installation | null;
+}
+
+export class GracefulShutdown {
+  readonly #settings: NodeSettings;
+  readonly #deps: GracefulShutdownDeps;
+  #stopPromise: Promise<void> | null = null;
+
+  constructor(settings: NodeSettings, deps: GracefulShutdownDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  /** Starts the shutdown in response to a signal. */
+  begin(signal: string): void {
+    const { clock, log, gateway } = this.#deps;
+    log.info('Node stopping', { signal });
+    gateway.drain();
+    const drainDelay = new Promise<void>((resolve) => {
+      clock.after(this.#settings.drainDelay * 1000, resolve);
+    });
+    void Promise.all([this.#decide(), drainDelay]).then(([decision]) => this.#execute(decision));
+  }
+
+  /** Closes the gateway before stopping the node, because in-flight requests need the node. Idempotent. */
+  stop(): Promise<void> {
+    this.#stopPromise ??= this.#closeGateway().then(() => this.#deps.node.stop());
+    return this.#stopPromise;
+  }
+
+  #decide(): Promise<ReturnType<typeof decideShutdown>> {
+    const { node, installation } = this.#deps;
+    const { arcs, members } = node.ring();
+    const ring = { isEveryRangeAvailable: arcs.total > 0 && arcs.unavailable === 0, memberCount: members.length };
+    if (installation !== null) return installation.decide(ring);
+    const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;
+    const { leavePolicy: policy } = this.#settings;
+    return Promise.resolve(decideShutdown({ ...ring, policy, ordinal: null, uidAtStart: null, desired }));
+  }
+
+  async #execute({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
+    this.#deps.log.info('Shutdown action chosen', { decision: kind, reason });
+    if (kind === 'leave' && (await this.#deps.node.leave()).kind === 'leaving') await this.#closeGateway();
+    else await this.stop();
+  }
+
+  #closeGateway(): Promise<void> {
+    return this.#deps.gateway.close(this.#settings.httpDrain * 1000);
+  }
+}

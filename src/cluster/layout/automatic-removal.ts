@@ -1,0 +1,127 @@
+/**
+ * Automatic removal: selects the down members to remove so that their token ranges are re-replicated. This is the only
+ * layout change that happens without a request, so all of these guards must pass:
+ *
+ * - The member has been continuously down for outAfterMs. Waiting for a restart is cheaper than re-replicating.
+ * - At least n other members are up to hold the replicas.
+ * - At most max(1, members / 4) members are unavailable. More suggests a partition or an outage, not a lost disk.
+ * - The member is not part of a zone (of two or more members) that is entirely down, for the same reason.
+ *
+ * The decision uses one node's local view and may be wrong. It is only a proposal that needs a majority of the voters,
+ * and a member removed by mistake rejoins. A mistake costs data transfer but never loses data.
+ * Source: protocol L11; the delay follows Ceph's mon_osd_down_out_interval.
+ */
+import { assertNever } from '../../common/domain/assert.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+
+export interface DownMember {
+  /** Continuous downtime, including downtime reported through gossip. */
+  readonly downForMs: number;
+  /** The part of the downtime that this node observed directly. */
+  readonly observedForMs: number;
+}
+
+export interface RemovalInput {
+  /** Members that are currently down, suspect or restarting. */
+  readonly notUp: ReadonlySet<NodeId>;
+  /** The subset of `notUp` that is marked down. */
+  readonly down: ReadonlyMap<NodeId, DownMember>;
+}
+
+export interface AutoRemovalOptions {
+  /** Downtime before removal. Null disables automatic removal. */
+  readonly outAfterMs: number | null;
+  /** Minimum directly observed downtime, because gossip may be stale. */
+  readonly minObservedDownMs: number;
+}
+
+/** `due`: remove now. `scheduled`: remove in `remainingMs`. `blocked`: a guard prevents removal. */
+export type RemovalDecision =
+  | { readonly kind: 'due' }
+  | { readonly kind: 'scheduled'; readonly remainingMs: number }
+  | { readonly kind: 'blocked'; readonly reason: RemovalGuard };
+
+export type RemovalGuard =
+  | { readonly kind: 'disabled' }
+  | { readonly kind: 'no-spare-node'; readonly up: number; readonly members: number; readonly needed: number }
+  | { readonly kind: 'too-many-down'; readonly down: number; readonly members: number }
+  | { readonly kind: 'whole-zone'; readonly zone: string };
+
+/** Returns a removal decision for each down member. */
+export function decideRemovals(
+  layout: Layout,
+  input: RemovalInput,
+  options: AutoRemovalOptions,
+): ReadonlyMap<NodeId, RemovalDecision> {
+  const decisions = new Map<NodeId, RemovalDecision>();
+  for (const member of layout.members) {
+    const down = input.down.get(member.nodeId);
+    if (down !== undefined && member.state === 'member')
+      decisions.set(member.nodeId, decideRemoval(layout, input, options, member, down));
+  }
+  return decisions;
+}
+
+/** Returns the members that are due for removal. */
+export function findMembersDueForRemoval(
+  layout: Layout,
+  input: RemovalInput,
+  options: AutoRemovalOptions,
+): ReadonlySet<NodeId> {
+  return new Set(
+    [...decideRemovals(layout, input, options)].filter(([, { kind }]) => kind === 'due').map(([nodeId]) => nodeId),
+  );
+}
+
+function decideRemoval(
+  layout: Layout,
+  input: RemovalInput,
+  options: AutoRemovalOptions,
+  member: LayoutMember,
+  down: DownMember,
+): RemovalDecision {
+  const reason = findBlockingGuard(layout, input, options, member);
+  if (reason !== null) return { kind: 'blocked', reason };
+  const remainingMs = Math.max(
+    (options.outAfterMs ?? 0) - down.downForMs,
+    Math.min(options.minObservedDownMs, options.outAfterMs ?? 0) - down.observedForMs,
+  );
+  return remainingMs <= 0 ? { kind: 'due' } : { kind: 'scheduled', remainingMs };
+}
+
+function findBlockingGuard(
+  layout: Layout,
+  { notUp }: RemovalInput,
+  { outAfterMs }: AutoRemovalOptions,
+  member: LayoutMember,
+): RemovalGuard | null {
+  if (outAfterMs === null) return { kind: 'disabled' };
+  const members = layout.members.filter((other) => other.state !== 'joining');
+  const up = members.filter((other) => !notUp.has(other.nodeId)).length;
+  if (up < layout.replicas) return { kind: 'no-spare-node', up, members: members.length, needed: layout.replicas };
+  if (members.length - up > Math.max(1, Math.floor(members.length / 4)))
+    return { kind: 'too-many-down', down: members.length - up, members: members.length };
+  const zone = members.filter((other) => other.zone === member.zone);
+  if (zone.length > 1 && zone.every((other) => notUp.has(other.nodeId)))
+    return { kind: 'whole-zone', zone: member.zone };
+  return null;
+}
+
+/** Explains why a down member is not being removed. */
+export function describeRemovalGuard(guard: RemovalGuard): string {
+  switch (guard.kind) {
+    case 'disabled':
+      return 'automatic removal is disabled (--out-after 0)';
+    case 'no-spare-node':
+      return guard.members <= guard.needed
+        ? `only ${guard.members} members: no spare node can replace it`
+        : `only ${guard.up} of ${guard.members} members are up and ${guard.needed} are needed to replace it`;
+    case 'too-many-down':
+      return `${guard.down} of ${guard.members} members are down: too many for automatic removal`;
+    case 'whole-zone':
+      return `zone ${guard.zone} is entirely down, which is treated as an outage`;
+    default:
+      return assertNever(guard);
+  }
+}

@@ -1,0 +1,50 @@
+/**
+ * Builds the initial layout (epoch 1, stable), which the bootstrap rules (protocol#bootstrap) decide without a
+ * vote. Tokens are allocated in member order, so the ring is the same as if the nodes had joined one by one.
+ */
+import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { allocateTokens, type TokenAllocationOptions } from '../ring/token-allocation.ts';
+import { computeInitialRanges } from './layout-ranges.ts';
+import { getVoterCount } from './voter-selection.ts';
+
+/** A node that has requested to join. */
+export interface JoiningNode {
+  readonly nodeId: NodeId;
+  /** `host:port`. */
+  readonly name: string;
+  readonly advertise: string;
+  readonly zone: string;
+  readonly weight: number;
+}
+
+export interface InitialLayoutOptions extends TokenAllocationOptions {
+  readonly clusterId: ClusterId;
+  /** At least one node, in the order of the initial node list. */
+  readonly members: readonly JoiningNode[];
+}
+
+export function createInitialLayout(options: InitialLayoutOptions): Layout {
+  const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
+  const members: LayoutMember[] = [];
+  for (const joiningNode of options.members)
+    members.push({ ...joiningNode, tokens: allocateTokens(joiningNode, members, options), state: 'member' });
+  members.sort(compareByNodeId);
+  return {
+    clusterId,
+    epoch: 1,
+    keyBits,
+    replicas,
+    tokensPerNode,
+    candidatesPerToken,
+    members,
+    voters: members.slice(0, getVoterCount(members.length)).map((member) => member.nodeId),
+    phase: 'stable',
+    ranges: computeInitialRanges(members, replicas),
+    recoveries: [],
+  };
+}
+
+export function compareByNodeId(a: { readonly nodeId: NodeId }, b: { readonly nodeId: NodeId }): number {
+  return a.nodeId < b.nodeId ? -1 : 1;
+}

@@ -1,0 +1,145 @@
+/**
+ * Computes the token ranges of the next layout. Replica sets come from the preference lists before and after the
+ * change, and `since` follows L10. The ring is first split at every token and every current range boundary, so that
+ * each subrange lies within one current range. Adjacent subranges are merged only if old, new and `since` are all
+ * equal.
+ *
+ * Cost: one preference-list walk per token of both rings.
+ */
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import { findReplicaSets, type ReplicaSets } from '../ring/placement.ts';
+import { buildPreferenceList } from '../ring/preference-list.ts';
+import { buildTokenRing, type TokenRing } from '../ring/token-ring.ts';
+
+/** The members that hold data before and after a change. Both lists are the same for a stable layout. */
+export interface MemberSetChange {
+  readonly before: readonly LayoutMember[];
+  readonly after: readonly LayoutMember[];
+}
+
+/**
+ * Computes the ranges of layout `current.epoch + 1`.
+ *
+ * @param seen - The highest epoch that each node has reported as persisted.
+ */
+export function computeNextRanges(
+  current: Layout,
+  change: MemberSetChange,
+  seen: ReadonlyMap<NodeId, Epoch>,
+): LayoutRange[] {
+  const getOldReplicas = createReplicaLookup(change.before, current.replicas);
+  const getNewReplicas =
+    change.before === change.after ? getOldReplicas : createReplicaLookup(change.after, current.replicas);
+  const boundaries = [
+    ...change.before.flatMap((member) => member.tokens),
+    ...change.after.flatMap((member) => member.tokens),
+    ...current.ranges.map((range) => range.end),
+  ];
+  return buildRanges(current, boundaries, (end) => ({ old: getOldReplicas(end), new: getNewReplicas(end) }), seen);
+}
+
+/**
+ * Computes the ranges of the next layout from explicit replica sets.
+ *
+ * @param boundaries - The current range ends, plus every position at which the replica sets change.
+ */
+export function buildRanges(
+  current: Layout,
+  boundaries: readonly Position[],
+  getSets: (end: Position) => Pick<LayoutRange, 'old' | 'new'>,
+  seen: ReadonlyMap<NodeId, Epoch>,
+): LayoutRange[] {
+  const getSince = createSinceLookup(current);
+  return mergeAdjacentRanges(
+    sortUnique(boundaries).map((end): LayoutRange => {
+      const sets = getSets(end);
+      const active = new Set(findReplicaSets(current, end).all);
+      const since = new Map<NodeId, Epoch>();
+      for (const nodeId of new Set([...sets.old, ...sets.new])) {
+        const sinceEpoch = active.has(nodeId) ? (getSince(end).get(nodeId) ?? 0) : current.epoch + 1;
+        if (sinceEpoch > (seen.get(nodeId) ?? 0)) since.set(nodeId, sinceEpoch);
+      }
+      return { end, ...sets, since };
+    }),
+  );
+}
+
+/** A range's old replica set after a recovery (recovery.ts). With `skipsDiscard`, its members discard nothing there. */
+export interface RecoveredSets {
+  readonly old: readonly NodeId[];
+  readonly skipsDiscard: boolean;
+}
+
+/** Computes the ranges of a recovery layout, whose new sets are the survivors' preference lists. */
+export function computeRecoveryRanges(
+  current: Layout,
+  survivors: readonly LayoutMember[],
+  epoch: Epoch,
+  getOldSet: (sets: ReplicaSets) => RecoveredSets,
+): LayoutRange[] {
+  const getReplicas = createReplicaLookup(survivors, current.replicas);
+  const getSince = createSinceLookup(current);
+  const boundaries = [...survivors.flatMap((member) => member.tokens), ...current.ranges.map((range) => range.end)];
+  return mergeAdjacentRanges(
+    sortUnique(boundaries).map((end): LayoutRange => {
+      const sets = findReplicaSets(current, end);
+      const { old, skipsDiscard } = getOldSet(sets);
+      const next = getReplicas(end);
+      const since = new Map<NodeId, Epoch>();
+      for (const nodeId of new Set([...old, ...next])) {
+        const sinceEpoch = sets.all.includes(nodeId) ? (getSince(end).get(nodeId) ?? 0) : epoch;
+        if (!skipsDiscard && sinceEpoch > 0) since.set(nodeId, sinceEpoch);
+      }
+      return { end, old, new: next, since };
+    }),
+  );
+}
+
+/** Computes the ranges of the initial layout, in which every `since` is empty. */
+export function computeInitialRanges(members: readonly LayoutMember[], replicas: number): LayoutRange[] {
+  const getReplicas = createReplicaLookup(members, replicas);
+  return mergeAdjacentRanges(
+    sortUnique(members.flatMap((member) => member.tokens)).map((end) => {
+      const replicaSet = getReplicas(end);
+      return { end, old: replicaSet, new: replicaSet, since: new Map() };
+    }),
+  );
+}
+
+function createReplicaLookup(members: readonly LayoutMember[], replicas: number): (position: Position) => NodeId[] {
+  const ring: TokenRing = buildTokenRing(members);
+  return (position) => buildPreferenceList(ring, position, replicas);
+}
+
+function createSinceLookup(layout: Layout): (position: Position) => ReadonlyMap<NodeId, Epoch> {
+  const byEnd = new Map(layout.ranges.map((range) => [range.end, range.since]));
+  return (position) => byEnd.get(findReplicaSets(layout, position).end) ?? new Map();
+}
+
+function mergeAdjacentRanges(ranges: readonly LayoutRange[]): LayoutRange[] {
+  const merged = ranges.filter((range, i) => {
+    const next = ranges[(i + 1) % ranges.length];
+    return next === undefined || !isEqualRange(range, next);
+  });
+  // All ranges are equal, so a single range covers the ring.
+  return merged.length > 0 ? merged : ranges.slice(-1);
+}
+
+function isEqualRange(a: LayoutRange, b: LayoutRange): boolean {
+  return (
+    isEqualList(a.old, b.old) &&
+    isEqualList(a.new, b.new) &&
+    a.since.size === b.since.size &&
+    [...a.since].every(([nodeId, epoch]) => b.since.get(nodeId) === epoch)
+  );
+}
+
+function isEqualList(a: readonly NodeId[], b: readonly NodeId[]): boolean {
+  return a.length === b.length && a.every((nodeId, i) => nodeId === b[i]);
+}
+
+function sortUnique(positions: readonly Position[]): Position[] {
+  return [...new Set(positions)].sort((a, b) => a - b);
+}

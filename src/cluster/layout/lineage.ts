@@ -1,0 +1,42 @@
+/**
+ * Layout lineage: whether one layout descends from another. Normally the higher epoch in the same cluster wins. A
+ * forced recovery (recovery.ts) bypasses voting, so both sides of a partition can create their own layout. Comparing
+ * epochs alone would then let one side overwrite the other.
+ *
+ * Each layout therefore carries its recovery history. It descends from another layout only if it extends that layout's
+ * history and its first additional recovery started at or above that layout's epoch. Anything else is a fork. Forks
+ * must never merge automatically, because both sides have acknowledged writes.
+ *
+ * ```
+ *   e7 -- e8 -- e9 --recovery from e9--> e123 -- e124       e124 descends from e9 (recovered)
+ *                \-- e10 -- e11                             e10 and e124 are forked
+ * ```
+ * Rejected: a new clusterId per recovery. A node that was only offline could not distinguish its own cluster from a
+ * foreign one.
+ */
+import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
+
+/** `older` includes equal. `follows` is newer by consensus. `recovered` is newer through a forced recovery. */
+export type LayoutLineage = 'older' | 'follows' | 'recovered' | 'forked' | 'foreign';
+
+/** Classifies `incoming` relative to `current`. */
+export function compareLineage(incoming: Layout, current: Layout): LayoutLineage {
+  if (incoming.clusterId !== current.clusterId) return 'foreign';
+  const commonLength = Math.min(incoming.recoveries.length, current.recoveries.length);
+  for (let i = 0; i < commonLength; i++)
+    if (!isSameRecovery(incoming.recoveries[i], current.recoveries[i])) return 'forked';
+  const incomingRecovery = incoming.recoveries[commonLength];
+  if (incomingRecovery !== undefined) return incomingRecovery.fromEpoch >= current.epoch ? 'recovered' : 'forked';
+  const currentRecovery = current.recoveries[commonLength];
+  if (currentRecovery !== undefined) return currentRecovery.fromEpoch >= incoming.epoch ? 'older' : 'forked';
+  return incoming.epoch > current.epoch ? 'follows' : 'older';
+}
+
+/** Whether this layout was created directly by a forced recovery. */
+export function isRecoveryLayout(layout: Layout): boolean {
+  return layout.recoveries.at(-1)?.epoch === layout.epoch;
+}
+
+function isSameRecovery(a: RecoveryRecord | undefined, b: RecoveryRecord | undefined): boolean {
+  return a?.epoch === b?.epoch && a?.fromEpoch === b?.fromEpoch && a?.by === b?.by && a?.atMs === b?.atMs;
+}

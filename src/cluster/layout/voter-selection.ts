@@ -1,0 +1,38 @@
+/**
+ * Returns the number of voters, the members that decide the next layout: 1 for 1-2 members, 3 for 3-6, and 5 for 7 or
+ * more.
+ * Source: protocol L1, L3.
+ */
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+
+export function getVoterCount(memberCount: number): number {
+  return memberCount < 3 ? 1 : memberCount < 7 ? 3 : 5;
+}
+
+/**
+ * Selects the voters for the next stable layout, keeping current voters that are up. A majority of the new voters must
+ * be up and must have persisted the current epoch, or the layout chain could stall.
+ *
+ * @returns Null if no selection meets that requirement.
+ */
+export function chooseVoters(
+  current: Layout,
+  members: readonly NodeId[],
+  live: ReadonlySet<NodeId>,
+  seen: ReadonlyMap<NodeId, Epoch>,
+): NodeId[] | null {
+  const isUpToDate = (nodeId: NodeId): boolean => live.has(nodeId) && (seen.get(nodeId) ?? 0) >= current.epoch;
+  const rank = (nodeId: NodeId): number => {
+    const isVoter = current.voters.includes(nodeId);
+    if (isVoter && live.has(nodeId)) return 0;
+    if (isUpToDate(nodeId)) return 1;
+    if (live.has(nodeId)) return 2;
+    return isVoter ? 3 : 4;
+  };
+  const voters = [...members]
+    .sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1))
+    .slice(0, getVoterCount(members.length))
+    .sort();
+  return voters.filter(isUpToDate).length > voters.length / 2 ? voters : null;
+}

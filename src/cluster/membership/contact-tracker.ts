@@ -1,0 +1,42 @@
+/**
+ * Tracks the last direct contact with each member, to measure failure detection latency. Only monitored members are
+ * measured, because a healthy member that this node does not ping may send nothing for hours. Holds at most one entry
+ * per member.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+
+export class ContactTracker {
+  readonly #lastContactAt = new Map<NodeId, MonotonicMs>();
+  readonly #watchedSince = new Map<NodeId, MonotonicMs>();
+
+  /** Returns null if there has been no contact since this process started. */
+  getLastContact(nodeId: NodeId): MonotonicMs | null {
+    return this.#lastContactAt.get(nodeId) ?? null;
+  }
+
+  recordContact(nodeId: NodeId, now: MonotonicMs): void {
+    this.#lastContactAt.set(nodeId, now);
+  }
+
+  /** Replaces the set of monitored members. */
+  watch(targets: readonly NodeId[], now: MonotonicMs): void {
+    const targetIds = new Set(targets);
+    for (const nodeId of this.#watchedSince.keys()) if (!targetIds.has(nodeId)) this.#watchedSince.delete(nodeId);
+    for (const nodeId of targets) if (!this.#watchedSince.has(nodeId)) this.#watchedSince.set(nodeId, now);
+  }
+
+  /** Drops the entries of non-members. */
+  retain(isMember: (nodeId: NodeId) => boolean): void {
+    for (const nodeId of this.#lastContactAt.keys()) if (!isMember(nodeId)) this.#lastContactAt.delete(nodeId);
+  }
+
+  /** Returns the time since the last contact, or null if the member is unmonitored or was not seen while monitored. */
+  getMsSinceContact(nodeId: NodeId, now: MonotonicMs): number | null {
+    const since = this.#watchedSince.get(nodeId);
+    const lastContactAt = this.#lastContactAt.get(nodeId);
+    return since === undefined || lastContactAt === undefined || lastContactAt < since
+      ? null
+      : elapsedMs(lastContactAt, now);
+  }
+}

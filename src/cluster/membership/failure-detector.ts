@@ -1,0 +1,410 @@
+/**
+ * SWIM failure detector: pings ring successors, probes indirectly before suspecting, and gossips the results.
+ *
+ * Each node pings its next three reachable successors, plus any unreachable nodes in between so that their recovery is
+ * detected. Gossip is piggybacked on every ping (gossip.ts). While updates are queued, three random nodes are also
+ * pinged once per gossip interval.
+ *
+ * Cost: 3 pings per node per period.
+ * Source: [SWIM] "SWIM Failure Detector"; [Lifeguard] "Local Health Aware Probe"; protocol#liveness.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { LocalHealth } from '../liveness/local-health.ts';
+import { PingDetector } from '../liveness/ping-detector.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { SLOWDOWN_UNIT } from '../../rpc/protocol/membership-messages.ts';
+import type {
+  BootPosition,
+  DiskHealth,
+  NodeHealth,
+  NodeRef,
+  PingRequest,
+  ProbeRequest,
+} from '../../rpc/protocol/message.ts';
+import type { Overload } from '../ring/cluster-view.ts';
+import { computePointers } from '../ring/pointers.ts';
+import { ContactTracker } from './contact-tracker.ts';
+import type { ExchangeResult, Exchange } from './exchange.ts';
+import { Gossip } from './gossip.ts';
+import type { LayoutState } from './layout-state.ts';
+import type { MemberTable } from './member-table.ts';
+import { toProbeResult, type MembershipMetrics, type PeerSuspicion } from './membership-metrics.ts';
+import type { MembershipTimes } from './membership-options.ts';
+import type { HealthSample } from './membership-event.ts';
+import { NeighborSlowdown } from './neighbor-slowdown.ts';
+import { PeerOverload } from './peer-overload.ts';
+import { selectPingTargets } from './ping-targets.ts';
+
+/** Maximum nodes notified directly of a planned shutdown. */
+const MAX_SHUTDOWN_NOTICES = 16;
+
+export interface FailureDetectorDeps {
+  readonly self: NodeRef;
+  readonly boot: number;
+  readonly exchange: Exchange;
+  readonly keeper: LayoutState;
+  readonly table: MemberTable;
+  readonly random: Random;
+  readonly times: MembershipTimes;
+  readonly metrics: MembershipMetrics;
+}
+
+export type MemberLiveness = 'alive' | 'restarting' | 'suspect' | 'down' | 'unknown';
+
+export class FailureDetector {
+  readonly #deps: FailureDetectorDeps;
+  readonly #pingDetector: PingDetector;
+  readonly #health: LocalHealth;
+  readonly #gossip: Gossip;
+  readonly #contacts = new ContactTracker();
+  #position = 0;
+  /** Client latency slowdown on this node. */
+  #slowdown = 0;
+  readonly #neighborSlowdown = new NeighborSlowdown();
+  #disk: DiskHealth = { diskUsed: 0, space: 'ample', isDiskSlow: false };
+  readonly #overload = new PeerOverload();
+  #lastGossip: MonotonicMs | null = null;
+  #unreachable: ReadonlySet<NodeId> = new Set();
+  #monitoredInputs: { readonly layout: Layout | null; readonly unreachable: ReadonlySet<NodeId> } | null = null;
+
+  constructor(deps: FailureDetectorDeps) {
+    this.#deps = deps;
+    const { times } = deps;
+    this.#pingDetector = new PingDetector({
+      periodMs: times.pingPeriodMs,
+      missesMax: times.pingMissesMax,
+      probeAfterMisses: times.probeAfterMisses,
+    });
+    this.#health = new LocalHealth({ periodMs: times.pingPeriodMs });
+    this.#gossip = new Gossip(
+      { ...deps, retransmitMultiplier: times.retransmitMultiplier },
+      {
+        onRestarted: (nodeId) => {
+          this.#pingDetector.recordRestart(nodeId);
+        },
+        onRefuted: (nodeId) => {
+          this.#pingDetector.recordRefutation(nodeId);
+        },
+        onFalselySuspected: () => {
+          this.#health.recordFalseSuspicion();
+        },
+      },
+    );
+  }
+
+  // --------------------------------------------------------------------------------------------------------- state
+
+  /** Nodes currently considered unreachable. The reference changes only when the contents do. */
+  get unreachable(): ReadonlySet<NodeId> {
+    return this.#unreachable;
+  }
+
+  get incarnation(): number {
+    return this.#gossip.incarnation;
+  }
+
+  /** Whether the node is alive according to gossip and probes. A faulty link from this node alone is ignored. */
+  isUp(nodeId: NodeId): boolean {
+    if (nodeId === this.#deps.self.nodeId) return true;
+    const status = this.#pingDetector.getStatus(nodeId);
+    return this.#deps.table.state(nodeId) === 'alive' && (status === 'up' || status === 'link-bad');
+  }
+
+  getLiveness(nodeId: NodeId): MemberLiveness {
+    if (nodeId === this.#deps.self.nodeId) return this.#gossip.selfState === 'restarting' ? 'restarting' : 'alive';
+    const state = this.#deps.table.state(nodeId);
+    if (state === null) return 'unknown';
+    if (state === 'left') return 'down';
+    return state === 'alive' && this.#pingDetector.getStatus(nodeId) !== 'up' ? 'suspect' : state;
+  }
+
+  /** Local health score, from 0 (healthy) to 8. */
+  get awareness(): number {
+    return this.#health.awareness;
+  }
+
+  get gossipQueueLength(): number {
+    return this.#gossip.queueLength;
+  }
+
+  /** The suspicion level of every other member. */
+  get suspicions(): readonly PeerSuspicion[] {
+    const { table, times } = this.#deps;
+    return table.others.map((nodeId) => {
+      const state = table.state(nodeId);
+      const level =
+        state === 'down' || state === 'left'
+          ? 2
+          : state === 'suspect'
+            ? 1
+            : Math.min(1, this.#pingDetector.getMissCount(nodeId) / times.pingMissesMax);
+      return { nodeId, level, lastContactAt: this.#contacts.getLastContact(nodeId) };
+    });
+  }
+
+  // -------------------------------------------------------------------------------------------------------- events
+
+  tick(position: number, lateMs: number, now: MonotonicMs): void {
+    this.#position = position;
+    if (this.#health.recordLag(lateMs, now)) this.#pingDetector.recordStall(now);
+    this.#overload.expire(now);
+    this.#updateMonitoredNodes(now);
+    for (const nodeId of this.#pingDetector.takeDue(now)) this.#pingMonitored(nodeId, now);
+    this.#suspectUnresponsive(now);
+    this.#deps.table.accumulateDowntime(now);
+    for (const nodeId of this.#deps.table.expireSuspicions(now))
+      this.#gossip.reportFailure(nodeId, 'Member marked down');
+  }
+
+  /** Recomputes the monitored nodes when the layout or the unreachable set has changed. */
+  #updateMonitoredNodes(now: MonotonicMs): void {
+    const {
+      keeper: { layout },
+      self,
+      times,
+    } = this.#deps;
+    if (this.#monitoredInputs?.layout === layout && this.#monitoredInputs.unreachable === this.#unreachable) return;
+    this.#monitoredInputs = { layout, unreachable: this.#unreachable };
+    const watched =
+      layout === null
+        ? []
+        : selectPingTargets(layout, self.nodeId, this.#unreachable, times.watchedMax).map((member) => member.nodeId);
+    this.#pingDetector.watch(watched);
+    this.#contacts.watch(watched, now);
+  }
+
+  /** Whether all members are healthy and no gossip is queued. */
+  get isAtRest(): boolean {
+    return (
+      this.#unreachable.size === 0 &&
+      this.#gossip.queueLength === 0 &&
+      this.#pingDetector.watched.every((nodeId) => this.#pingDetector.getMissCount(nodeId) === 0)
+    );
+  }
+
+  nextPingMs(now: MonotonicMs): number {
+    return this.#pingDetector.nextDueMs(now);
+  }
+
+  /** Refreshes `unreachable` and sends queued gossip. Call at the end of each step. */
+  flush(now: MonotonicMs): void {
+    this.#refreshUnreachable(now);
+    if (
+      this.#gossip.queueLength === 0 ||
+      (this.#lastGossip !== null && elapsedMs(this.#lastGossip, now) < this.#deps.times.gossipIntervalMs)
+    )
+      return;
+    this.#lastGossip = now;
+    for (const nodeId of this.#pickRandomPeers(this.#deps.times.fanOut, null)) this.#sendGossip(nodeId);
+  }
+
+  /** Nodes with slow or full disks. The reference changes only when the contents do. */
+  get overload(): Overload {
+    return this.#overload.current;
+  }
+
+  getNeighborSlowdown(now: MonotonicMs): number {
+    return this.#neighborSlowdown.getMax(now) / SLOWDOWN_UNIT;
+  }
+
+  recordHealthSample({ loopDelayMs, slowdown, disk }: HealthSample, now: MonotonicMs): void {
+    this.#slowdown = slowdown;
+    this.#disk = disk;
+    this.#overload.record(this.#deps.self.nodeId, disk, now);
+    if (this.#health.recordLag(loopDelayMs, now)) this.#pingDetector.recordStall(now);
+  }
+
+  /** Gossips this node's own state, which new members may not have yet. */
+  onLayoutChanged(): void {
+    this.#contacts.retain((nodeId) => this.#deps.table.state(nodeId) !== null);
+    this.#gossip.pushSelf();
+  }
+
+  /** Notifies peers that this node is restarting or leaving permanently. */
+  announceShutdown(state: 'restarting' | 'left'): void {
+    this.#gossip.markDeparting(state);
+    for (const nodeId of this.#pickRandomPeers(MAX_SHUTDOWN_NOTICES, null)) this.#sendGossip(nodeId);
+  }
+
+  /** Announces that this node is a member again after it announced its departure. */
+  announceRejoin(): void {
+    this.#gossip.markAlive();
+  }
+
+  /** Sends one ping and processes the gossip in its reply. Does not count toward failure detection by itself. */
+  ping(target: PeerTarget, callback: (result: ExchangeResult<'ping'>, now: MonotonicMs) => void): void {
+    const timeoutMs = this.#deps.times.pingTimeoutMs * this.#health.timeoutFactor;
+    this.#deps.exchange.request<'ping'>(target, this.#buildPingRequest(target.nodeId), timeoutMs, (result, now) => {
+      if (result.kind === 'reply') {
+        this.#recordPeerPosition(result.reply.from.nodeId, result.reply.boot);
+        this.#recordPeerHealth(result.reply.from.nodeId, result.reply.health, now);
+        this.#recordContact(result.reply.from.nodeId, now);
+        this.#gossip.apply(result.reply.gossip, now);
+      }
+      callback(result, now);
+    });
+  }
+
+  servePing(id: number, request: PingRequest, now: MonotonicMs): void {
+    const { exchange, keeper: layoutState, self } = this.#deps;
+    this.#recordPeerPosition(request.from.nodeId, request.boot);
+    this.#recordPeerHealth(request.from.nodeId, request.health, now);
+    this.#recordContact(request.from.nodeId, now);
+    const corrections = this.#gossip.apply(request.gossip, now);
+    this.#refreshUnreachable(now);
+    const ringPointers =
+      layoutState.layout === null ? null : computePointers(layoutState.layout, self.nodeId, this.#unreachable);
+    exchange.emit({
+      kind: 'reply',
+      id,
+      reply: {
+        kind: 'ping-reply',
+        from: self,
+        boot: this.#getBootPosition(),
+        health: this.#getNodeHealth(),
+        predecessor: ringPointers === null ? null : toNodeRef(ringPointers.predecessor),
+        successors: ringPointers === null ? [] : ringPointers.successors.map(toNodeRef),
+        gossip: this.#gossip.selectEntries(request.from.nodeId, corrections),
+      },
+    });
+  }
+
+  serveProbe(id: number, request: ProbeRequest): void {
+    const { exchange, times } = this.#deps;
+    exchange.request<'ping'>(
+      request.target,
+      this.#buildPingRequest(request.target.nodeId),
+      times.probeTimeoutMs,
+      (result, now) => {
+        if (result.kind === 'reply') this.#gossip.apply(result.reply.gossip, now);
+        exchange.emit({ kind: 'reply', id, reply: { kind: 'probe-reply', isReachable: result.kind === 'reply' } });
+      },
+    );
+  }
+
+  // ------------------------------------------------------------------------------------------------------- pinging
+
+  #pingMonitored(nodeId: NodeId, sentAt: MonotonicMs): void {
+    const { metrics, table } = this.#deps;
+    const target = table.ref(nodeId);
+    if (target === null) return;
+    this.ping(target, (result, now) => {
+      metrics.recordProbe('direct', toProbeResult(result, result.kind === 'reply'), elapsedMs(sentAt, now));
+      if (result.kind === 'reply') {
+        this.#pingDetector.recordAck(nodeId);
+        return;
+      }
+      const probeRound = this.#pingDetector.recordMiss(nodeId, sentAt);
+      if (probeRound !== null) this.#probe(nodeId, target, probeRound, now);
+      this.#suspectUnresponsive(now);
+    });
+  }
+
+  #probe(nodeId: NodeId, target: NodeRef, round: number, sentAt: MonotonicMs): void {
+    const { exchange, metrics, table, times } = this.#deps;
+    const probers = this.#pickRandomPeers(times.fanOut, nodeId);
+    let outstanding = probers.length;
+    if (outstanding === 0) this.#pingDetector.recordProbeResult(nodeId, round, false);
+    for (const prober of probers) {
+      const ref = table.ref(prober);
+      if (ref === null) continue;
+      exchange.request<'probe'>(
+        ref,
+        { kind: 'probe', target },
+        times.pingTimeoutMs * this.#health.timeoutFactor,
+        (result, now) => {
+          outstanding -= 1;
+          metrics.recordProbe(
+            'indirect',
+            toProbeResult(result, result.kind === 'reply' && result.reply.isReachable),
+            elapsedMs(sentAt, now),
+          );
+          if (result.kind === 'reply' && result.reply.isReachable)
+            this.#pingDetector.recordProbeResult(nodeId, round, true);
+          else if (outstanding === 0) this.#pingDetector.recordProbeResult(nodeId, round, false);
+          this.#suspectUnresponsive(now);
+        },
+      );
+    }
+  }
+
+  #suspectUnresponsive(now: MonotonicMs): void {
+    if (!this.#health.canSuspect(now)) return;
+    for (const nodeId of this.#pingDetector.watched) {
+      if (this.#pingDetector.getStatus(nodeId) !== 'unresponsive' || !this.#deps.table.suspect(nodeId, now)) continue;
+      this.#gossip.reportFailure(nodeId, 'Member is not responding');
+    }
+  }
+
+  // -------------------------------------------------------------------------------------------------------- gossip
+
+  #sendGossip(nodeId: NodeId): void {
+    const target = this.#deps.table.ref(nodeId);
+    if (target !== null) this.ping(target, () => undefined);
+  }
+
+  #buildPingRequest(to: NodeId | null): PingRequest {
+    return {
+      kind: 'ping',
+      from: this.#deps.self,
+      boot: this.#getBootPosition(),
+      health: this.#getNodeHealth(),
+      gossip: this.#gossip.selectEntries(to, []),
+    };
+  }
+
+  /** Returns up to `count` random reachable members, excluding this node and `except`. */
+  #pickRandomPeers(count: number, except: NodeId | null): readonly NodeId[] {
+    const pool = this.#deps.table.others.filter((nodeId) => nodeId !== except && !this.#unreachable.has(nodeId));
+    const picked: NodeId[] = [];
+    while (picked.length < count && pool.length > 0)
+      picked.push(...pool.splice(this.#deps.random.below(pool.length), 1));
+    return picked;
+  }
+
+  #recordPeerHealth(nodeId: NodeId, health: NodeHealth, now: MonotonicMs): void {
+    this.#overload.record(nodeId, health, now);
+    this.#neighborSlowdown.record(nodeId, health.slowdown, now);
+  }
+
+  #recordContact(nodeId: NodeId, now: MonotonicMs): void {
+    if (this.#deps.table.state(nodeId) !== null) this.#contacts.recordContact(nodeId, now);
+  }
+
+  #refreshUnreachable(now: MonotonicMs): void {
+    const { table } = this.#deps;
+    const current = table.others.filter(
+      (nodeId) => table.state(nodeId) !== 'alive' || this.#pingDetector.getStatus(nodeId) !== 'up',
+    );
+    const added = current.filter((nodeId) => !this.#unreachable.has(nodeId));
+    if (added.length === 0 && current.length === this.#unreachable.size) return;
+    this.#unreachable = new Set(current);
+    for (const nodeId of added) this.#recordDetection(nodeId, now);
+  }
+
+  /** Records the detection latency, unless the member announced its shutdown. */
+  #recordDetection(nodeId: NodeId, now: MonotonicMs): void {
+    const state = this.#deps.table.state(nodeId);
+    const latencyMs = this.#contacts.getMsSinceContact(nodeId, now);
+    if (latencyMs !== null && state !== 'restarting' && state !== 'left') this.#deps.metrics.recordDetection(latencyMs);
+  }
+
+  #recordPeerPosition(peer: NodeId, { boot, position }: BootPosition): void {
+    this.#deps.exchange.emit({ kind: 'record-peer-position', peer, boot, position });
+  }
+
+  #getBootPosition(): BootPosition {
+    return { boot: this.#deps.boot, position: this.#position };
+  }
+
+  #getNodeHealth(): NodeHealth {
+    return { awareness: this.#health.awareness, slowdown: this.#slowdown * SLOWDOWN_UNIT, ...this.#disk };
+  }
+}
+
+function toNodeRef({ nodeId, name, advertise }: LayoutMember): NodeRef {
+  return { nodeId, name, advertise };
+}

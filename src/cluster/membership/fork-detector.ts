@@ -1,0 +1,186 @@
+/**
+ * Handles a layout produced by a forced recovery in which this node did not take part. There are three cases:
+ *
+ * - The members left out of the recovery have no quorum. This node adopts the layout and rejoins, and its data becomes
+ *   a cache.
+ * - The members left out still have a quorum for some range, so the recovery ran on one side of a partition. Both sides
+ *   may have acknowledged writes. This node keeps its layout and reports a fork.
+ * - Both sides were recovered. Neither ever adopts the other's layout.
+ *
+ * Members of a recovered cluster also poll the addresses of the lost members. This detects forks and informs returning
+ * nodes of the recovery.
+ * Source: protocol L12; layout/lineage.ts.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { compareLineage } from '../layout/lineage.ts';
+import { hasQuorumWithout } from '../layout/recovery.ts';
+import type { NodeRef } from '../../rpc/protocol/message.ts';
+import { findMember } from '../ring/placement.ts';
+import type { Exchange } from './exchange.ts';
+import type { LayoutState } from './layout-state.ts';
+import type { MembershipTimes } from './membership-options.ts';
+
+/** Consecutive failed checks after which a member is considered lost. */
+const MAX_FAILED_CHECKS = 3;
+/** A fork expires if it is not seen again within this many poll intervals. */
+const FORK_EXPIRY_POLLS = 4;
+
+export interface ForkDetectorDeps {
+  readonly self: NodeRef;
+  readonly exchange: Exchange;
+  readonly keeper: LayoutState;
+  readonly times: MembershipTimes;
+}
+
+interface MemberCheck {
+  /** The member replied and is still on this node's side of the fork. */
+  readonly isThere: boolean;
+  /** Consecutive checks without such a reply. */
+  readonly silent: number;
+}
+
+export interface ClusterFork {
+  readonly epoch: number;
+  /** Member names of the other cluster. */
+  readonly members: readonly string[];
+}
+
+export class ForkDetector {
+  readonly #deps: ForkDetectorDeps;
+  #fork: ClusterFork | null = null;
+  #seenAt: MonotonicMs | null = null;
+  #polledAt: MonotonicMs | null = null;
+  #now: MonotonicMs | null = null;
+  #pollIndex = 0;
+  /** Check results for the members that are not in the recovered layout. */
+  readonly #checks = new Map<NodeId, MemberCheck>();
+  #checkedAt: MonotonicMs | null = null;
+
+  constructor(deps: ForkDetectorDeps) {
+    this.#deps = deps;
+  }
+
+  /** The forked cluster, if one has been detected. */
+  get fork(): ClusterFork | null {
+    return this.#fork;
+  }
+
+  /** Whether this node should adopt a layout produced by a forced recovery. */
+  canAdopt(incoming: Layout, current: Layout): boolean {
+    const { self } = this.#deps;
+    const ownEntry = findMember(incoming, self.nodeId);
+    if (ownEntry !== undefined) return ownEntry.state !== 'lost';
+    if (findMember(current, self.nodeId) === undefined) return true;
+    const recoveredIds = new Set(
+      incoming.members.filter((member) => member.state !== 'lost').map((member) => member.nodeId),
+    );
+    const others = current.members.filter(({ nodeId }) => nodeId !== self.nodeId && !recoveredIds.has(nodeId));
+    this.#checkMembers(others, current);
+    const selectWithSelf = (condition: (check: MemberCheck | undefined) => boolean): ReadonlySet<NodeId> =>
+      new Set([
+        self.nodeId,
+        ...others.map(({ nodeId }) => nodeId).filter((nodeId) => condition(this.#checks.get(nodeId))),
+      ]);
+    if (
+      !hasQuorumWithout(
+        current,
+        selectWithSelf((check) => (check?.silent ?? 0) < MAX_FAILED_CHECKS),
+        recoveredIds,
+      )
+    )
+      return true;
+    if (
+      hasQuorumWithout(
+        current,
+        selectWithSelf((check) => check?.isThere === true),
+        recoveredIds,
+      )
+    )
+      this.recordFork(incoming);
+    return false;
+  }
+
+  /**
+   * Queries members directly, because the failure detector pings only neighbors and presumes all other nodes are up.
+   */
+  #checkMembers(others: readonly LayoutMember[], current: Layout): void {
+    const { exchange, times } = this.#deps;
+    if (
+      this.#checkedAt !== null &&
+      this.#now !== null &&
+      elapsedMs(this.#checkedAt, this.#now) < times.requestTimeoutMs
+    )
+      return;
+    this.#checkedAt = this.#now;
+    for (const member of others) {
+      exchange.request<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
+        const failures = this.#checks.get(member.nodeId)?.silent ?? 0;
+        const layout = result.kind === 'reply' ? result.reply.layout : null;
+        const isPresent = layout !== null && ['older', 'follows'].includes(compareLineage(layout, current));
+        this.#checks.set(member.nodeId, { isThere: isPresent, silent: isPresent ? 0 : failures + 1 });
+      });
+    }
+  }
+
+  recordFork(incoming: Layout): void {
+    const isNew = this.#fork?.epoch !== incoming.epoch;
+    this.#seenAt = this.#now;
+    this.#fork = {
+      epoch: incoming.epoch,
+      members: incoming.members.filter((member) => member.state !== 'lost').map((member) => member.name),
+    };
+    if (!isNew) return;
+    this.#deps.exchange.emit({
+      kind: 'log',
+      level: 'warn',
+      message: 'Cluster fork detected: another cluster was recovered from the same members and cannot be merged',
+      fields: {
+        ownEpoch: this.#deps.keeper.layout?.epoch,
+        otherEpoch: incoming.epoch,
+        otherMembers: this.#fork.members.join(', '),
+      },
+    });
+  }
+
+  onLayoutChanged(): void {
+    this.#fork = null;
+    this.#checks.clear();
+  }
+
+  tick(now: MonotonicMs): void {
+    this.#now = now;
+    const { forkPollMs } = this.#deps.times;
+    if (this.#fork !== null && this.#seenAt !== null && elapsedMs(this.#seenAt, now) > FORK_EXPIRY_POLLS * forkPollMs)
+      this.#fork = null;
+    if (this.#polledAt !== null && elapsedMs(this.#polledAt, now) < forkPollMs) return;
+    this.#polledAt = now;
+    const { layout } = this.#deps.keeper;
+    if (layout === null || layout.recoveries.length === 0) return;
+    const lostAddresses = new Set(layout.recoveries.flatMap((recovery) => recovery.lost));
+    for (const member of layout.members) if (member.state !== 'lost') lostAddresses.delete(member.advertise);
+    const address = [...lostAddresses][this.#pollIndex++ % lostAddresses.size];
+    if (address !== undefined) this.#pollAddress(address, layout);
+  }
+
+  #pollAddress(advertise: string, layout: Layout): void {
+    const { exchange, keeper: layoutState, times } = this.#deps;
+    exchange.request<'layout-fetch'>(
+      { advertise, nodeId: null },
+      { kind: 'layout-fetch' },
+      times.requestTimeoutMs,
+      (result) => {
+        if (result.kind === 'none' || result.reply.layout === null || layoutState.layout !== layout) return;
+        const incoming = result.reply.layout;
+        if (compareLineage(incoming, layout) !== 'older') return void layoutState.offer(incoming, result.from);
+        exchange.request<'layout-announce'>(
+          { advertise, nodeId: result.from },
+          { kind: 'layout-announce', layout },
+          times.requestTimeoutMs,
+          () => undefined,
+        );
+      },
+    );
+  }
+}

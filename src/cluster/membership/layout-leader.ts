@@ -1,0 +1,356 @@
+/**
+ * Collects pending membership changes and decides when to propose a new layout.
+ *
+ * The live voter with the lowest ID is the leader and proposes immediately. Any other voter takes over after a jittered
+ * delay, so a stuck leader cannot block progress. Changes that arrive during a rebalance are batched into the next one.
+ * Members that stay down for outAfterMs are removed automatically (layout/automatic-removal.ts).
+ *
+ * Nothing here is persisted: nodes repeat their join requests, leave requests and catch-up reports.
+ * Source: protocol L2, L4, L5, L6.
+ */
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { JoiningNode } from '../layout/initial-layout.ts';
+import {
+  findMembersDueForRemoval,
+  decideRemovals,
+  type RemovalInput,
+  type RemovalDecision,
+} from '../layout/automatic-removal.ts';
+import { getRebalanceProgress, planNextLayout, type LayoutPlanInput } from '../layout/next-layout.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type {
+  CaughtUpRequest,
+  JoinReply,
+  JoinRequest,
+  LeaveReply,
+  LeaveRequest,
+  NodeRef,
+} from '../../rpc/protocol/message.ts';
+import { findMember } from '../ring/placement.ts';
+import type { ChainDriver } from './chain-driver.ts';
+import type { Exchange } from './exchange.ts';
+import type { LayoutState } from './layout-state.ts';
+import type { MemberTable } from './member-table.ts';
+import type { MembershipTimes } from './membership-options.ts';
+
+/** Further joining nodes are not queued and must retry. */
+const MAX_PENDING_JOINS = 100;
+/** Range ends per catch-up report. A frame header holds over 8,000. */
+const MAX_RANGES_PER_REPORT = 4_000;
+/** Delay before replanning an infeasible change, because planning is expensive. */
+const REPLAN_DELAY_MS = 250;
+
+const NO_NODES: ReadonlySet<NodeId> = new Set();
+
+export interface LayoutLeaderDeps {
+  readonly self: NodeRef;
+  readonly exchange: Exchange;
+  readonly keeper: LayoutState;
+  readonly table: MemberTable;
+  readonly chain: ChainDriver;
+  readonly random: Random;
+  readonly times: MembershipTimes;
+  readonly rules: Rules;
+  readonly isUp: (nodeId: NodeId) => boolean;
+  readonly unreachable: () => ReadonlySet<NodeId>;
+}
+
+interface PendingJoin {
+  readonly joiner: JoiningNode;
+  lastRequestAt: MonotonicMs;
+}
+
+export class LayoutLeader {
+  readonly #deps: LayoutLeaderDeps;
+  readonly #joins = new Map<NodeId, PendingJoin>();
+  /** Time of the latest request from each leaving node. */
+  readonly #leaves = new Map<NodeId, MonotonicMs>();
+  readonly #caughtUp = new Map<NodeId, Set<Position>>();
+  #caughtUpSince: MonotonicMs | null = null;
+  /** When this node takes over if the leader has not completed the pending work. */
+  #takeoverAt: MonotonicMs | null = null;
+  #nextPlanAt: MonotonicMs | null = null;
+  #reportAt: MonotonicMs | null = null;
+
+  constructor(deps: LayoutLeaderDeps, caughtUp: ReadonlySet<Position>) {
+    this.#deps = deps;
+    if (caughtUp.size > 0) this.#caughtUp.set(deps.self.nodeId, new Set(caughtUp));
+  }
+
+  /** Whether no joins or leaves are pending. */
+  get isAtRest(): boolean {
+    return this.#joins.size + this.#leaves.size === 0;
+  }
+
+  /** Names of the nodes waiting to join or leave. */
+  get pending(): { readonly joins: readonly string[]; readonly leaves: readonly string[] } {
+    return {
+      joins: [...this.#joins.values()].map(({ joiner: joiningNode }) => joiningNode.name),
+      leaves: [...this.#leaves.keys()].map((nodeId) => this.#deps.table.ref(nodeId)?.name ?? nodeId),
+    };
+  }
+
+  /** The automatic removal decision for each down member. */
+  get removalDecisions(): ReadonlyMap<NodeId, RemovalDecision> {
+    const { layout } = this.#deps.keeper;
+    return layout === null ? new Map() : decideRemovals(layout, this.#buildRemovalInput(layout), this.#deps.times);
+  }
+
+  // --------------------------------------------------------------------------------------- join and leave requests
+
+  serveJoin(from: NodeId, request: JoinRequest, now: MonotonicMs): JoinReply {
+    const { keeper: layoutState } = this.#deps;
+    const { layout } = layoutState;
+    if (layout === null) return buildJoinReply('refused', 'this node is not in a cluster');
+    if (findMember(layout, request.node.nodeId) !== undefined) return buildJoinReply('member', '');
+    if (request.keyBits !== layout.keyBits)
+      return buildJoinReply(
+        'refused',
+        `the cluster has M = ${layout.keyBits}, but the joining node has M = ${request.keyBits}`,
+      );
+    if (layout.members.length >= MAX_MEMBERS)
+      return buildJoinReply('refused', `the cluster has reached the limit of ${MAX_MEMBERS} members`);
+    const { nodeId, name, advertise } = request.node;
+    const pendingJoin = this.#joins.get(nodeId);
+    if (pendingJoin === undefined) {
+      if (this.#joins.size >= MAX_PENDING_JOINS) return buildJoinReply('accepted', '');
+      this.#joins.set(nodeId, {
+        joiner: { nodeId, name, advertise, zone: request.zone, weight: request.weight },
+        lastRequestAt: now,
+      });
+      this.#nextPlanAt = now;
+    } else pendingJoin.lastRequestAt = now;
+    if (from === nodeId) this.#forwardToVoters(layout, request);
+    return buildJoinReply('accepted', '');
+  }
+
+  /**
+   * Rejects requests sent under an older epoch, because a delayed duplicate could arrive after the sender has left and
+   * rejoined. A node that is still leaving retries under the current epoch.
+   */
+  serveLeave(
+    from: { readonly nodeId: NodeId; readonly epoch: Epoch },
+    request: LeaveRequest,
+    now: MonotonicMs,
+  ): LeaveReply {
+    const { layout } = this.#deps.keeper;
+    if (layout === null) return { kind: 'leave-reply', state: 'refused' };
+    if (findMember(layout, request.nodeId) === undefined) return { kind: 'leave-reply', state: 'gone' };
+    if (layout.members.length === 1 || from.epoch < layout.epoch) return { kind: 'leave-reply', state: 'refused' };
+    if (!this.#leaves.has(request.nodeId)) this.#nextPlanAt = now;
+    this.#leaves.set(request.nodeId, now);
+    if (from.nodeId === request.nodeId) this.#forwardToVoters(layout, request);
+    return { kind: 'leave-reply', state: 'accepted' };
+  }
+
+  /** Removes down members that the orchestrator has scaled away. The caller repeats the call while that holds. */
+  removeOrphans(names: readonly string[], now: MonotonicMs): void {
+    const { exchange, keeper: layoutState, table } = this.#deps;
+    const { layout } = layoutState;
+    if (layout === null) return;
+    for (const { nodeId, name } of layout.members) {
+      if (!names.includes(name) || !table.down.has(nodeId)) continue;
+      exchange.emit({
+        kind: 'log',
+        level: 'warn',
+        message: 'Removing orphaned member',
+        fields: { member: name },
+      });
+      this.remove(nodeId, now);
+    }
+  }
+
+  /**
+   * Requests a leave on behalf of a member, whether it is up or down. The caller repeats the call until it has left.
+   */
+  remove(nodeId: NodeId, now: MonotonicMs): void {
+    const {
+      keeper: { layout },
+      self,
+    } = this.#deps;
+    if (layout === null || findMember(layout, nodeId) === undefined) return;
+    const request: LeaveRequest = { kind: 'leave', nodeId };
+    this.serveLeave({ nodeId: self.nodeId, epoch: layout.epoch }, request, now);
+    this.#forwardToVoters(layout, request);
+  }
+
+  /** Forwards a request to the other voters, which include the leader. Forwarded requests are not forwarded again. */
+  #forwardToVoters(layout: Layout, request: JoinRequest | LeaveRequest): void {
+    for (const voter of this.#getOtherVoters(layout)) {
+      if (request.kind === 'join')
+        this.#deps.exchange.request<'join'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
+      else this.#deps.exchange.request<'leave'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
+    }
+  }
+
+  // ---------------------------------------------------------------------------------------------- catch-up reports
+
+  serveCaughtUp(request: CaughtUpRequest, now: MonotonicMs): void {
+    this.#recordCaughtUp(request.nodeId, request.epoch, request.rangeEnds, now);
+  }
+
+  /** Records and reports the ranges that this node has caught up on. */
+  onLocalCaughtUp(epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
+    this.#recordCaughtUp(this.#deps.self.nodeId, epoch, rangeEnds, now);
+    this.#report(now);
+  }
+
+  #recordCaughtUp(nodeId: NodeId, epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
+    const { layout } = this.#deps.keeper;
+    if (
+      layout === null ||
+      layout.epoch !== epoch ||
+      this.#deps.keeper.isChanging ||
+      findMember(layout, nodeId) === undefined
+    )
+      return;
+    const ends = this.#caughtUp.get(nodeId) ?? new Set<Position>();
+    this.#caughtUp.set(nodeId, ends);
+    for (const end of rangeEnds) ends.add(end);
+    this.#nextPlanAt = now;
+  }
+
+  #report(now: MonotonicMs): void {
+    const { exchange, keeper: layoutState, self, times } = this.#deps;
+    this.#reportAt = plusMs(now, times.reportMs);
+    const ends = [...(this.#caughtUp.get(self.nodeId) ?? [])];
+    if (layoutState.layout === null || layoutState.layout.phase === 'stable' || ends.length === 0) return;
+    for (const voter of this.#getOtherVoters(layoutState.layout)) {
+      for (let i = 0; i < ends.length; i += MAX_RANGES_PER_REPORT) {
+        const request: CaughtUpRequest = {
+          kind: 'caught',
+          nodeId: self.nodeId,
+          epoch: layoutState.layout.epoch,
+          rangeEnds: ends.slice(i, i + MAX_RANGES_PER_REPORT),
+        };
+        exchange.request<'caught'>(voter, request, times.requestTimeoutMs, () => undefined);
+      }
+    }
+  }
+
+  // ----------------------------------------------------------------------------------------------------- proposing
+
+  onLayoutChanged(layout: Layout | null): void {
+    const { rules } = this.#deps;
+    if (rules.caughtReset) this.#caughtUp.clear();
+    this.#caughtUpSince = null;
+    this.#takeoverAt = null;
+    this.#nextPlanAt = null;
+    if (layout === null) {
+      this.#joins.clear();
+      this.#leaves.clear();
+      return;
+    }
+    if (!rules.waitsForCaught)
+      for (const { nodeId } of layout.members) this.#caughtUp.set(nodeId, new Set(layout.ranges.map(({ end }) => end)));
+    for (const nodeId of this.#joins.keys()) if (findMember(layout, nodeId) !== undefined) this.#joins.delete(nodeId);
+    for (const nodeId of this.#leaves.keys()) {
+      const member = findMember(layout, nodeId);
+      if (member === undefined || member.state === 'leaving' || member.state === 'lost') this.#leaves.delete(nodeId);
+    }
+  }
+
+  /** Allows immediate replanning after a planning input has changed. */
+  requestReplan(now: MonotonicMs): void {
+    this.#nextPlanAt = now;
+  }
+
+  tick(now: MonotonicMs): void {
+    this.#expirePending(now);
+    if (this.#reportAt === null || isAtOrAfter(now, this.#reportAt)) this.#report(now);
+    this.maybePropose(now);
+  }
+
+  /** Proposes the next layout if there is work to do and this node is the leader or has taken over. */
+  maybePropose(now: MonotonicMs): void {
+    const { chain, keeper: layoutState, rules, self, times } = this.#deps;
+    const { layout } = layoutState;
+    if (layout === null || !layout.voters.includes(self.nodeId)) return;
+    const hasPendingVote = layoutState.slot.accepted !== null;
+    const removals = this.#findDueRemovals(layout);
+    if (!hasPendingVote && layout.phase === 'stable' && this.#joins.size + this.#leaves.size + removals.size === 0) {
+      this.#takeoverAt = null;
+      return;
+    }
+    if (layout.phase === 'moving') this.#updateProgress(layout, now);
+    if (
+      !chain.canPropose(now) ||
+      !this.#shouldPropose(layout, now) ||
+      (this.#nextPlanAt !== null && !isAtOrAfter(now, this.#nextPlanAt))
+    )
+      return;
+    const proposal = planNextLayout(layout, this.#buildPlanInput(layout, removals, now), times, rules);
+    if (proposal !== null || hasPendingVote) chain.propose(proposal, now);
+    else this.#nextPlanAt = plusMs(now, REPLAN_DELAY_MS);
+  }
+
+  #shouldPropose(layout: Layout, now: MonotonicMs): boolean {
+    const { random, self, times, unreachable } = this.#deps;
+    if (layout.voters.find((voter) => !unreachable().has(voter)) === self.nodeId) return true;
+    this.#takeoverAt ??= plusMs(now, times.takeoverDelayMs * (1 + random.float()));
+    return isAtOrAfter(now, this.#takeoverAt);
+  }
+
+  #updateProgress(layout: Layout, now: MonotonicMs): void {
+    if (getRebalanceProgress(layout, { live: this.#getLiveNodes(layout), caughtUp: this.#caughtUp }) === 'waiting')
+      this.#caughtUpSince = null;
+    else this.#caughtUpSince ??= now;
+  }
+
+  #buildPlanInput(layout: Layout, removals: ReadonlySet<NodeId>, now: MonotonicMs): LayoutPlanInput {
+    const { keeper: layoutState, self, table } = this.#deps;
+    return {
+      joins: [...this.#joins.values()].map((pending) => pending.joiner),
+      leaves: new Set(this.#leaves.keys()),
+      removals,
+      live: this.#getLiveNodes(layout),
+      seen: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
+      caughtUp: this.#caughtUp,
+      layoutAgeMs: elapsedMs(layoutState.adoptedAt, now),
+      caughtUpForMs: this.#caughtUpSince === null ? 0 : elapsedMs(this.#caughtUpSince, now),
+    };
+  }
+
+  /** Returns the members that are due for automatic removal. */
+  #findDueRemovals(layout: Layout): ReadonlySet<NodeId> {
+    if (layout.phase !== 'stable' || !this.#deps.table.hasDown) return NO_NODES;
+    return findMembersDueForRemoval(layout, this.#buildRemovalInput(layout), this.#deps.times);
+  }
+
+  #buildRemovalInput(layout: Layout): RemovalInput {
+    const { table, isUp } = this.#deps;
+    return {
+      notUp: new Set(layout.members.map((member) => member.nodeId).filter((nodeId) => !isUp(nodeId))),
+      down: table.down,
+    };
+  }
+
+  #getLiveNodes(layout: Layout): ReadonlySet<NodeId> {
+    const members = layout.members.map((member) => member.nodeId).filter((nodeId) => this.#deps.isUp(nodeId));
+    return new Set([...members, ...this.#joins.keys()]);
+  }
+
+  #expirePending(now: MonotonicMs): void {
+    const { pendingChangeTtlMs } = this.#deps.times;
+    for (const [nodeId, { lastRequestAt }] of this.#joins)
+      if (elapsedMs(lastRequestAt, now) > pendingChangeTtlMs) this.#joins.delete(nodeId);
+    for (const [nodeId, lastRequestAt] of this.#leaves)
+      if (elapsedMs(lastRequestAt, now) > pendingChangeTtlMs) this.#leaves.delete(nodeId);
+  }
+
+  #getOtherVoters(layout: Layout): readonly NodeRef[] {
+    return layout.voters
+      .map((voter) => findMember(layout, voter))
+      .filter((member) => member !== undefined)
+      .filter((member) => member.nodeId !== this.#deps.self.nodeId);
+  }
+}
+
+function buildJoinReply(state: JoinReply['state'], detail: string): JoinReply {
+  return { kind: 'join-reply', state, detail };
+}

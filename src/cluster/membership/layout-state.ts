@@ -1,0 +1,171 @@
+/**
+ * Holds the newest locally persisted layout and its acceptor slot, and manages the adoption of newer layouts.
+ *
+ * ```
+ *   settled --newer layout offered--> changing --persisted--> settled (slot cleared, queued work runs)
+ * ```
+ * The slot must not be read during an adoption (L1), so dependent work waits in a bounded queue. Of the layouts offered
+ * in the meantime, only the newest is kept. Invariant I1: the epoch never decreases, unless a single-node cluster is
+ * abandoned.
+ */
+import { assertNever } from '../../common/domain/assert.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { planAdoption, isNewerLayout } from '../layout/adoption.ts';
+import { EMPTY_SLOT, type LayoutSlot } from '../layout/chain-acceptor.ts';
+import { compareLineage } from '../layout/lineage.ts';
+import { findMember } from '../ring/placement.ts';
+import type { Exchange } from './exchange.ts';
+
+/** Maximum requests queued behind an adoption. */
+const MAX_QUEUED_WORK = 1000;
+
+export interface LayoutStateDeps {
+  readonly self: NodeId;
+  readonly exchange: Exchange;
+  /**
+   * Whether a node without a layout may adopt this one (protocol#bootstrap). `from` is null if the sender is unknown.
+   */
+  readonly canAdoptFirst: (layout: Layout, from: NodeId | null) => boolean;
+  /** Whether to adopt a layout produced by a forced recovery. */
+  readonly canAdoptRecovered: (incoming: Layout, current: Layout) => boolean;
+  /** An offered layout has forked from the current one. */
+  readonly onForked: (incoming: Layout) => void;
+  /** A newer layout is durable. Null means that the single-node cluster was abandoned. */
+  readonly onChanged: (layout: Layout | null, now: MonotonicMs) => void;
+}
+
+export class LayoutState {
+  readonly #deps: LayoutStateDeps;
+  #layout: Layout | null;
+  #slot: LayoutSlot;
+  #changingTo: Layout | 'no-layout' | null = null;
+  #next: Layout | null = null;
+  #queuedWork: ((now: MonotonicMs) => void)[] = [];
+  #adoptedAt: MonotonicMs;
+
+  constructor(deps: LayoutStateDeps, layout: Layout | null, slot: LayoutSlot, now: MonotonicMs) {
+    this.#deps = deps;
+    this.#adoptedAt = now;
+    this.#layout = layout;
+    this.#slot = slot;
+  }
+
+  get layout(): Layout | null {
+    return this.#layout;
+  }
+
+  get slot(): LayoutSlot {
+    return this.#slot;
+  }
+
+  /** When this process adopted or loaded the current layout. */
+  get adoptedAt(): MonotonicMs {
+    return this.#adoptedAt;
+  }
+
+  /** Whether this node is a member and no layout change is in progress. */
+  get isAtRest(): boolean {
+    return this.isMember && !this.isChanging && this.#layout?.phase === 'stable' && this.slot.accepted === null;
+  }
+
+  get isChanging(): boolean {
+    return this.#changingTo !== null;
+  }
+
+  get isMember(): boolean {
+    return this.#layout !== null && findMember(this.#layout, this.#deps.self) !== undefined;
+  }
+
+  /** Adopts the layout if it is newer. Returns false if it cannot be this node's first layout. */
+  offer(layout: Layout, from: NodeId | null): boolean {
+    if (this.#layout === null && this.#changingTo === null && !this.#deps.canAdoptFirst(layout, from)) return false;
+    if (this.#changingTo === null) {
+      if (this.#shouldAdopt(layout, this.#layout)) this.#adopt(layout);
+      return true;
+    }
+    if (this.#changingTo !== 'no-layout' && this.#shouldAdopt(layout, this.#next ?? this.#changingTo))
+      this.#next = layout;
+    return true;
+  }
+
+  #shouldAdopt(incoming: Layout, current: Layout | null): boolean {
+    const lineage = current === null ? 'follows' : compareLineage(incoming, current);
+    switch (lineage) {
+      case 'follows':
+        return true;
+      case 'recovered':
+        return current !== null && this.#deps.canAdoptRecovered(incoming, current);
+      case 'forked':
+        this.#deps.onForked(incoming);
+        return false;
+      case 'older':
+      case 'foreign':
+        return false;
+      default:
+        return assertNever(lineage);
+    }
+  }
+
+  /** Updates the slot in memory. The caller must persist it before replying. */
+  vote(slot: LayoutSlot): void {
+    this.#slot = slot;
+  }
+
+  /** Abandons a single-node cluster. Calls `onRejected` if the store is not empty. */
+  abandon(layout: Layout, onRejected: (now: MonotonicMs) => void): void {
+    this.#changingTo = 'no-layout';
+    this.#deps.exchange.write(
+      (tag) => ({ kind: 'abandon', tag, clusterId: layout.clusterId }),
+      (now) => {
+        this.#completeChange(null, now);
+      },
+      (now) => {
+        this.#changingTo = null;
+        this.#runQueuedWork(now);
+        onRejected(now);
+      },
+    );
+  }
+
+  /** Runs `work` as soon as no adoption is in progress. Returns false if the queue is full. */
+  whenSettled(work: (now: MonotonicMs) => void, now: MonotonicMs): boolean {
+    if (this.#changingTo === null) {
+      work(now);
+      return true;
+    }
+    if (this.#queuedWork.length >= MAX_QUEUED_WORK) return false;
+    this.#queuedWork.push(work);
+    return true;
+  }
+
+  #adopt(layout: Layout): void {
+    this.#changingTo = layout;
+    const { discards } = planAdoption(this.#layout, layout, this.#deps.self);
+    this.#deps.exchange.write(
+      (tag) => ({ kind: 'adopt', tag, layout, discards }),
+      (now) => {
+        this.#completeChange(layout, now);
+      },
+    );
+  }
+
+  #completeChange(layout: Layout | null, now: MonotonicMs): void {
+    this.#layout = layout;
+    this.#slot = EMPTY_SLOT;
+    this.#adoptedAt = now;
+    this.#changingTo = null;
+    const next = this.#next;
+    this.#next = null;
+    this.#deps.onChanged(layout, now);
+    if (next !== null && isNewerLayout(next, layout) && this.#changingTo === null) this.#adopt(next);
+    if (this.#changingTo === null) this.#runQueuedWork(now);
+  }
+
+  #runQueuedWork(now: MonotonicMs): void {
+    const queuedWork = this.#queuedWork;
+    this.#queuedWork = [];
+    for (const work of queuedWork) this.whenSettled(work, now);
+  }
+}

@@ -1,0 +1,25 @@
+/** Tracks the client latency slowdown that neighbors report in their pings. */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+
+/** Four ping periods. */
+const REPORT_TTL_MS = 2_000;
+
+export class NeighborSlowdown {
+  /** Ordered oldest first. */
+  readonly #reports = new Map<NodeId, { readonly slowdown: number; readonly at: MonotonicMs }>();
+
+  record(nodeId: NodeId, slowdown: number, now: MonotonicMs): void {
+    this.#reports.delete(nodeId);
+    this.#reports.set(nodeId, { slowdown, at: now });
+  }
+
+  /** Returns the highest recently reported slowdown, or 0 if there is none. */
+  getMax(now: MonotonicMs): number {
+    for (const [nodeId, { at }] of this.#reports) {
+      if (elapsedMs(at, now) < REPORT_TTL_MS) break;
+      this.#reports.delete(nodeId);
+    }
+    return Math.max(0, ...[...this.#reports.values()].map(({ slowdown }) => slowdown));
+  }
+}

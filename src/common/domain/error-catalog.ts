@@ -1,0 +1,287 @@
+/**
+ * All externally visible error codes, with HTTP status, retryability and remedy. docs/reference/errors.md is generated
+ * from this table.
+ */
+export interface ErrorCatalogEntry {
+  readonly status: number;
+  readonly retryable: boolean;
+  /** The title of the problem document. */
+  readonly title: string;
+  /** What the client or operator should do. */
+  readonly remedy: string;
+}
+
+export const ERRORS = {
+  DHT_ERR_NAME_EMPTY: {
+    status: 400,
+    retryable: false,
+    title: 'The object name is empty',
+    remedy: 'Add a name of 1 to 1,088 bytes after /v1/objects/.',
+  },
+  DHT_ERR_NAME_TOO_LONG: {
+    status: 400,
+    retryable: false,
+    title: 'The object name exceeds 1,088 bytes',
+    remedy: 'Shorten the name. The limit applies to UTF-8 bytes after percent-decoding.',
+  },
+  DHT_ERR_NAME_INVALID: {
+    status: 400,
+    retryable: false,
+    title: 'The object name is invalid',
+    remedy: 'Percent-encode the name once. It must be valid UTF-8 without NUL characters.',
+  },
+  DHT_ERR_NAME_DOT_SEGMENT: {
+    status: 400,
+    retryable: false,
+    title: 'The object name contains a "." or ".." segment',
+    remedy: 'Use a name without these segments, because many HTTP clients normalize them away.',
+  },
+  DHT_ERR_REQUEST_INVALID: {
+    status: 400,
+    retryable: false,
+    title: 'The request is invalid',
+    remedy: 'Correct the header or parameter named in the error detail.',
+  },
+  DHT_ERR_KEY_TIME_AHEAD: {
+    status: 400,
+    retryable: false,
+    title: "The Idempotency-Key timestamp is ahead of the node's clock",
+    remedy: 'The write was not applied. Correct the client clock, or generate a new key from the Date response header.',
+  },
+  DHT_ERR_UNAUTHORIZED: {
+    status: 401,
+    retryable: false,
+    title: 'A bearer token is required',
+    remedy:
+      'Send an Authorization: Bearer header. The CLI reads the gateway token from DHT_TOKEN and derives the ' +
+      'admin token from the cluster secret.',
+  },
+  DHT_ERR_FORBIDDEN: {
+    status: 403,
+    retryable: false,
+    title: 'Access denied',
+    remedy: 'Request access from the bucket owner, or have an operator run dht user grant.',
+  },
+  DHT_ERR_QUOTA_EXCEEDED: {
+    status: 403,
+    retryable: false,
+    title: 'The bucket quota is exceeded',
+    remedy: 'Delete objects or noncurrent versions, or raise the quota with dht bucket quota.',
+  },
+  DHT_ERR_CROSS_SITE: {
+    status: 403,
+    retryable: false,
+    title: 'Cross-site request blocked',
+    remedy:
+      'The error detail names the offending header. Add the host or origin to --allowed-hosts, or send a valid ' +
+      'bearer token.',
+  },
+  DHT_ERR_NOT_FOUND: {
+    status: 404,
+    retryable: false,
+    title: 'The object does not exist',
+    remedy: 'Check the name. Names are compared byte for byte.',
+  },
+  DHT_ERR_ROUTE_NOT_FOUND: {
+    status: 404,
+    retryable: false,
+    title: 'The route does not exist',
+    remedy: 'See /v1/openapi.json for the routes on this port.',
+  },
+  DHT_ERR_METHOD_NOT_ALLOWED: {
+    status: 405,
+    retryable: false,
+    title: 'The method is not allowed for this route',
+    remedy: 'Use a method listed in the Allow header.',
+  },
+  DHT_ERR_CONFLICT: {
+    status: 409,
+    retryable: false,
+    title: 'The request conflicts with the current state',
+    remedy: 'See the error detail. GET /v1/node returns the node state.',
+  },
+  DHT_ERR_LENGTH_REQUIRED: {
+    status: 411,
+    retryable: false,
+    title: 'The content length is required',
+    remedy: 'Send Content-Length or use chunked transfer encoding.',
+  },
+  DHT_ERR_PRECONDITION_FAILED: {
+    status: 412,
+    retryable: false,
+    title: 'The precondition failed',
+    remedy: 'Read the object again and use its current ETag.',
+  },
+  DHT_ERR_TOO_LARGE: {
+    status: 413,
+    retryable: false,
+    title: 'The request body is too large',
+    remedy: 'The error detail gives the limit. Split the object or form into smaller requests.',
+  },
+  DHT_ERR_RANGE_NOT_SATISFIABLE: {
+    status: 416,
+    retryable: false,
+    title: 'The requested range is not satisfiable',
+    remedy: 'The Content-Range header gives the object size.',
+  },
+  DHT_ERR_DIGEST_MISMATCH: {
+    status: 422,
+    retryable: false,
+    title: 'The body does not match the supplied digest',
+    remedy: 'Nothing was stored. Upload the body again.',
+  },
+  DHT_ERR_KEY_REUSED: {
+    status: 422,
+    retryable: false,
+    title: 'The Idempotency-Key was already used for a different write to this object',
+    remedy: 'The write was not applied. Use a unique key for each write, and retry with the same body and headers.',
+  },
+  DHT_ERR_INTERNAL: {
+    status: 500,
+    retryable: false,
+    title: 'Internal error',
+    remedy: "Report the request ID together with the node's log.",
+  },
+  DHT_ERR_SECRET_NEEDED: {
+    status: 501,
+    retryable: false,
+    title: 'The node has no secret for encrypting keys',
+    remedy: 'Start all nodes with the same --cluster-secret-file, or with the same root key.',
+  },
+  DHT_ERR_NO_QUORUM: {
+    status: 503,
+    retryable: true,
+    title: 'Too few replicas responded to reach a quorum',
+    remedy: 'Retry. If the error persists, check GET /v1/ring for down nodes.',
+  },
+  DHT_ERR_EARLIER_TRY_UNKNOWN: {
+    status: 409,
+    retryable: false,
+    title: 'This attempt was not applied, but an earlier attempt may have been',
+    remedy:
+      'If this was the first attempt, retry with a new key generated from the Date response header. Otherwise, ' +
+      'read the object to check.',
+  },
+  DHT_ERR_OUTCOME_UNKNOWN: {
+    status: 503,
+    retryable: true,
+    title: 'The write may or may not have been applied',
+    remedy: 'Read the object, or retry with the same Idempotency-Key or condition.',
+  },
+  DHT_ERR_NOT_READY: {
+    status: 503,
+    retryable: true,
+    title: 'The node is not ready',
+    remedy: 'Retry. /readyz reports what the node is waiting for.',
+  },
+  DHT_ERR_TOO_MANY_ATTEMPTS: {
+    status: 429,
+    retryable: true,
+    title: 'Too many failed sign-in attempts',
+    remedy:
+      'Check the credentials, stop any client at this address that uses invalid ones, and retry in a few seconds.',
+  },
+  DHT_ERR_OVERLOADED: {
+    status: 503,
+    retryable: true,
+    title: 'The node is overloaded',
+    remedy: 'Retry after the delay in the Retry-After header.',
+  },
+  DHT_ERR_NO_SEED_ANSWERED: {
+    status: 503,
+    retryable: true,
+    title: 'No seed node responded in time',
+    remedy: 'Check the addresses, the cluster secret and the network policy.',
+  },
+  DHT_ERR_DISK_FULL: {
+    status: 507,
+    retryable: true,
+    title: 'The disk is too full for this write',
+    remedy: 'Add nodes or expand the volume. Deletes still work.',
+  },
+  DHT_ERR_INDEX_FULL: {
+    status: 507,
+    retryable: true,
+    title: 'The key index has no memory left for new objects',
+    remedy:
+      'Add memory or nodes, or delete objects (their index entries are freed after a day). Reads, overwrites ' +
+      'and deletes still work.',
+  },
+  // The remaining errors fail a startup or a peer connection. They appear in logs, not in HTTP responses.
+  DHT_ERR_SETTING_INVALID: {
+    status: 500,
+    retryable: false,
+    title: 'A setting is unknown or invalid',
+    remedy: 'The message gives the setting, its value and the allowed values.',
+  },
+  DHT_ERR_DATA_DIR_FOREIGN: {
+    status: 500,
+    retryable: false,
+    title: 'The data directory belongs to another node',
+    remedy: 'Give this node its own --data-dir, --host and --port.',
+  },
+  DHT_ERR_DATA_DIR_IN_USE: {
+    status: 500,
+    retryable: false,
+    title: 'The data directory is in use by another process',
+    remedy: 'Stop that process first.',
+  },
+  DHT_ERR_DATA_DIR_NEWER: {
+    status: 500,
+    retryable: false,
+    title: 'The data directory was written by a newer version',
+    remedy: 'Run the newer version. The data directory cannot be downgraded.',
+  },
+  DHT_ERR_DATA_DAMAGED: {
+    status: 500,
+    retryable: false,
+    title: 'Stored data is corrupt',
+    remedy:
+      'Start the other members, then restart this node. It rejoins automatically once the cluster no longer ' +
+      'needs its log. If the other members are permanently lost, keep the directory: it may hold the only ' +
+      'remaining data.',
+  },
+  DHT_ERR_DISK_FAILED: {
+    status: 500,
+    retryable: false,
+    title: 'A disk write failed',
+    remedy: 'The process exits to protect the data. Check the volume, then restart the node.',
+  },
+  DHT_ERR_CLUSTER_FOREIGN: {
+    status: 500,
+    retryable: false,
+    title: 'The peer belongs to another cluster',
+    remedy: 'Check the seed addresses. Clusters cannot be merged.',
+  },
+  DHT_ERR_PEER_UNAUTHENTICATED: {
+    status: 500,
+    retryable: false,
+    title: 'The peer has a different cluster secret',
+    remedy: 'Configure the same cluster secret on all nodes.',
+  },
+  DHT_ERR_PEER_VERSION: {
+    status: 500,
+    retryable: false,
+    title: 'The peer supports no common protocol version',
+    remedy: 'Upgrade the older node, one minor version at a time.',
+  },
+  DHT_ERR_PEER_PROTOCOL: {
+    status: 500,
+    retryable: false,
+    title: 'The peer sent an invalid frame',
+    remedy: 'Check that the port is the ring port of a dht node.',
+  },
+} as const satisfies Record<string, ErrorCatalogEntry>;
+
+export type ErrorCode = keyof typeof ERRORS;
+
+/** An error with a catalog code. Thrown only where the failure cannot be returned as an outcome. */
+export class DhtError extends Error {
+  override readonly name = 'DhtError';
+  readonly code: ErrorCode;
+
+  constructor(code: ErrorCode, detail: string, options?: { cause?: unknown }) {
+    super(detail, options);
+    this.code = code;
+  }
+}

@@ -1,0 +1,33 @@
+/** The error returned to the client for a write that was rejected before anything was proposed. */
+import { ERRORS, type DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { FaultReply, PeerReply } from '../../rpc/protocol/message.ts';
+
+export interface WriteRejection {
+  readonly code: ErrorCode;
+  readonly detail: string;
+}
+
+/** HTTP status shared by all out-of-space errors. */
+const INSUFFICIENT_STORAGE_STATUS = 507;
+
+/** Converts an error to an RPC fault reply. */
+export function toFaultReply({ code, message }: DhtError): FaultReply {
+  return { kind: 'fault', code, detail: message };
+}
+
+/** Returns the out-of-space rejection in a replica's reply, or null for any other reply. */
+export function parseOutOfSpace(reply: PeerReply | null): WriteRejection | null {
+  if (reply?.kind === 'fault' && ERRORS[reply.code].status === INSUFFICIENT_STORAGE_STATUS)
+    return { code: reply.code, detail: reply.detail };
+  // Version 0.1 nodes send no error code or detail.
+  if (reply?.kind === 'stage-reply' && reply.state === 'full')
+    return { code: 'DHT_ERR_DISK_FULL', detail: 'the volume is nearly full' };
+  return null;
+}
+
+/**
+ * Builds the client error for a write that too many replicas rejected for lack of space. `name` is one of those nodes.
+ */
+export function buildOutOfSpaceRejection(name: string, { code, detail }: WriteRejection): WriteRejection {
+  return { code, detail: `too many replicas are out of space; reads and deletes are unaffected. ${name}: ${detail}` };
+}

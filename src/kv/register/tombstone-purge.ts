@@ -1,0 +1,78 @@
+/**
+ * Decides when a tombstone can be purged, so that deleted keys do not occupy the index forever.
+ *
+ * A tombstone shadows all older values of its key. It may be purged only in a stable layout, and only if every replica
+ * has either promised and accepted exactly this tombstone or already purged it. Each replica rechecks its own state
+ * before purging. In the same durable step it raises the bucket's watermark to the tombstone's ballot, so that no lower
+ * ballot can recreate the key.
+ *
+ * A majority is not enough: a replica outside it may hold an older value, which a later quorum would resurrect. If the
+ * replicas differ, a write-back reconciles them for the next pass. Purging after a fixed grace period was rejected,
+ * because a replica can be down for longer than any such period. Source: [CASPaxos] "Deletes"; protocol R13.
+ */
+import { compareBallots, equalBallots, isZeroBallot, type Ballot } from '../../common/domain/ballot.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { AcceptorState } from './acceptor.ts';
+import { JointQuorum, type ReplicaSets } from './joint-quorum.ts';
+
+/** `equal`: the replica holds exactly this tombstone or has purged it. `differs`: any other value or promise. */
+export type TombstoneComparison = 'equal' | 'differs';
+
+/**
+ * `erase`: purge on all replicas. `reconcile`: run a write-back first. `abort`: a replica did not reply, or the token
+ * range is moving.
+ */
+export type PurgeDecision = 'wait' | 'erase' | 'reconcile' | 'abort';
+
+/** Compares a replica's state with the tombstone at `ballot`. A ballot identifies exactly one value. */
+export function compareTombstone(state: AcceptorState, ballot: Ballot): TombstoneComparison {
+  if (isZeroBallot(state.accepted)) return compareBallots(state.watermark, ballot) >= 0 ? 'equal' : 'differs';
+  return equalBallots(state.accepted, ballot) && equalBallots(state.promised, ballot) ? 'equal' : 'differs';
+}
+
+/** Decides from the replica's own state whether to honor a request to purge the tombstone at `ballot`. */
+export function decidePurge(state: AcceptorState, ballot: Ballot): 'erase' | 'keep' {
+  return !isZeroBallot(ballot) && equalBallots(state.accepted, ballot) && equalBallots(state.promised, ballot)
+    ? 'erase'
+    : 'keep';
+}
+
+/** Tallies the replicas' replies about one tombstone within one epoch. */
+export class PurgeTally {
+  readonly #sets: ReplicaSets;
+  readonly #rules: Rules;
+  readonly #matchingQuorum: JointQuorum;
+  readonly #responders = new Set<NodeId>();
+  #isDifferent = false;
+  #isFailed = false;
+
+  constructor(sets: ReplicaSets, rules: Rules) {
+    this.#sets = sets;
+    this.#rules = rules;
+    this.#matchingQuorum = new JointQuorum(sets);
+    this.#isFailed = sets.isMoving;
+  }
+
+  add(nodeId: NodeId, comparison: TombstoneComparison): PurgeDecision {
+    if (!this.#sets.old.includes(nodeId)) return this.decision;
+    this.#responders.add(nodeId);
+    if (comparison === 'equal') this.#matchingQuorum.add(nodeId);
+    else this.#isDifferent = true;
+    return this.decision;
+  }
+
+  /** Records a missing reply, or a reply from another epoch. */
+  fail(nodeId: NodeId): PurgeDecision {
+    if (!this.#responders.has(nodeId)) this.#isFailed = true;
+    return this.decision;
+  }
+
+  get decision(): PurgeDecision {
+    if (!this.#rules.eraseNeedsAll && this.#matchingQuorum.isMet) return 'erase';
+    if (this.#isFailed) return 'abort';
+    if (this.#responders.size < this.#sets.old.length) return 'wait';
+    if (!this.#isDifferent) return 'erase';
+    return this.#rules.eraseReconciles ? 'reconcile' : 'abort';
+  }
+}

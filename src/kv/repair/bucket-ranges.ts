@@ -1,0 +1,39 @@
+/** Maps hash tree buckets to token ranges, which anti-entropy compares key by key when digests differ. */
+import { MAX_KEY_BITS, ringSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import { toSpans, type Span } from '../../storage/index/bucket-table.ts';
+
+const BUCKET_SPAN = 2 ** 32;
+
+/** Intersects the sorted `buckets` with the `within` ranges, merging adjacent buckets. No result wraps around zero. */
+export function mapBucketsToRanges(
+  buckets: readonly number[],
+  within: readonly TokenRange[],
+  keyBits: number,
+): readonly TokenRange[] {
+  const runs: { first: number; last: number }[] = [];
+  for (const bucket of buckets) {
+    const previous = runs.at(-1);
+    if (previous?.last === bucket - 1) previous.last = bucket;
+    else runs.push({ first: bucket, last: bucket });
+  }
+  const spans = within.flatMap((range) => toSpans(range, keyBits));
+  const ranges: TokenRange[] = [];
+  for (const run of runs) {
+    for (const span of spans) {
+      const first = Math.max(span.first, run.first * BUCKET_SPAN);
+      const last = Math.min(span.last, (run.last + 1) * BUCKET_SPAN - 1);
+      const range = first <= last ? toTokenRange({ first, last }, keyBits) : null;
+      if (range !== null) ranges.push(range);
+    }
+  }
+  return ranges;
+}
+
+/** Converts a span of left-aligned positions to a token range, or null if it is empty. (N - 1, to] denotes [0, to]. */
+function toTokenRange({ first, last }: Span, keyBits: number): TokenRange | null {
+  const step = 2 ** (MAX_KEY_BITS - keyBits);
+  const from = Math.ceil(first / step);
+  const to = Math.floor(last / step);
+  if (from > to) return null;
+  return { from: (from === 0 ? ringSize(keyBits) - 1 : from - 1) as Position, to: to as Position };
+}

@@ -1,0 +1,419 @@
+/**
+ * Synchronizes one token range by merging the registers of a quorum of sources into the local store, in key order.
+ *
+ * Each step requests the next page from every source, waits for enough replies, and processes the keys that all pages
+ * cover. A record newer than the local one is copied with its body (R10), unless a promise or watermark blocks it and a
+ * write-back is required (register/copy-decision.ts). Large bodies are downloaded first (bodies/download.ts).
+ *
+ * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. If the index is
+ * full, new keys are skipped, existing keys are still updated, and the sync is reported as partial.
+ *
+ * Promises lost in a crash appear in no page, so the promise ceiling counts as a promise, both locally and, during a
+ * rebalance, on the sources. A record held by a majority is copied regardless, because any proposer with a higher
+ * ballot must have seen it.
+ *
+ * All replies must come from the task's epoch, and the sync stops if the local epoch advances. Source:
+ * protocol#catch-up, L8, R10, R11.
+ */
+import { hash } from 'node:crypto';
+import {
+  compareBallots,
+  equalBallots,
+  isZeroBallot,
+  maxBallot,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { PageReply, RecordsReply, TransferredRecord } from '../../rpc/protocol/message.ts';
+import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/copy-decision.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import type { BodyDownloads } from '../bodies/download.ts';
+
+export interface RangeSyncDeps {
+  readonly caller: PeerCaller;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly rules: Rules;
+  /**
+   * Writes back the key's highest value with a ballot above all promises and `above`. Resolves to true if it was
+   * chosen.
+   */
+  readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
+  /** Downloads large bodies. */
+  readonly downloads: Pick<BodyDownloads, 'download'>;
+  /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
+  readonly throttle: (bytes: number) => Promise<void>;
+  /** Reports the number of registers copied. */
+  readonly onCopied: (count: number) => void;
+  /** Reports received inline body bytes, for metrics. `downloads` counts large bodies itself. */
+  readonly onBytes: (bytes: number) => void;
+}
+
+export interface RangeSyncOptions {
+  readonly pageEntriesMax: number;
+  /** Maximum keys per `records` request. */
+  readonly recordKeysMax: number;
+  readonly callTimeoutMs: number;
+}
+
+export interface RangeSyncTask {
+  readonly epoch: Epoch;
+  /** Whether the epoch's layout is transitional. No tombstones are purged then, so watermarks are ignored (R11). */
+  readonly isMoving: boolean;
+  /** Must not wrap around zero (see `splitWrappingRange`), so that key order matches ring order. */
+  readonly range: TokenRange;
+  /** The other replicas to copy from, reachable ones first. */
+  readonly sources: readonly PeerTarget[];
+  /** Number of sources that must reply at each step. 0 if this node alone is a quorum. */
+  readonly requiredReplies: number;
+}
+
+/**
+ * `done`: a quorum was merged. `partial`: keys were skipped because the index is full; retry later. `failed`: the sync
+ * was interrupted; retry later. `superseded`: the local epoch advanced.
+ */
+export type SyncOutcome = 'done' | 'partial' | 'failed' | 'superseded';
+
+interface SourcePage {
+  /** Null for the local node. */
+  readonly source: PeerTarget | null;
+  readonly page: Pick<PageReply, 'entries' | 'isLast' | 'watermark'>;
+}
+
+/** Merged state of a key across the sources: the highest accepted ballot, its source, and the highest promise. */
+interface MergedEntry {
+  readonly key: ObjectKey;
+  readonly accepted: Ballot;
+  readonly promised: Ballot;
+  readonly source: PeerTarget | null;
+  /** Number of sources that hold this exact record. */
+  readonly heldBy: number;
+}
+
+/** Approximate wire sizes of a record (excluding its body) and of a page entry. */
+const RECORD_BYTES = 500;
+const PAGE_ENTRY_BYTES = 92;
+
+export class RangeSync {
+  readonly #deps: RangeSyncDeps;
+  readonly #options: RangeSyncOptions;
+  readonly #task: RangeSyncTask;
+  /** Whether keys were skipped because the index is full. */
+  #isPartial = false;
+  /** Highest watermark among the sources. */
+  #watermark = ZERO_BALLOT;
+  /** Majority size of the old replica set. */
+  #majority = 0;
+
+  constructor(deps: RangeSyncDeps, options: RangeSyncOptions, task: RangeSyncTask) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#task = task;
+  }
+
+  async run(): Promise<SyncOutcome> {
+    let after: ObjectKey | null = null;
+    const view = this.#deps.views.current();
+    if (view === null) return 'superseded';
+    const { old } = findReplicaSets(view.layout, this.#task.range.to);
+    this.#majority = majoritySize(old.length);
+    const isRetained = this.#task.isMoving && old.includes(view.self);
+    for (;;) {
+      if (!this.#isCurrent()) return 'superseded';
+      if (this.#task.requiredReplies === 0) return 'done';
+      const pages = await this.#fetchPages(after);
+      if (!this.#isCurrent()) return 'superseded';
+      if (pages === null) return 'failed';
+      await this.#deps.throttle(pages.reduce((sum, { page }) => sum + page.entries.length * PAGE_ENTRY_BYTES, 0));
+      if (!this.#isCurrent()) return 'superseded';
+      for (const { page } of pages) this.#watermark = maxBallot(this.#watermark, page.watermark);
+      const merged = isRetained ? [...pages, this.#readLocalPage(after)] : pages;
+      const end = findLastCoveredKey(merged.map(({ page }) => page));
+      const outcome = await this.#copyAll(this.#mergePages(merged, end));
+      if (outcome !== 'done') return outcome;
+      if (end === null) break;
+      after = end;
+    }
+    if (this.#isPartial) return 'partial';
+    if (compareBallots(this.#watermark, this.#deps.store.getRangeWatermark(this.#task.range)) > 0)
+      await this.#deps.store.raiseWatermark(this.#task.range, this.#watermark);
+    await this.#deps.store.flushed();
+    return this.#isCurrent() ? 'done' : 'superseded';
+  }
+
+  /** Returns whether the task's epoch is still in effect and no newer layout is being persisted. */
+  #isCurrent(): boolean {
+    const { views } = this.#deps;
+    return views.gate() === null && views.current()?.layout.epoch === this.#task.epoch;
+  }
+
+  /** Fetches the next page from at least `needed` sources. Resolves to null if too few reply. */
+  async #fetchPages(after: ObjectKey | null): Promise<readonly SourcePage[] | null> {
+    const { sources, requiredReplies } = this.#task;
+    const targetCount = Math.max(requiredReplies, this.#getPreferredSourceCount());
+    const pages: SourcePage[] = [];
+    let outstanding = sources.length;
+    return new Promise((resolve) => {
+      if (outstanding < requiredReplies) resolve(null);
+      for (const source of sources) {
+        void this.#fetchPage(source, after).then((page) => {
+          outstanding -= 1;
+          if (page !== null && pages.length < targetCount) pages.push({ source, page });
+          if (pages.length === targetCount || (outstanding === 0 && pages.length >= requiredReplies)) resolve(pages);
+          else if (pages.length + outstanding < requiredReplies) resolve(null);
+        });
+      }
+    });
+  }
+
+  /**
+   * After a local crash, prefers a majority of reachable peers, because records that they all hold need no write-back.
+   */
+  #getPreferredSourceCount(): number {
+    const { store, views } = this.#deps;
+    if (isZeroBallot(store.promiseFloor)) return 0;
+    const unreachable = views.current()?.unreachable;
+    const reachable = this.#task.sources.filter(({ nodeId }) => nodeId !== null && unreachable?.has(nodeId) === false);
+    return Math.min(this.#majority, reachable.length);
+  }
+
+  /** Reads the local page. This node counts toward the majority if it is in the old replica set. */
+  #readLocalPage(after: ObjectKey | null): SourcePage {
+    const page = this.#deps.store.scan(this.#task.range, after, this.#options.pageEntriesMax);
+    return { source: null, page: { ...page, watermark: ZERO_BALLOT } };
+  }
+
+  async #fetchPage(source: PeerTarget, after: ObjectKey | null): Promise<PageReply | null> {
+    const { range, epoch } = this.#task;
+    const request = {
+      kind: 'page',
+      epoch,
+      from: range.from,
+      to: range.to,
+      after,
+      limit: this.#options.pageEntriesMax,
+    } as const;
+    const outcome = await this.#deps.caller.call<'page'>(source, request, this.#options.callTimeoutMs);
+    if (outcome.kind !== 'reply') return null;
+    if (outcome.reply.kind === 'stale-epoch' && outcome.reply.layout !== null)
+      await this.#deps.views.adopt(outcome.reply.layout);
+    return outcome.reply.kind === 'page-reply' && outcome.reply.epoch === epoch ? outcome.reply : null;
+  }
+
+  /** Merges the pages' entries for each key up to `end`. */
+  #mergePages(pages: readonly SourcePage[], end: ObjectKey | null): MergedEntry[] {
+    const merged = new Map<ObjectKey, MergedEntry>();
+    for (const { source, page } of pages) {
+      for (const { key, accepted, promised } of page.entries) {
+        if (end !== null && key > end) break;
+        const existing = merged.get(key);
+        const order = existing === undefined ? 1 : compareBallots(accepted, existing.accepted);
+        if (existing === undefined || order > 0)
+          merged.set(key, {
+            key,
+            accepted,
+            promised: maxBallot(promised, existing?.promised ?? ZERO_BALLOT),
+            source,
+            heldBy: 1,
+          });
+        else
+          merged.set(key, {
+            ...existing,
+            promised: maxBallot(promised, existing.promised),
+            heldBy: existing.heldBy + (order === 0 ? 1 : 0),
+          });
+      }
+    }
+    return [...merged.values()];
+  }
+
+  /** Decides how to handle a key. `accepted` is the ballot of the source's current record. */
+  #decide(merged: MergedEntry, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
+    const { store, rules } = this.#deps;
+    const head = store.head(merged.key);
+    const isChosen = merged.heldBy >= this.#majority && equalBallots(accepted, merged.accepted);
+    const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
+    const local = {
+      promised: maxBallot(head?.promised ?? ZERO_BALLOT, mayBeSuperseded ? store.promiseFloor : ZERO_BALLOT),
+      accepted: head?.accepted ?? ZERO_BALLOT,
+      watermark: store.watermark(merged.key),
+    };
+    if (!this.#task.isMoving) return decideRepair(local, accepted, recordKind, rules);
+    const promised = maxBallot(merged.promised, mayBeSuperseded ? this.#watermark : ZERO_BALLOT);
+    return decideCatchUp(local, { accepted, promised }, this.#task.epoch, rules);
+  }
+
+  async #copyAll(merged: readonly MergedEntry[]): Promise<SyncOutcome> {
+    const bySource = new Map<PeerTarget, MergedEntry[]>();
+    const local: MergedEntry[] = [];
+    const promises: Promise<void>[] = [];
+    for (const entry of merged) {
+      // The record kind is unknown until the record is fetched, so assume an object.
+      const decision = this.#decide(entry, entry.accepted, 'object');
+      if (decision.kind === 'already-higher' || decision.kind === 'skip') continue;
+      if (this.#deps.store.checkCapacity(entry.key, 'replica')?.code === 'DHT_ERR_INDEX_FULL') {
+        this.#isPartial = true;
+        continue;
+      }
+      if (decision.kind === 'promise') {
+        promises.push(this.#deps.store.promise(entry.key, '', decision.ballot, null));
+        continue;
+      }
+      const entries = entry.source === null ? local : bySource.get(entry.source);
+      if (entries !== undefined) entries.push(entry);
+      else if (entry.source !== null) bySource.set(entry.source, [entry]);
+    }
+    await Promise.all(promises);
+    while (local.length > 0) {
+      const results = await Promise.all(
+        local.splice(0, this.#options.recordKeysMax).map((entry) => this.#writeBackLocal(entry)),
+      );
+      if (!this.#isCurrent()) return 'superseded';
+      if (results.includes('failed')) return 'failed';
+    }
+    // Fetch the next batch while the previous one is being written.
+    let pendingWrite: Promise<SyncOutcome> = Promise.resolve('done');
+    for (const [source, entries] of bySource) {
+      for (let offset = 0; offset < entries.length;) {
+        const batch = entries.slice(offset, offset + this.#options.recordKeysMax);
+        const reply = await this.#fetchRecords(
+          source,
+          batch.map(({ key }) => key),
+        );
+        const writeOutcome = await pendingWrite;
+        if (!this.#isCurrent()) return 'superseded';
+        if (writeOutcome !== 'done') return writeOutcome;
+        if (reply === null || reply.coveredKeys === 0) return 'failed';
+        offset += reply.coveredKeys;
+        pendingWrite = this.#copyReply(reply, batch, source);
+        // Awaited later; avoid an unhandled rejection until then.
+        pendingWrite.catch(() => undefined);
+        await this.#deps.throttle((reply.body?.length ?? 0) + reply.records.length * RECORD_BYTES);
+      }
+    }
+    return pendingWrite;
+  }
+
+  async #copyReply(
+    { records, body }: RecordsReply,
+    batch: readonly MergedEntry[],
+    source: PeerTarget,
+  ): Promise<SyncOutcome> {
+    const merged = new Map(batch.map((entry) => [entry.key, entry]));
+    const results = await Promise.all(
+      records.flatMap((record) => {
+        const entry = merged.get(record.key);
+        return entry === undefined ? [] : [this.#copy(record, entry, body, source)];
+      }),
+    );
+    this.#deps.onCopied(results.filter((result) => result === 'done').length);
+    if (results.includes('partial')) this.#isPartial = true;
+    if (results.includes('superseded')) return 'superseded';
+    return results.includes('failed') ? 'failed' : 'done';
+  }
+
+  /** Writes back a local record that is the highest but may be superseded by a promise. Skips an unreadable record. */
+  async #writeBackLocal(merged: MergedEntry): Promise<SyncOutcome> {
+    const { store, writeBack } = this.#deps;
+    const head = store.head(merged.key);
+    const loaded = head === null ? null : await store.load(merged.key, head).catch(() => null);
+    if (loaded === null) return 'done';
+    const decision = this.#decide(merged, merged.accepted, loaded.record.kind);
+    return decision.kind !== 'write-back' || (await writeBack(loaded.name, decision.above)) ? 'done' : 'failed';
+  }
+
+  async #fetchRecords(source: PeerTarget, keys: readonly ObjectKey[]): Promise<RecordsReply | null> {
+    const { epoch } = this.#task;
+    const outcome = await this.#deps.caller.call<'records'>(
+      source,
+      { kind: 'records', epoch, keys },
+      this.#options.callTimeoutMs,
+    );
+    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'records-reply' || outcome.reply.epoch !== epoch)
+      return null;
+    return outcome.reply;
+  }
+
+  /**
+   * Stores one record under R10: the body first, then the epoch and ballot checks and the accept in one synchronous
+   * step.
+   */
+  async #copy(
+    transferred: TransferredRecord,
+    merged: MergedEntry,
+    frameBody: Buffer | null,
+    source: PeerTarget,
+  ): Promise<SyncOutcome> {
+    const { store, rules } = this.#deps;
+    const { key, name, ballot, record } = transferred;
+    const largeBody = record.kind === 'object' && record.body.where === 'file' ? record.body : null;
+    for (;;) {
+      const decision = this.#decide(merged, ballot, record.kind);
+      if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'failed';
+      if (decision.kind !== 'copy') return 'done';
+      if (largeBody === null || !rules.copyObeysPromise || store.hasBody(key, largeBody.bodyId)) break;
+      if (
+        (await this.#deps.downloads.download({
+          key,
+          name,
+          body: largeBody,
+          holders: this.#listHolders(source),
+          isBackground: true,
+        })) !== 'held'
+      )
+        return 'failed';
+      // The epoch and the register may have changed during the download.
+      if (!this.#isCurrent()) return 'superseded';
+    }
+    const staged: Promise<void>[] = [];
+    if (largeBody === null && record.kind === 'object' && !store.hasBody(key, record.body.bodyId)) {
+      const bytes = (frameBody ?? Buffer.alloc(0)).subarray(
+        transferred.bodyOffset,
+        transferred.bodyOffset + transferred.bodyLength,
+      );
+      if (bytes.length !== record.body.size || hash('sha256', bytes, 'hex') !== record.body.sha256) return 'failed';
+      this.#deps.onBytes(bytes.length);
+      staged.push(store.stage(key, record.body.bodyId, bytes));
+    }
+    // A nearly full volume rejects the body but would accept the record, violating R6. `holdsBody` reflects the result
+    // of `stage` synchronously, so check it first.
+    const isBodyRejected = staged.length > 0 && record.kind === 'object' && !store.hasBody(key, record.body.bodyId);
+    try {
+      await Promise.all(isBodyRejected ? staged : [...staged, store.accept(key, name, ballot, record)]);
+    } catch (error) {
+      // Nothing was changed, and these conditions may clear before the next attempt.
+      const code = error instanceof DhtError ? error.code : null;
+      if (code === 'DHT_ERR_INDEX_FULL') return 'partial';
+      if (code === 'DHT_ERR_DISK_FULL' || code === 'DHT_ERR_OVERLOADED') return 'failed';
+      throw error;
+    }
+    return this.#isCurrent() ? 'done' : 'superseded';
+  }
+
+  /** Lists the nodes to download from, starting with the record's source. */
+  #listHolders(source: PeerTarget): readonly NodeId[] {
+    return [source, ...this.#task.sources.filter((other) => other !== source)].flatMap(({ nodeId }) =>
+      nodeId === null ? [] : [nodeId],
+    );
+  }
+}
+
+/** Returns the last key covered by every page, or null if all sources are exhausted. */
+function findLastCoveredKey(pages: readonly SourcePage['page'][]): ObjectKey | null {
+  let end: ObjectKey | null = null;
+  for (const page of pages) {
+    const last = page.entries.at(-1)?.key;
+    if (!page.isLast && last !== undefined && (end === null || last < end)) end = last;
+  }
+  return end;
+}

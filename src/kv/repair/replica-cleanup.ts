@@ -1,0 +1,255 @@
+/**
+ * Cleanup after a rebalance: deletes registers in token ranges that this node no longer replicates. It runs only in a
+ * stable layout, and deletes a register only after all current replicas acknowledge that they durably hold that record
+ * or a newer one, with its body. Otherwise it retries later, so an incomplete cleanup wastes space but never loses
+ * data.
+ *
+ * For a tombstone, a replica that has already purged it (R13) counts as an acknowledgment. For an object, that counts
+ * only if all replicas report it purged, because a watermark covers a whole index bucket and may come from another key.
+ * If all replicas reply but no majority holds the record, a write-back resolves it (minority-record.ts).
+ *
+ * A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
+ */
+import { isZeroBallot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
+import { getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
+import { splitWrappingRange } from './split-wrapping-range.ts';
+import { settleMinorityRecord, type SettleKeyFn } from './minority-record.ts';
+
+export interface ReplicaCleanupDeps {
+  readonly caller: PeerCaller;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly rules: Rules;
+  readonly settle: SettleKeyFn;
+  /** Called when nothing is left to clean up. */
+  readonly onDone: () => void;
+}
+
+export interface ReplicaCleanupOptions {
+  readonly pageEntriesMax: number;
+  readonly callTimeoutMs: number;
+  /** Maximum minority records resolved per pass. Higher values finish sooner but run more concurrent write-backs. */
+  readonly minorityRecordsMax: number;
+  /** Delay before unacknowledged registers are retried. */
+  readonly retryMs: number;
+}
+
+/**
+ * `all`: every replica acknowledged the record. `minority`: all replied, but no majority holds it. `pending`: some
+ * replicas did not reply or are still catching up.
+ */
+type AckStatus = 'all' | 'minority' | 'pending';
+
+export class ReplicaCleanup {
+  readonly #deps: ReplicaCleanupDeps;
+  readonly #options: ReplicaCleanupOptions;
+  #generation = 0;
+  #retryTimer: Timer | null = null;
+  /** Remaining write-backs for minority records in this pass. */
+  #roundsLeft = 0;
+  #keysLeft = 0;
+  #bytesLeft = 0;
+  #isDone = false;
+
+  constructor(deps: ReplicaCleanupDeps, options: ReplicaCleanupOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Whether a full pass in the current layout left nothing to clean up. */
+  get isDone(): boolean {
+    return this.#isDone;
+  }
+
+  /** Returns what the last pass left unacknowledged, or null if nothing. */
+  progress(): { readonly keysLeft: number; readonly bytesLeft: number } | null {
+    return this.#keysLeft === 0 ? null : { keysLeft: this.#keysLeft, bytesLeft: this.#bytesLeft };
+  }
+
+  /** Called once a newer layout is in effect. */
+  onLayout(layout: Layout): void {
+    this.stop();
+    this.#isDone = false;
+    if (layout.phase === 'stable') this.#begin(this.#generation, layout);
+  }
+
+  stop(): void {
+    this.#generation += 1;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
+  }
+
+  #begin(generation: number, layout: Layout): void {
+    this.#runPass(generation, layout).catch((error: unknown) => {
+      // Store errors are expected here. A fatal one terminates the node separately.
+      if (!(error instanceof DhtError)) throw error;
+      // Retry after a transient failure such as a full disk.
+      if (generation === this.#generation) this.#scheduleRetry(generation, layout);
+    });
+  }
+
+  #scheduleRetry(generation: number, layout: Layout): void {
+    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
+      this.#begin(generation, layout);
+    });
+  }
+
+  async #runPass(generation: number, layout: Layout): Promise<void> {
+    const self = this.#deps.views.current()?.self;
+    let keysLeft = 0;
+    this.#roundsLeft = this.#options.minorityRecordsMax;
+    let bytesLeft = 0;
+    let released = 0;
+    for (const range of getAllReplicaSets(layout)) {
+      if (self === undefined || range.new.includes(self)) continue;
+      for (const subrange of splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits)) {
+        const counts = await this.#cleanUpRange(generation, layout, range, subrange);
+        if (counts === null) return;
+        keysLeft += counts.keys;
+        bytesLeft += counts.bytes;
+        released += counts.released;
+      }
+    }
+    if (generation !== this.#generation) return;
+    this.#keysLeft = keysLeft;
+    this.#bytesLeft = bytesLeft;
+    if (released > 0)
+      this.#deps.log.info('Cleaned up registers that this node no longer replicates', {
+        released,
+        keysLeft,
+        epoch: layout.epoch,
+      });
+    this.#isDone = keysLeft === 0;
+    if (this.#isDone) this.#deps.onDone();
+    else this.#scheduleRetry(generation, layout);
+  }
+
+  /** Resolves to null if a newer layout superseded the pass. */
+  async #cleanUpRange(
+    generation: number,
+    layout: Layout,
+    range: ReplicaSets,
+    subrange: TokenRange,
+  ): Promise<{ keys: number; bytes: number; released: number } | null> {
+    const { store } = this.#deps;
+    const counts = { keys: 0, bytes: 0, released: 0 };
+    let after: ObjectKey | null = null;
+    for (;;) {
+      if (generation !== this.#generation) return null;
+      const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
+      if (entries.length > 0) {
+        const ackStatuses = await this.#collectAcks(layout, range, entries);
+        const isDeletable = ackStatuses.map(
+          (status) => status === 'all' || !this.#deps.rules.releaseNeedsConfirmations,
+        );
+        const isKept = await this.#settleMinority(layout, entries, ackStatuses, isDeletable);
+        // A newer layout may have made this node a replica of these keys again.
+        if (generation !== this.#generation) return null;
+        const deletable = entries.filter((_, i) => isDeletable[i] === true);
+        if (deletable.length > 0) await store.release(deletable.map(({ key, accepted }) => ({ key, accepted })));
+        counts.released += deletable.length;
+        for (const [i, { size }] of entries.entries()) {
+          if (isDeletable[i] === true || isKept[i] === true) continue;
+          counts.keys += 1;
+          counts.bytes += size;
+        }
+      }
+      if (isLast) return counts;
+      after = entries.at(-1)?.key ?? null;
+    }
+  }
+
+  /**
+   * Resolves minority records and sets `isDeletable` for those that can be dropped.
+   *
+   * @returns For each entry, whether it is retained permanently without blocking cleanup.
+   */
+  async #settleMinority(
+    layout: Layout,
+    entries: readonly ScanEntry[],
+    ackStatuses: readonly AckStatus[],
+    isDeletable: boolean[],
+  ): Promise<readonly boolean[]> {
+    const isKept = entries.map(() => false);
+    await Promise.all(
+      entries.map(async (entry, i) => {
+        if (ackStatuses[i] !== 'minority' || this.#roundsLeft === 0) return;
+        this.#roundsLeft -= 1;
+        const end = await settleMinorityRecord(this.#deps.store, this.#deps.settle, layout, entry);
+        if (end === 'droppable') isDeletable[i] = true;
+        if (end === 'kept') isKept[i] = true;
+        if (end !== 'failed')
+          this.#deps.log.warn('Resolved a record that no majority of replicas held', {
+            key: entry.key,
+            end,
+            epoch: layout.epoch,
+          });
+      }),
+    );
+    return isKept;
+  }
+
+  /**
+   * Requests acknowledgments for the entries. A promise without a record needs none, since this node no longer votes.
+   */
+  async #collectAcks(layout: Layout, range: ReplicaSets, entries: readonly ScanEntry[]): Promise<readonly AckStatus[]> {
+    const acceptedEntries = entries.filter((e) => !isZeroBallot(e.accepted));
+    const heldCounts = new Map<ObjectKey, number>();
+    const purgedCounts = new Map<ObjectKey, number>();
+    let replyCount = 0;
+    if (acceptedEntries.length > 0) {
+      const addresses = new Map(layout.members.map((m) => [m.nodeId, m.advertise]));
+      await Promise.all(
+        range.new.map(async (nodeId) => {
+          const outcome = await this.#deps.caller.call<'receipts'>(
+            { nodeId, advertise: addresses.get(nodeId) ?? '' },
+            {
+              kind: 'receipts',
+              epoch: layout.epoch,
+              entries: acceptedEntries.map(({ key, accepted }) => ({ key, accepted })),
+            },
+            this.#options.callTimeoutMs,
+          );
+          if (
+            outcome.kind !== 'reply' ||
+            outcome.reply.kind !== 'receipts-reply' ||
+            outcome.reply.epoch !== layout.epoch
+          )
+            return;
+          replyCount += 1;
+          for (const [i, state] of outcome.reply.states.entries()) {
+            const key = acceptedEntries[i]?.key;
+            if (key === undefined || state === 'lacking') continue;
+            const counts = state === 'held' ? heldCounts : purgedCounts;
+            counts.set(key, (counts.get(key) ?? 0) + 1);
+          }
+        }),
+      );
+    }
+    return entries.map(({ key, kind, accepted }) => {
+      if (isZeroBallot(accepted)) return 'all';
+      const [heldBy, purgedBy] = [heldCounts.get(key) ?? 0, purgedCounts.get(key) ?? 0];
+      const replicaCount = range.new.length;
+      if (
+        heldBy === replicaCount ||
+        purgedBy === replicaCount ||
+        (kind === 'tombstone' && heldBy + purgedBy === replicaCount)
+      )
+        return 'all';
+      // A record on a majority was copied by the rebalance, and the remaining replicas will catch up.
+      return replyCount === replicaCount && heldBy < majoritySize(replicaCount) ? 'minority' : 'pending';
+    });
+  }
+}

@@ -1,0 +1,156 @@
+/**
+ * Serves repair requests for register pages, full records and acknowledgments. Repair is pull-only and confined to one
+ * epoch, because a previous replica that pushed its data could resurrect deleted objects. A reply exposes many
+ * registers, so it waits until all earlier changes are durable (R1). Source: protocol#cleanup, R1, R3, R15; [Dynamo07]
+ * "Adding/Removing Storage Nodes".
+ */
+import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import { MAX_RECORDS_HEAD_BYTES, measureTransferredRecord } from '../../rpc/protocol/transfer-messages.ts';
+import type {
+  PageReply,
+  PageRequest,
+  ReceiptsReply,
+  ReceiptsRequest,
+  RecordsReply,
+  RecordsRequest,
+  StaleEpochReply,
+  TransferredRecord,
+} from '../../rpc/protocol/message.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import { checkEpochFence } from './epoch-mismatch.ts';
+
+export interface SyncSourceDeps {
+  /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */
+  readonly throttle: (bytes: number) => Promise<void>;
+  /** Reports the inline body bytes sent. */
+  readonly onSent: (bytes: number) => void;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly rules: Rules;
+}
+
+export interface SyncSourceOptions {
+  /** Maximum entries per page. At 84 bytes each, 512 entries fit in a frame head. */
+  readonly pageEntriesMax: number;
+}
+
+interface StoredRecord extends Omit<TransferredRecord, 'bodyOffset' | 'bodyLength'> {
+  readonly bytes: Buffer;
+}
+
+/** Records are read concurrently because each needs two sequential disk reads. */
+const READ_CONCURRENCY = 32;
+const NO_BYTES = Buffer.alloc(0);
+
+export class SyncSource {
+  readonly #deps: SyncSourceDeps;
+  readonly #options: SyncSourceOptions;
+
+  constructor(deps: SyncSourceDeps, options: SyncSourceOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Returns a page of a token range's registers in key order, or `stale-epoch` if the epochs differ. */
+  async page(request: PageRequest): Promise<PageReply | StaleEpochReply> {
+    const { store, views, rules } = this.#deps;
+    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    const stale = checkEpochFence(views, request.epoch, rules);
+    if (stale !== null) return stale;
+    const range = { from: request.from, to: request.to };
+    const { entries, isLast } = store.scan(
+      range,
+      request.after,
+      Math.min(Math.max(request.limit, 1), this.#options.pageEntriesMax),
+    );
+    const isMoving = views.current()?.layout.phase === 'moving';
+    const reply: PageReply = {
+      kind: 'page-reply',
+      epoch: request.epoch,
+      entries: entries.map((e) => ({ key: e.key, promised: e.promised, accepted: e.accepted, size: e.size })),
+      isLast,
+      // New replicas also inherit promises, including those that this node lost in a crash (R11).
+      watermark: maxBallot(store.getRangeWatermark(range), isMoving ? store.promiseFloor : ZERO_BALLOT),
+    };
+    await store.flushed();
+    return reply;
+  }
+
+  /** Returns records with their inline bodies for as many of the requested keys as fit in one frame. */
+  async records(request: RecordsRequest): Promise<RecordsReply | StaleEpochReply> {
+    const { store, views, rules } = this.#deps;
+    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    const stale = checkEpochFence(views, request.epoch, rules);
+    if (stale !== null) return stale;
+    const records: TransferredRecord[] = [];
+    const bodies: Buffer[] = [];
+    let processedCount = 0;
+    let headBytes = 0;
+    let bodyBytes = 0;
+    let isFull = false;
+    while (!isFull && processedCount < request.keys.length) {
+      const batch = request.keys.slice(processedCount, processedCount + READ_CONCURRENCY);
+      for (const stored of await Promise.all(batch.map((key) => this.#read(key)))) {
+        if (stored !== null) {
+          const { bytes, ...record } = stored;
+          const item: TransferredRecord = { ...record, bodyOffset: bodyBytes, bodyLength: bytes.length };
+          headBytes += measureTransferredRecord(item);
+          isFull =
+            headBytes > MAX_RECORDS_HEAD_BYTES ||
+            (bodyBytes + bytes.length > MAX_FRAME_BODY_BYTES && records.length > 0);
+          if (isFull) break;
+          records.push(item);
+          if (bytes.length > 0) bodies.push(bytes);
+          bodyBytes += bytes.length;
+        }
+        processedCount += 1;
+      }
+    }
+    await this.#deps.throttle(bodyBytes + headBytes);
+    await store.flushed();
+    const staleAfterRead = checkEpochFence(views, request.epoch, rules);
+    if (staleAfterRead !== null) return staleAfterRead;
+    if (bodyBytes > 0) this.#deps.onSent(bodyBytes);
+    return {
+      kind: 'records-reply',
+      epoch: request.epoch,
+      records,
+      coveredKeys: processedCount,
+      body: bodies.length === 0 ? null : Buffer.concat(bodies),
+    };
+  }
+
+  /** Reports for each key whether the given record or a newer one is durable here with its body, or was purged. */
+  async confirm(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
+    const { store, views, rules } = this.#deps;
+    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    const stale = checkEpochFence(views, request.epoch, rules);
+    if (stale !== null) return stale;
+    const states = request.entries.map(({ key, accepted }): ReceiptsReply['states'][number] => {
+      const head = store.head(key);
+      if (head !== null && head.kind !== 'none') {
+        const hasBody = head.bodyId === null || store.hasBody(key, head.bodyId);
+        return hasBody && compareBallots(head.accepted, accepted) >= 0 ? 'held' : 'lacking';
+      }
+      return compareBallots(store.watermark(key), accepted) >= 0 ? 'erased' : 'lacking';
+    });
+    await store.flushed();
+    return { kind: 'receipts-reply', epoch: request.epoch, states };
+  }
+
+  /** Reads the accepted record and its inline body. Resolves to null if there is none. */
+  async #read(key: ObjectKey): Promise<StoredRecord | null> {
+    const { store } = this.#deps;
+    const head = store.head(key);
+    const loaded = head === null || head.kind === 'none' ? null : await store.load(key, head);
+    if (head === null || loaded === null) return null;
+    const { name, record } = loaded;
+    const isInline = record.kind === 'object' && record.body.where === 'inline';
+    const stored = isInline ? await store.readBody(key, record.body.bodyId, 0, record.body.size) : null;
+    return { key, name, ballot: head.accepted, record, bytes: stored?.bytes ?? NO_BYTES };
+  }
+}

@@ -1,0 +1,187 @@
+/**
+ * Tombstone GC: scans this node's tombstones page by page and purges those that are old enough and identical on all
+ * replicas. If the replicas differ, a write-back reconciles them for a later pass. If one does not reply, the tombstone
+ * is skipped.
+ *
+ * The first replica of a token range normally does the work. Each later replica waits an additional `staggerMs`, and
+ * takes over if the first purged its own tombstone but its purge requests were lost.
+ *
+ * The minimum age uses the wall clock and exists only so that retries can find their history (R9). A late retry or a
+ * skewed clock yields an unknown outcome, never data loss. The exception is an `Idempotency-Key` without a timestamp:
+ * after the purge, its retry is applied as a new write. The accepted ballot needs a minimum age too, because it becomes
+ * a watermark, and any write that started below it would end as unknown.
+ *
+ * Cost: one page in flight, a bounded number of write-backs per pass, and no scan while there are no tombstones.
+ * Source: protocol R13.
+ */
+import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { PurgeTally } from '../register/tombstone-purge.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { getAllReplicaSets, findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { splitWrappingRange } from './split-wrapping-range.ts';
+
+export interface TombstoneGcDeps {
+  readonly caller: PeerCaller;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly rules: Rules;
+  readonly pauses: Sleeper;
+  readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
+}
+
+export interface TombstoneGcOptions {
+  /** Minimum time since the delete. Within it, a retry of the delete or of an earlier write can find its result. */
+  readonly ageMs: number;
+  /** Minimum time since the tombstone was last accepted. Must exceed the duration of any operation. */
+  readonly settledMs: number;
+  /** Additional delay for each position in the replica set, so that the first replica normally purges. */
+  readonly staggerMs: number;
+  /** Interval between passes. */
+  readonly passMs: number;
+  /** Delay between the batches of a pass. With the batch size below, it trades scan speed against CPU use. */
+  readonly stepMs: number;
+  readonly scanBatchSize: number;
+  /** Maximum write-backs per pass. */
+  readonly reconciledPerPass: number;
+  readonly callTimeoutMs: number;
+}
+
+export class TombstoneGc {
+  readonly #deps: TombstoneGcDeps;
+  readonly #options: TombstoneGcOptions;
+  #reconciliationsLeft = 0;
+
+  constructor(deps: TombstoneGcDeps, options: TombstoneGcOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Runs in the background until the node shuts down. */
+  start(): void {
+    this.#run().catch((error: unknown) => {
+      // A store failure terminates the node, so there is nothing more to do here.
+      if (!(error instanceof DhtError)) throw error;
+    });
+  }
+
+  async #run(): Promise<void> {
+    const { pauses, store } = this.#deps;
+    for (;;) {
+      await pauses.wait(this.#options.passMs);
+      if (pauses.isStopped) return;
+      if (store.totals().tombstones > 0) await this.#runPass();
+    }
+  }
+
+  async #runPass(): Promise<void> {
+    const view = this.#deps.views.current();
+    if (view?.layout.phase !== 'stable') return;
+    const { layout, self } = view;
+    this.#reconciliationsLeft = this.#options.reconciledPerPass;
+    for (const sets of getAllReplicaSets(layout)) {
+      const replicaIndex = sets.old.indexOf(self);
+      // A purge requires every replica, so skip ranges with an unreachable one.
+      if (replicaIndex < 0 || this.#hasUnreachableReplica(sets)) continue;
+      for (const range of splitWrappingRange({ from: sets.from, to: sets.end }, layout.keyBits)) {
+        if (!(await this.#scanRange(layout, sets, range, replicaIndex))) return;
+      }
+    }
+  }
+
+  #hasUnreachableReplica({ old }: ReplicaSets): boolean {
+    const unreachable = this.#deps.views.current()?.unreachable;
+    return old.some((id) => unreachable?.has(id) !== false);
+  }
+
+  /** Resolves to false if the layout changed or the node is shutting down. */
+  async #scanRange(layout: Layout, sets: ReplicaSets, range: TokenRange, replicaIndex: number): Promise<boolean> {
+    const { store, pauses } = this.#deps;
+    let page = store.scanTombstones(range, null, this.#options.scanBatchSize);
+    for (;;) {
+      const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
+      if (dueEntries.length > 0) await this.#purgeBatch(layout, sets, dueEntries);
+      if (!this.#isCurrent(layout)) return false;
+      if (page.next === null) return true;
+      await pauses.wait(this.#options.stepMs);
+      if (pauses.isStopped || !this.#isCurrent(layout)) return false;
+      page = store.scanTombstones(range, page.next, this.#options.scanBatchSize);
+    }
+  }
+
+  #isCurrent(layout: Layout): boolean {
+    const { views } = this.#deps;
+    return views.gate() === null && views.current()?.layout.epoch === layout.epoch;
+  }
+
+  #isDue({ version, accepted }: TombstoneEntry, replicaIndex: number): boolean {
+    const { ageMs, settledMs, staggerMs } = this.#options;
+    const now = this.#deps.pauses.clock.wallNow();
+    return (
+      now - getBallotWallMs(version) >= ageMs + replicaIndex * staggerMs && now - getBallotWallMs(accepted) >= settledMs
+    );
+  }
+
+  async #purgeBatch(layout: Layout, sets: ReplicaSets, dueEntries: readonly TombstoneEntry[]): Promise<void> {
+    const { caller, rules } = this.#deps;
+    const { callTimeoutMs } = this.#options;
+    const { epoch } = layout;
+    const entries = dueEntries.map(({ key, accepted }) => ({ key, ballot: accepted }));
+    const tallies = dueEntries.map(() => new PurgeTally(sets, rules));
+    await Promise.all(
+      sets.old.map(async (nodeId) => {
+        const outcome = await caller.call<'tombstones'>(
+          toPeerTarget(layout, nodeId),
+          { kind: 'tombstones', epoch, entries },
+          callTimeoutMs,
+        );
+        const views =
+          outcome.kind === 'reply' && outcome.reply.kind === 'tombstones-reply' && outcome.reply.epoch === epoch
+            ? outcome.reply.isEqual
+            : [];
+        for (const [i, tally] of tallies.entries()) {
+          const isEqual = views[i];
+          if (isEqual === undefined) tally.fail(nodeId);
+          else tally.add(nodeId, isEqual ? 'equal' : 'differs');
+        }
+      }),
+    );
+    const purgeable = entries.filter((_, i) => tallies[i]?.decision === 'erase');
+    if (purgeable.length > 0) {
+      await Promise.all(
+        sets.old.map((nodeId) =>
+          caller.call<'erase'>(
+            toPeerTarget(layout, nodeId),
+            { kind: 'erase', epoch, entries: purgeable },
+            callTimeoutMs,
+          ),
+        ),
+      );
+    }
+    for (const [i, entry] of dueEntries.entries()) {
+      if (tallies[i]?.decision !== 'reconcile') continue;
+      if (this.#reconciliationsLeft === 0 || this.#deps.pauses.isStopped) return;
+      this.#reconciliationsLeft--;
+      await this.#reconcile(entry);
+    }
+  }
+
+  async #reconcile({ key, accepted }: TombstoneEntry): Promise<void> {
+    const { store, writeBack } = this.#deps;
+    const head = store.head(key);
+    // Leave an unreadable record to corruption repair.
+    const loaded = head === null ? null : await store.load(key, head).catch(() => null);
+    if (loaded !== null) await writeBack(loaded.name, accepted);
+  }
+}
+
+function toPeerTarget(layout: Layout, nodeId: NodeId): PeerTarget {
+  return { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
+}

@@ -1,0 +1,46 @@
+/**
+ * Extended in-memory operation history for hot keys. It lets a retry find its earlier result after that has been
+ * evicted from the record's own history. It is lost on restart, and the least recently written keys are evicted first.
+ */
+import { MAX_OP_HISTORY, type OpResult } from '../../common/domain/stored-object.ts';
+import { appendOperations } from '../register/operation-history.ts';
+
+export interface HotKeyHistoryOptions {
+  /** Maximum operations returned per key. */
+  readonly perNameMax: number;
+  /** Maximum operations across all keys, at about 200 bytes each. */
+  readonly totalMax: number;
+}
+
+export class HotKeyHistory {
+  readonly #options: HotKeyHistoryOptions;
+  /** Least recently written key first. */
+  readonly #histories = new Map<string, OpResult[]>();
+  #total = 0;
+
+  constructor(options: HotKeyHistoryOptions) {
+    this.#options = options;
+  }
+
+  /** Records the operations of a newly accepted record. */
+  add(name: string, ops: readonly OpResult[]): void {
+    if (ops.length < MAX_OP_HISTORY) return;
+    const history = this.#histories.get(name) ?? [];
+    this.#histories.delete(name);
+    this.#histories.set(name, history);
+    this.#total += appendOperations(history, ops);
+    // Trim in blocks, because shifting the array on every write would cost more than the write itself.
+    if (history.length >= 2 * this.#options.perNameMax)
+      this.#total -= history.splice(0, this.#options.perNameMax).length;
+    for (const [oldest, { length }] of this.#histories) {
+      if (this.#total <= this.#options.totalMax) break;
+      this.#histories.delete(oldest);
+      this.#total -= length;
+    }
+  }
+
+  /** Returns the key's recent operations, oldest first and without gaps. Empty unless the key is hot. */
+  getHistory(name: string): readonly OpResult[] {
+    return this.#histories.get(name)?.slice(-this.#options.perNameMax) ?? [];
+  }
+}

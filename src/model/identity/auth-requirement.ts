@@ -1,0 +1,52 @@
+/**
+ * Tracks whether the cluster requires authentication. A node that has a root key records this in the cluster, so that
+ * nodes started without one also reject unauthenticated requests.
+ */
+import type { Documents } from '../documents/documents.ts';
+import { AUTH_REQUIRED_NAME } from '../documents/reserved-names.ts';
+
+export class AuthRequirement {
+  readonly #documents: Documents;
+  #isRequired: boolean | null = null;
+  #pendingRefresh: Promise<void> | null = null;
+
+  constructor(documents: Documents) {
+    this.#documents = documents;
+  }
+
+  /** Null until the first successful read. */
+  get isRequired(): boolean | null {
+    return this.#isRequired;
+  }
+
+  /**
+   * Permanently enables authentication. Safe to retry after a failure.
+   *
+   * @param share - Publishes the root key and revokes the previous one, whose ID stays stored until `share` succeeds.
+   * @throws DhtError, or any error from `share`.
+   */
+  async enable(rootKeyId: string, share: (previousId: string | null) => Promise<void>): Promise<void> {
+    const existing = await this.#documents.read(AUTH_REQUIRED_NAME);
+    if (existing === null) await this.#documents.write(AUTH_REQUIRED_NAME, {}, { kind: 'absent' });
+    this.#isRequired = true;
+    const { root = null } = (existing?.value ?? {}) as { readonly root?: string };
+    await share(root);
+    if (root !== rootKeyId) await this.#documents.write(AUTH_REQUIRED_NAME, { root: rootKeyId }, { kind: 'none' });
+  }
+
+  /**
+   * Rereads the setting. Concurrent callers share one read.
+   *
+   * @throws DhtError if no quorum is available.
+   */
+  refresh(): Promise<void> {
+    this.#pendingRefresh ??= this.#read().finally(() => {
+      this.#pendingRefresh = null;
+    });
+    return this.#pendingRefresh;
+  }
+
+  async #read(): Promise<void> {
+    this.#isRequired = (await this.#documents.read(AUTH_REQUIRED_NAME)) !== null;
+  }
+}

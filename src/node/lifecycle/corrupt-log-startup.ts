@@ -1,0 +1,129 @@
+/**
+ * Decides how a node starts when its log is corrupt. It must never vote under its old ID again, because it may have
+ * lost a promise. It also must not discard data that no other node has. It therefore fetches the newest layout from the
+ * other members.
+ *
+ * The node renews its identity if it is no longer in that layout, or if the voters and all of its replica sets have a
+ * live majority without it (that majority holds every acknowledged write). Otherwise it retries until a timeout and
+ * then fails to start, leaving the disk unchanged.
+ *
+ * Renewal creates a new node ID with an empty log, which replaces the lost member through a normal join. The old log
+ * and the body files are kept. A cluster of one or two nodes needs every member, so it never renews automatically.
+ *
+ * Source: protocol#log-recovery, R11, R16; [ProtocolAware18] "Safety"; [Amnesia17].
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { compareLineage } from '../../cluster/layout/lineage.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+
+export interface CorruptLogStartupDeps {
+  /** Makes calls under a temporary node ID that belongs to no cluster. */
+  readonly caller: PeerCaller;
+  readonly clock: Clock;
+}
+
+export interface CorruptLogStartupOptions {
+  /** Total time to keep retrying. */
+  readonly waitMs: number;
+  /** Delay between attempts. */
+  readonly retryMs: number;
+  readonly callTimeoutMs: number;
+}
+
+export interface CorruptNode {
+  readonly nodeId: NodeId;
+  /** Member addresses from the last readable layout, plus the seeds. */
+  readonly addresses: readonly string[];
+}
+
+export type CorruptLogDecision =
+  /**
+   * `rejoin` lists the addresses of the other members. `needed` means that the cluster may depend on this node's data.
+   */
+  { readonly kind: 'renew'; readonly rejoin: readonly string[] } | { readonly kind: 'needed'; readonly detail: string };
+
+const NO_MEMBER_REACHABLE = 'no cluster member is reachable';
+const CLUSTER_FORKED =
+  'the reachable nodes belong to different clusters, so it is unclear which one needs this node; pass the ' +
+  'addresses of only one cluster in --join, or stop the other cluster';
+
+export async function decideCorruptLogStartup(
+  deps: CorruptLogStartupDeps,
+  options: CorruptLogStartupOptions,
+  node: CorruptNode,
+): Promise<CorruptLogDecision> {
+  const { clock } = deps;
+  const startedAt = clock.monotonicNow();
+  const addresses = new Set(node.addresses);
+  for (;;) {
+    const { layout, live, isForked } = await fetchLayouts(deps, options, addresses);
+    const blocker = isForked
+      ? CLUSTER_FORKED
+      : layout === null
+        ? NO_MEMBER_REACHABLE
+        : describeQuorumLoss(layout, node.nodeId, live);
+    if (layout !== null && blocker === null) {
+      return {
+        kind: 'renew',
+        rejoin: layout.members.filter((member) => member.nodeId !== node.nodeId).map((member) => member.advertise),
+      };
+    }
+    for (const member of layout?.members ?? []) if (member.nodeId !== node.nodeId) addresses.add(member.advertise);
+    if (elapsedMs(startedAt, clock.monotonicNow()) >= options.waitMs) return { kind: 'needed', detail: blocker ?? '' };
+    await new Promise<void>((resolve) => {
+      clock.after(options.retryMs, resolve);
+    });
+  }
+}
+
+/** Describes which quorum would be lost without the node. Returns null if none would. */
+export function describeQuorumLoss(layout: Layout, nodeId: NodeId, live: ReadonlySet<NodeId>): string | null {
+  if (!layout.members.some((member) => member.nodeId === nodeId)) return null;
+  const hasMajority = (set: readonly NodeId[]): boolean =>
+    set.filter((id) => id !== nodeId && live.has(id)).length > set.length / 2;
+  const ranges = getAllReplicaSets(layout);
+  const rangesWithoutQuorum = ranges.filter((range) =>
+    [range.old, range.new].some((set) => set.includes(nodeId) && !hasMajority(set)),
+  );
+  const down = layout.members
+    .filter((member) => member.nodeId !== nodeId && !live.has(member.nodeId))
+    .map((member) => member.name);
+  const cause = down.length === 0 ? 'the cluster is too small' : `down: ${down.join(', ')}`;
+  if (rangesWithoutQuorum.length > 0)
+    return `${rangesWithoutQuorum.length} of ${ranges.length} token ranges have no quorum without this node (${cause})`;
+  return hasMajority(layout.voters) ? null : `the layout voters have no quorum without this node (${cause})`;
+}
+
+async function fetchLayouts(
+  deps: CorruptLogStartupDeps,
+  options: CorruptLogStartupOptions,
+  addresses: ReadonlySet<string>,
+): Promise<{ readonly layout: Layout | null; readonly live: ReadonlySet<NodeId>; readonly isForked: boolean }> {
+  const live = new Set<NodeId>();
+  const layouts: Layout[] = [];
+  await Promise.all(
+    [...addresses].map(async (advertise) => {
+      const outcome = await deps.caller.call<'layout-fetch'>(
+        { nodeId: null, advertise },
+        { kind: 'layout-fetch' },
+        options.callTimeoutMs,
+      );
+      if (outcome.kind !== 'reply' || outcome.reply.kind !== 'layout-reply') return;
+      live.add(outcome.from);
+      const { layout } = outcome.reply;
+      if (layout !== null) layouts.push(layout);
+    }),
+  );
+  let newest: Layout | null = null;
+  let isForked = false;
+  for (const layout of layouts) {
+    const descent = newest === null ? 'follows' : compareLineage(layout, newest);
+    if (descent === 'forked' || descent === 'foreign') isForked = true;
+    else if (descent !== 'older') newest = layout;
+  }
+  return { layout: newest, live, isForked };
+}

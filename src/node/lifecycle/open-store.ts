@@ -1,0 +1,196 @@
+/**
+ * Opens the node's store at startup. If the log is corrupt, the state of the cluster determines what happens
+ * (corrupt-log-startup.ts): the node either restarts empty under a new identity, or fails to start with its disk unchanged.
+ */
+import { getBallotWallMs } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { LocalNode } from '../../rpc/peer/local-node.ts';
+import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import { PeerClient } from '../../rpc/peer/peer-client.ts';
+import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import { getDiskErrorCode, formatDiskError, isOutOfSpace } from '../../storage/bodies/disk-errors.ts';
+import { CEILING_LEAD_MS } from '../../storage/promise-ceiling.ts';
+import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
+import { LocalStore, type OpenOutcome } from '../../storage/local-store.ts';
+import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
+import { openWhenFree } from './lock-wait.ts';
+import type { NodeCounters } from './node-counters.ts';
+import type { NodeDeps, NodeOptions } from './node-options.ts';
+
+export interface OpenStoreContext {
+  readonly deps: NodeDeps;
+  readonly options: NodeOptions;
+  readonly address: NodeAddress;
+  readonly directory: string;
+  /** The node's disk, wrapped by the disk monitor. */
+  readonly disk: Disk;
+  readonly meters: PeerMeters;
+  readonly counters: NodeCounters;
+  readonly onFailure: (error: unknown) => void;
+  /** Called when a register's stored data is corrupt. */
+  readonly onCorrupt: (key: ObjectKey) => void;
+  /** Called with the reason when startup is blocked, and with null when it resumes. */
+  readonly onStartupBlocked: (detail: string | null) => void;
+}
+
+/** @throws DhtError if the data directory is unusable. */
+export async function openNodeStore(context: OpenStoreContext): Promise<LocalStore> {
+  const {
+    deps: { clock, log, random },
+    directory,
+    disk,
+    counters,
+  } = context;
+  const { lockWait } = context.options.tuning;
+  const outcome = await openWhenFree(
+    clock,
+    lockWait,
+    () => open(context),
+    () => {
+      log.warn('Data directory is locked by another process; waiting for it to exit', {
+        directory,
+        waitMs: lockWait.waitMs,
+      });
+    },
+  ).catch((error: unknown) => {
+    throw toStartupError(directory, error);
+  });
+  if (outcome.kind !== 'damaged') return waitForPromiseCeiling(requireOpened(outcome, directory), clock);
+  counters.corruptions.add(1, { stage: 'startup' });
+  const corruption = `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`;
+  log.error('Stored data is corrupt; checking whether the cluster has a quorum without this node', {
+    directory,
+    detail: corruption,
+  });
+  const decision = await queryCluster(context, outcome);
+  if (decision.kind === 'needed') {
+    throw new DhtError(
+      'DHT_ERR_DATA_DAMAGED',
+      `${corruption}. The data directory was left unchanged because the cluster may still need it: ` +
+        `${decision.detail}. Start the other members, then restart this node`,
+    );
+  }
+  log.error('Other replicas hold all acknowledged data; rejoining as a new member and keeping the old log', {
+    directory,
+  });
+  await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoin);
+  return requireOpened(await open(context), directory);
+}
+
+/**
+ * After a crash, the promise ceiling may be slightly ahead of the clock (R1). Waits until the clock passes it, so that
+ * proposers need not use ballots with future timestamps. The wait is capped in case the clock was set back.
+ */
+async function waitForPromiseCeiling(store: LocalStore, clock: Clock): Promise<LocalStore> {
+  const aheadMs = Math.min(getBallotWallMs(store.promiseFloor) + 1 - clock.wallNow(), CEILING_LEAD_MS);
+  if (aheadMs > 0)
+    await new Promise<void>((resolve) => {
+      clock.after(aheadMs, resolve);
+    });
+  return store;
+}
+
+function open({
+  deps: { clock, log, random, rules },
+  options,
+  address,
+  directory,
+  disk,
+  counters,
+  onFailure,
+  onCorrupt,
+}: OpenStoreContext): Promise<OpenOutcome> {
+  return LocalStore.open(
+    {
+      disk,
+      clock,
+      log,
+      random: random.fork('storage'),
+      onFailure,
+      onCorruption: (detail, key) => {
+        if (key !== null) onCorrupt(key);
+        counters.corruptions.add(1, { stage: 'read' });
+        log.error('Stored data is corrupt', { directory, detail });
+      },
+    },
+    {
+      directory,
+      name: formatAddress(address),
+      keyBits: options.ring.keyBits,
+      ...options.tuning.store,
+      bodies: options.tuning.bodies,
+      resolveBeforeSync: !rules.replyAfterFsync,
+      unlinkBeforeSync: !rules.unlinkAfterAccept,
+      keepsIdWithoutDisk: !rules.emptyDiskIsNew,
+    },
+  );
+}
+
+/** Wraps a filesystem error in a DhtError that names the directory. */
+function toStartupError(directory: string, error: unknown): unknown {
+  if (error instanceof DhtError || getDiskErrorCode(error) === undefined) return error;
+  const code = isOutOfSpace(error) ? 'DHT_ERR_DISK_FULL' : 'DHT_ERR_DISK_FAILED';
+  return new DhtError(code, `data directory ${directory} is not usable: ${formatDiskError(error)}`, { cause: error });
+}
+
+function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
+  switch (outcome.kind) {
+    case 'opened':
+      return outcome.store;
+    case 'foreign':
+      throw new DhtError(
+        'DHT_ERR_DATA_DIR_FOREIGN',
+        `${directory} belongs to ${outcome.name} with M = ${outcome.keyBits}`,
+      );
+    case 'newer':
+      throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);
+    case 'in-use':
+      throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
+    case 'damaged':
+      throw new DhtError('DHT_ERR_DATA_DAMAGED', `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`);
+  }
+}
+
+/** Queries the other members under a temporary node ID, because the old ID must never be used again. */
+async function queryCluster(
+  { deps, options, address, meters }: OpenStoreContext,
+  corruptStore: OpenOutcome & { kind: 'damaged' },
+): Promise<CorruptLogDecision> {
+  const { clock, network, random } = deps;
+  const { tuning } = options;
+  if (corruptStore.nodeId === null) return { kind: 'needed', detail: 'the node identity is unreadable' };
+  const name = formatAddress(address);
+  const advertise = options.advertise ?? name;
+  const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, incarnation: 1 };
+  const local: LocalNode = {
+    versions: options.versions,
+    identity: () => identity,
+    clusterId: () => null,
+    position: () => ({ boot: 1, position: 0 }),
+    epoch: () => 0,
+    isMember: () => false,
+    onPeerSeen: () => undefined,
+  };
+  const handler: RequestHandler = {
+    handle: () => Promise.reject(new Error('Unexpected request to a client-only peer.')),
+  };
+  const caller = new PeerClient(
+    { clock, random: random.fork('question peers'), network, meters, local, handler },
+    tuning.peer,
+  );
+  const addresses = [...new Set([...corruptStore.addresses, ...options.join])].filter(
+    (candidate) => candidate !== advertise && candidate !== name,
+  );
+  const decision = await decideCorruptLogStartup({ caller, clock }, tuning.corruptLogStartup, {
+    nodeId: corruptStore.nodeId,
+    addresses,
+  });
+  await caller.stop();
+  return decision;
+}

@@ -1,0 +1,59 @@
+/** Exports the summary fields of GET /v1/ring as gauges: identity, health, removability and rebalance progress. */
+import type { Meter } from '../../common/ports/meter.ts';
+import type { RingView } from './node-service.ts';
+
+export interface ClusterHealthSnapshot {
+  readonly nodeId: string;
+  readonly ring: RingView;
+}
+
+/** @param source - Returns null until the node is assembled. */
+export function registerClusterHealthMetrics(meter: Meter, source: () => ClusterHealthSnapshot | null): void {
+  const info = meter.gauge({
+    name: 'dht_node_info',
+    help: 'Always 1. The labels identify the node and its cluster. Absent until the node has joined one.',
+    labelNames: ['cluster_id', 'node_id', 'zone'],
+  });
+  const safe = meter.gauge({
+    name: 'dht_ring_safe',
+    help: '1 if all replicas are up and every object is fully replicated on at least two nodes, as seen by this node.',
+  });
+  const removable = meter.gauge({
+    name: 'dht_node_safe_to_remove',
+    help: '1 if this node can safely leave the cluster now.',
+  });
+  const pendingRanges = meter.gauge({
+    name: 'dht_rebalance_pending_ranges',
+    help: 'Token ranges that this node has yet to receive.',
+  });
+  const bytes = meter.gauge({
+    name: 'dht_rebalance_pending_bytes',
+    help: 'Estimated bytes still to be transferred to or from this node.',
+  });
+  const seconds = meter.gauge({
+    name: 'dht_rebalance_remaining_seconds',
+    help: 'Estimated time until this node has caught up; 0 if nothing is pending, NaN if there is no estimate yet.',
+  });
+  let previousLabels: Readonly<Record<string, string>> | null = null;
+  meter.onScrape(() => {
+    const status = source();
+    if (status === null) return;
+    const { nodeId, ring } = status;
+    safe.set(ring.isSafe ? 1 : 0);
+    removable.set(ring.isRemovable ? 1 : 0);
+    pendingRanges.set(ring.moves.arcs);
+    bytes.set(ring.moves.bytesLeft);
+    seconds.set(ring.moves.arcs === 0 ? 0 : (ring.moves.estimatedSeconds ?? Number.NaN));
+    if (ring.clusterId === null) return;
+    const labels = {
+      cluster_id: ring.clusterId,
+      node_id: nodeId,
+      zone: ring.members.find((member) => member.nodeId === nodeId)?.zone ?? '',
+    };
+    // The labels change only if the node gets a new identity.
+    if (previousLabels !== null && Object.entries(labels).some(([name, value]) => previousLabels?.[name] !== value))
+      info.set(0, previousLabels);
+    info.set(1, labels);
+    previousLabels = labels;
+  });
+}

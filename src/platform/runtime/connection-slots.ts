@@ -1,0 +1,116 @@
+/**
+ * Shares a port's connection slots fairly among its clients. When a client has used its share or no slot is free, the
+ * longest-idle connection is closed to admit the new one, preferring a connection of the same client. A connection is
+ * idle before its first request and between requests.
+ *
+ * A client is identified by its IP address until the connection authenticates. There are never more than `maxSlots`
+ * connections. Each request costs a few set operations.
+ */
+import type { Socket } from 'node:net';
+import { getClientKey, FairShares } from '../../common/pacing/fair-shares.ts';
+
+export class ConnectionSlots {
+  readonly #shares: FairShares;
+  /** Idle connections, longest-idle first. */
+  readonly #idle = new Set<ConnectionSlot>();
+  readonly #idleByClient = new Map<string, Set<ConnectionSlot>>();
+  readonly #onEvict: () => void;
+
+  constructor(maxSlots: number, onEvict: () => void = () => undefined) {
+    this.#shares = new FairShares(maxSlots);
+    this.#onEvict = onEvict;
+  }
+
+  /** Allocates a slot until the socket closes. Returns null if none is available; the caller must close the socket. */
+  acquire(socket: Socket): ConnectionSlot | null {
+    const client = getClientKey(socket.remoteAddress);
+    if (!this.#shares.canAcquire(client)) {
+      const [longestIdle] = this.#idleByClient.get(client) ?? (this.#shares.canEvict(client) ? this.#idle : []);
+      if (longestIdle === undefined) return null;
+      longestIdle.close();
+      this.#onEvict();
+    }
+    const slot = new ConnectionSlot(this, socket, client);
+    socket.once('close', () => {
+      slot.release();
+    });
+    return slot;
+  }
+
+  onAcquire(client: string): void {
+    this.#shares.acquire(client);
+  }
+
+  onRelease(client: string): void {
+    this.#shares.release(client);
+  }
+
+  markIdle(slot: ConnectionSlot): void {
+    this.#idle.add(slot);
+    let clientSlots = this.#idleByClient.get(slot.client);
+    if (clientSlots === undefined) this.#idleByClient.set(slot.client, (clientSlots = new Set()));
+    clientSlots.add(slot);
+  }
+
+  unmarkIdle(slot: ConnectionSlot): void {
+    this.#idle.delete(slot);
+    const clientSlots = this.#idleByClient.get(slot.client);
+    clientSlots?.delete(slot);
+    if (clientSlots?.size === 0) this.#idleByClient.delete(slot.client);
+  }
+}
+
+/** The slot held by one connection. Initially idle. */
+export class ConnectionSlot {
+  readonly #slots: ConnectionSlots;
+  readonly #socket: Socket;
+  #client: string;
+  #state: 'idle' | 'busy' | 'released' = 'idle';
+
+  constructor(slots: ConnectionSlots, socket: Socket, client: string) {
+    this.#slots = slots;
+    this.#socket = socket;
+    this.#client = client;
+    slots.onAcquire(client);
+    slots.markIdle(this);
+  }
+
+  get client(): string {
+    return this.#client;
+  }
+
+  setBusy(isBusy: boolean): void {
+    if (this.#state === 'released' || isBusy === (this.#state === 'busy')) return;
+    this.#state = isBusy ? 'busy' : 'idle';
+    if (isBusy) this.#slots.unmarkIdle(this);
+    else this.#slots.markIdle(this);
+  }
+
+  /** Counts the connection toward this client's share from now on. */
+  assignTo(client: string): void {
+    if (this.#state === 'released' || client === this.#client) return;
+    const isIdle = this.#state === 'idle';
+    if (isIdle) this.#slots.unmarkIdle(this);
+    this.#slots.onRelease(this.#client);
+    this.#client = client;
+    this.#slots.onAcquire(client);
+    if (isIdle) this.#slots.markIdle(this);
+  }
+
+  close(): void {
+    this.release();
+    this.#socket.destroy();
+  }
+
+  release(): void {
+    if (this.#state === 'released') return;
+    this.#slots.unmarkIdle(this);
+    this.#slots.onRelease(this.#client);
+    this.#state = 'released';
+  }
+}
+
+/** Identifies a connection across its TCP socket and the TLS socket that wraps it. */
+export function getConnectionKey({ remoteAddress = '', remotePort = 0, localAddress = '' }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}

@@ -1,0 +1,96 @@
+/**
+ * The default cluster secret: the file `cluster-secret` in the data directory. The bootstrap node generates it, so that
+ * other local users cannot join the cluster and read or delete its data.
+ *
+ * Nodes with and without a secret cannot communicate. A cluster that has run without one keeps doing so until all its
+ * nodes are stopped and restarted with the same file.
+ */
+import { readdir } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { LocalFiles } from '../../common/ports/local-files.ts';
+import type { Log, LogFields } from '../../common/ports/log.ts';
+import { isNodeDirectory } from './file-walk.ts';
+
+interface LocalSecretDeps {
+  readonly files: Pick<LocalFiles, 'read' | 'makeDirectory' | 'createSecret'>;
+  readonly random: { hex(byteCount: number): string };
+  readonly log: Log;
+}
+
+const SECRET_BYTES = 32;
+const MAX_FILE_BYTES = 4096;
+/** How long a new joining node waits for the bootstrap node to create the file. */
+const SECRET_WAIT_MS = 3_000;
+const POLL_MS = 100;
+
+/**
+ * Reads or generates the secret. Returns null if the node must run without one.
+ *
+ * A joining node never generates a secret, because it would not match the cluster's.
+ */
+export async function loadLocalSecret(
+  { files, random, log }: LocalSecretDeps,
+  { dataDir, isJoining }: { readonly dataDir: string; readonly isJoining: boolean },
+): Promise<string | null> {
+  const file = resolve(dataDir, 'cluster-secret');
+  // Check this before reading the secret: a concurrently bootstrapping node writes the secret before its directory.
+  const hasNodes = await hasNodeDirectory(dataDir);
+  const read = async (): Promise<string | null> => {
+    const bytes = await files.read(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'ENOENT') return null;
+      throw error;
+    });
+    return bytes?.toString('utf8') ?? null;
+  };
+  let secret = await read();
+  // The same script may have started the bootstrap node only a moment ago.
+  for (let waitedMs = 0; secret === null && isJoining && !hasNodes && waitedMs < SECRET_WAIT_MS; waitedMs += POLL_MS) {
+    await sleep(POLL_MS);
+    secret = await read();
+  }
+  if (secret !== null) {
+    log.info('Using the cluster secret from the data directory', { file });
+    return secret;
+  }
+  if (hasNodes || isJoining) {
+    log.warn('No cluster secret', isJoining ? getJoinAdvice(file) : getClusterAdvice(file));
+    return null;
+  }
+  await files.makeDirectory(dataDir);
+  await files.createSecret(file, `${random.hex(SECRET_BYTES)}\n`);
+  log.info('Generated a cluster secret', {
+    file,
+    detail:
+      'nodes that share this data directory use it automatically; other nodes need a copy, passed with ' +
+      '--cluster-secret-file FILE',
+  });
+  return await read();
+}
+
+function getJoinAdvice(file: string): LogFields {
+  return {
+    detail:
+      "if the cluster has a secret, this node needs it to join. Copy cluster-secret from a member's data " +
+      `directory to ${file}, or pass it with --cluster-secret-file FILE, and restart this node. No action is ` +
+      'needed if the cluster has no secret',
+  };
+}
+
+function getClusterAdvice(file: string): LogFields {
+  return {
+    detail:
+      'any local user can join the cluster and read or delete its data. To add a secret, stop all nodes, put ' +
+      'the same cluster-secret file in each data directory, and restart them',
+    newSecret: `(umask 077; openssl rand -hex ${SECRET_BYTES} > ${file})`,
+  };
+}
+
+async function hasNodeDirectory(dataDir: string): Promise<boolean> {
+  const names = await readdir(dataDir).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return [];
+    throw error;
+  });
+  for (const name of names) if (await isNodeDirectory(join(dataDir, name))) return true;
+  return false;
+}

@@ -1,0 +1,84 @@
+/** Classifies file system errors and maps them to DhtError codes. Also has helpers that tolerate a missing file. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
+
+/** Out-of-space errno codes and their descriptions. */
+const OUT_OF_SPACE_CODES: ReadonlyMap<unknown, string> = new Map([
+  ['ENOSPC', 'the volume is out of space or inodes'],
+  ['EDQUOT', 'disk quota exceeded'],
+  ['EFBIG', 'the file size limit of the process (ulimit -f) or file system was exceeded'],
+]);
+
+const OTHER_CODES: ReadonlyMap<unknown, string> = new Map([
+  [
+    'EROFS',
+    'the file system is read-only, possibly remounted after a disk error; check the kernel log, then repair and ' +
+      'remount it',
+  ],
+  ['EIO', 'disk I/O error; check the kernel log'],
+  ['EACCES', 'permission denied'],
+  ['EPERM', 'permission denied'],
+]);
+
+/** Formats a disk error as a description followed by the original system message. */
+export function formatDiskError(error: unknown): string {
+  const description = OUT_OF_SPACE_CODES.get(getDiskErrorCode(error)) ?? OTHER_CODES.get(getDiskErrorCode(error));
+  const text = error instanceof Error ? error.message : String(error);
+  return description === undefined ? text : `${description} (${text})`;
+}
+
+export function getDiskErrorCode(error: unknown): unknown {
+  return typeof error === 'object' && error !== null && 'code' in error ? error.code : undefined;
+}
+
+export function isOutOfSpace(error: unknown): boolean {
+  return OUT_OF_SPACE_CODES.has(getDiskErrorCode(error)) || getDiskErrorCode(error) === 'DHT_ERR_DISK_FULL';
+}
+
+/** Returns whether the process ran out of file descriptors or memory. */
+export function isResourceExhausted(error: unknown): boolean {
+  return getDiskErrorCode(error) === 'DHT_ERR_OVERLOADED';
+}
+
+/** Returns whether the error is transient: the disk is healthy and a retry may succeed. */
+export function isTransientDiskError(error: unknown): boolean {
+  return isOutOfSpace(error) || isResourceExhausted(error);
+}
+
+/** Wraps an out-of-space error as DHT_ERR_DISK_FULL. */
+export function toDiskFullError(cause: unknown): DhtError {
+  if (cause instanceof DhtError) return cause;
+  return new DhtError(
+    'DHT_ERR_DISK_FULL',
+    OUT_OF_SPACE_CODES.get(getDiskErrorCode(cause)) ?? 'the volume is out of space',
+    {
+      cause,
+    },
+  );
+}
+
+export function toBodyWriteError(error: unknown): DhtError {
+  if (error instanceof DhtError) return error;
+  if (isResourceExhausted(error))
+    return new DhtError('DHT_ERR_OVERLOADED', 'the process is out of file descriptors or memory', { cause: error });
+  return isOutOfSpace(error)
+    ? toDiskFullError(error)
+    : new DhtError('DHT_ERR_DISK_FAILED', 'failed to write the body', { cause: error });
+}
+
+export async function openIfExists(disk: Disk, path: string, mode: 'read' | 'update'): Promise<DiskFile | null> {
+  try {
+    return await disk.open(path, mode);
+  } catch (error) {
+    if (getDiskErrorCode(error) === 'ENOENT') return null;
+    throw error;
+  }
+}
+
+export async function removeIfExists(disk: Disk, path: string): Promise<void> {
+  try {
+    await disk.remove(path);
+  } catch (error) {
+    if (getDiskErrorCode(error) !== 'ENOENT') throw error;
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * Locates, reads and deletes the bodies stored on this node. Small bodies are inline in the log, where an accept record
+ * references them by position. Large bodies have their own files. StoreState alone determines whether a body is stored.
+ *
+ * A body that fails its checksum or whose file is missing is reported to `onCorruption` and marked as not stored, so it
+ * is never served or counted. Its register is kept and the node keeps running, because the body can be repaired from
+ * another replica.
+ *
+ * Source: protocol#reads, protocol#body-files, R6, R7.
+ */
+import { createHash } from 'node:crypto';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { LogCache } from '../log/log-cache.ts';
+import { BodyFiles } from './body-files.ts';
+import type { BodyInventory } from './body-inventory.ts';
+import { verifyInlineBody } from '../log/write-ahead-log.ts';
+import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
+import type { BodyCheck, BodyWriter } from '../register-store.ts';
+import type { BodyLocation } from './staged-bodies.ts';
+import type { StoreState } from '../store-state.ts';
+import { readWithRetry } from '../unreadable.ts';
+
+export interface LocalBodiesDeps {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly state: StoreState;
+  /** Called when an fsync fails. The process must exit. */
+  readonly onFailure: (error: unknown) => void;
+  /** Called when a body is rejected for lack of space. */
+  readonly onOutOfSpace: (detail: string) => void;
+  readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
+  readonly readLog: (position: number, length: number) => Promise<Buffer>;
+  /** Logs that the body file is at its final path. Resolves when the record is durable. */
+  readonly logFile: (key: ObjectKey, bodyId: BodyId, size: number, sha256: string) => Promise<void>;
+}
+
+export interface LocalBodiesOptions {
+  /** The node's data directory. */
+  readonly directory: string;
+  readonly bodies: BodyLimits;
+  /** Cache size for inline bodies. Body files are not cached. */
+  readonly cacheBytes: number;
+}
+
+export interface BodyBytes {
+  readonly bytes: Buffer;
+  /** Size of the entire body. */
+  readonly size: number;
+}
+
+/** Bytes verified between throttling delays. */
+const VERIFY_CHUNK_BYTES = 1024 * 1024;
+
+export class LocalBodies {
+  readonly #deps: LocalBodiesDeps;
+  readonly #files: BodyFiles;
+  readonly #cache: LogCache;
+
+  constructor(deps: LocalBodiesDeps, options: LocalBodiesOptions) {
+    this.#deps = deps;
+    this.#files = new BodyFiles({ ...deps, dropExpired: () => this.#dropExpired() }, options);
+    this.#cache = new LogCache(options.cacheBytes);
+  }
+
+  /** Returns null if the body is not stored on this node. */
+  locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
+    return this.#deps.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
+  }
+
+  /** Caches a newly written inline body, which is likely to be read soon. */
+  cacheBody(at: number, body: Buffer): void {
+    this.#cache.put(at, body);
+  }
+
+  /** Reads bytes [offset, offset + length). Returns null if the body is not stored. Disk errors propagate. */
+  async read(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
+    const location = this.locate(key, bodyId);
+    if (location === null) return this.#files.isLingering(bodyId) ? this.#readFile(key, bodyId, offset, length) : null;
+    const { at, size } = location;
+    if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, offset, length);
+    const cached = this.#cache.read(at, offset, offset + length);
+    if (cached !== null) return { bytes: cached, size };
+    const body = verifyInlineBody(await this.#deps.readLog(at, BODY_PREFIX_BYTES + size), size);
+    if (body === null) {
+      this.#deps.state.markBodyLost(key, bodyId, at);
+      this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
+      return null;
+    }
+    this.#cache.put(at, body);
+    return { bytes: body.subarray(offset, offset + length), size };
+  }
+
+  openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
+    return this.#files.openWriter(
+      bodyId,
+      check,
+      (size, sha256) => this.#deps.logFile(key, bodyId, size, sha256),
+      () => this.locate(key, bodyId) !== null,
+    );
+  }
+
+  /** Unlinks the files that the last change left unreferenced, once that change is durable. */
+  unlinkUnreferenced(durable: Promise<void>): void {
+    const unreferenced = this.#deps.state.takeUnreferenced();
+    if (unreferenced.length > 0) this.#files.unlink(unreferenced, durable);
+  }
+
+  /** Applies the result of the startup scan: drops bodies with missing files and schedules orphans for removal. */
+  reconcile({ missing, unreferenced, redundantStaged }: BodyInventory): void {
+    for (const [bodyId, key] of missing) {
+      this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
+      // A staged body may have been dropped before the restart. That is not data loss, as no record references it.
+      if (key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
+    }
+    const replaced = new Set(this.#deps.state.takeUnreferenced());
+    this.#files.unlink(
+      unreferenced.filter((bodyId) => replaced.has(bodyId)),
+      Promise.resolve(),
+    );
+    // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
+    for (const bodyId of unreferenced) this.#files.addOrphan(bodyId);
+    this.#files.removeStaged(redundantStaged);
+  }
+
+  close(): Promise<void> {
+    return this.#files.close();
+  }
+
+  async #readFile(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
+    const found = await this.#files.read(bodyId, offset, length);
+    if (found.kind === 'read') return { bytes: found.bytes, size: found.size };
+    // The body may have been replaced and unlinked during the read, which is not corruption.
+    if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return null;
+    this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
+    this.#deps.onCorruption(`the file of body ${bodyId} is ${found.kind === 'missing' ? 'missing' : 'corrupt'}`, key);
+    if (found.kind === 'corrupt') this.#files.quarantine(bodyId);
+    return null;
+  }
+
+  /** Reads the whole body from disk and checks its SHA-256. A corrupt body is marked as not stored. */
+  async verify(key: ObjectKey, { bodyId, size, sha256 }: RecordBody, throttle: () => Promise<void>): Promise<boolean> {
+    const location = this.locate(key, bodyId);
+    if (location === null) return false;
+    const digest = createHash('sha256');
+    const { at } = location;
+    if (at !== BODY_IN_FILE) {
+      const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
+      const body = stored === null ? null : verifyInlineBody(stored, size);
+      if (body !== null && digest.update(body).digest('hex') === sha256) return true;
+      if (this.locate(key, bodyId)?.at !== at) return true;
+      this.#cache.delete(at);
+      this.#deps.state.markBodyLost(key, bodyId, at);
+      this.#deps.onCorruption(
+        `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
+        null,
+      );
+      return false;
+    }
+    const markCorrupt = (problem: string): false => {
+      this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
+      this.#files.quarantine(bodyId);
+      this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, null);
+      return false;
+    };
+    for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
+      const read = await readWithRetry(
+        async () => ({ found: await this.#readFile(key, bodyId, offset, Math.min(VERIFY_CHUNK_BYTES, size - offset)) }),
+        throttle,
+      );
+      if (read === null) return this.locate(key, bodyId)?.at === BODY_IN_FILE ? markCorrupt('is unreadable') : true;
+      const { found } = read;
+      if (found === null)
+        return this.locate(key, bodyId)?.at !== BODY_IN_FILE && this.#deps.state.isReplaced(key, bodyId);
+      digest.update(found.bytes);
+      await throttle();
+    }
+    if (size === 0 || digest.digest('hex') === sha256) return true;
+    return markCorrupt('has a SHA-256 mismatch');
+  }
+
+  #dropExpired(): readonly BodyId[] {
+    this.#deps.state.dropExpired(this.#deps.clock.monotonicNow());
+    return this.#deps.state.takeUnreferenced();
+  }
+}

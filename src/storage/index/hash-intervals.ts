@@ -1,0 +1,39 @@
+/**
+ * Decomposes a token range into hash tree nodes: whole pages, whole buckets, and partial buckets at either end. On a
+ * ring with fewer than 2^16 positions, each position covers several buckets, so no bucket is partial.
+ */
+import { positionToBucket, type Span } from './bucket-table.ts';
+import { PAGE_BUCKETS } from './hash-tree.ts';
+
+const BUCKET_SPAN = 2 ** 32;
+
+export interface IntervalVisitor {
+  /** Visits a whole page. If null, pages are visited bucket by bucket. */
+  readonly page: ((page: number) => void) | null;
+  readonly bucket: (bucket: number) => void;
+  /** Visits a span of aligned positions that covers only part of a bucket. */
+  readonly part: (span: Span) => void;
+}
+
+/** Visits the tree nodes that cover the spans, restricted to `page` if it is not null. */
+export function visitIntervals(spans: readonly Span[], page: number | null, visitor: IntervalVisitor): void {
+  for (const span of spans) {
+    let position = page === null ? span.first : Math.max(span.first, page * PAGE_BUCKETS * BUCKET_SPAN);
+    const last = page === null ? span.last : Math.min(span.last, (page + 1) * PAGE_BUCKETS * BUCKET_SPAN - 1);
+    while (position <= last) {
+      const bucket = positionToBucket(position);
+      const isBucketStart = position === bucket * BUCKET_SPAN;
+      const pageEnd = (bucket + PAGE_BUCKETS) * BUCKET_SPAN - 1;
+      if (visitor.page !== null && isBucketStart && bucket % PAGE_BUCKETS === 0 && pageEnd <= last) {
+        visitor.page(bucket / PAGE_BUCKETS);
+        position = pageEnd + 1;
+        continue;
+      }
+      const bucketEnd = (bucket + 1) * BUCKET_SPAN - 1;
+      const end = Math.min(bucketEnd, last);
+      if (isBucketStart && end === bucketEnd) visitor.bucket(bucket);
+      else visitor.part({ first: position, last: end });
+      position = end + 1;
+    }
+  }
+}

@@ -1,0 +1,651 @@
+/**
+ * A node's storage engine: a write-ahead log, an in-memory index, and one file per large body. Each change is appended
+ * to the open batch and applied to the in-memory state in one synchronous step, and resolves when that batch is
+ * durable. A read costs at most one positioned disk read.
+ *
+ * Corrupt data is never returned. A corrupt body is marked as not stored, a corrupt record fails the read, and both are
+ * reported to `onCorruption`.
+ *
+ * Rejected alternatives: LevelDB, LMDB and SQLite (their crash behavior cannot be simulated); one file per small object
+ * (creating and fsyncing a file is twenty times slower than an append).
+ *
+ * Source: protocol#registers, protocol#log, R1, R6, R7.
+ */
+import type { BodyLimits } from '../common/domain/body-limits.ts';
+import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
+import { DhtError } from '../common/domain/error-catalog.ts';
+import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
+import type { Layout } from '../common/domain/layout.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_EPOCH, MAX_META_BYTES, MAX_NAME_BYTES } from '../common/domain/limits.ts';
+import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../common/domain/stored-object.ts';
+import type { Clock } from '../common/ports/clock.ts';
+import type { Disk, DiskLock } from '../common/ports/disk.ts';
+import type { Log } from '../common/ports/log.ts';
+import type { Random } from '../common/ports/random.ts';
+import { scanBodyFiles, type BodyInventory } from './bodies/body-inventory.ts';
+import { LogCache } from './log/log-cache.ts';
+import { LocalBodies } from './bodies/local-bodies.ts';
+import { writeIdentity, type Identity } from './volume/identity-file.ts';
+import { IndexBudget, type IndexMemory } from './index/index-budget.ts';
+import { WriteAheadLog } from './log/write-ahead-log.ts';
+import type { LogRecord } from './log/log-record.ts';
+import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './log/log-maintenance.ts';
+import type {
+  BodyCheck,
+  BodyWriter,
+  LayoutSlot,
+  LoadedRecord,
+  NodeStateStore,
+  ObjectSource,
+  RegisterHead,
+  RegisterStore,
+  StoreTotals,
+} from './register-store.ts';
+import { PromiseCeiling } from './promise-ceiling.ts';
+import { OwnershipMonitor } from './volume/ownership-monitor.ts';
+import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-guard.ts';
+import type { VerifyResult } from './scrub.ts';
+import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
+import { StoreState, type RecordLocation } from './store-state.ts';
+import { parseAccepted } from './log/stored-record.ts';
+import { readWithRetry } from './unreadable.ts';
+
+export interface LocalStoreDeps {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly random: Random;
+  /** Called once, when a write or fsync fails. The process must exit. */
+  readonly onFailure: (error: unknown) => void;
+  /** Called when stored data is corrupt or missing. `key` is the register to repair, if any. */
+  readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
+}
+
+export interface LocalStoreOptions {
+  /** Absolute path of the node's exclusive data directory. */
+  readonly directory: string;
+  /** The node name, `host:port`. */
+  readonly name: string;
+  readonly keyBits: number;
+  /** Size at which a new log segment starts. A higher value means fewer files but coarser space reclamation. */
+  readonly segmentBytes: number;
+  /** Cache sizes for records and for inline bodies. */
+  readonly recordCacheBytes: number;
+  readonly bodyCacheBytes: number;
+  /** Maximum number of staged bodies, at about 200 bytes of memory each. Bounds the writes in flight. */
+  readonly stagedBodiesMax: number;
+  /** Memory budget of the index. Bounds the number of objects. */
+  readonly indexBytesMax: number;
+  /** Chunk size, staging TTL and linger time of bodies. */
+  readonly bodies: BodyLimits;
+  /** Checkpoint and compaction settings. */
+  readonly maintenance: LogMaintenanceTuning;
+  /** Free space monitoring and ballast settings. */
+  readonly space: SpaceTuning;
+  /** Test only: acknowledges changes before the fsync, violating R1. */
+  readonly resolveBeforeSync: boolean;
+  /** Test only: unlinks a body file before its replacement is durable, violating R7. */
+  readonly unlinkBeforeSync: boolean;
+  /** Test only: reuses the node ID after a disk wipe, violating R16. */
+  readonly keepsIdWithoutDisk: boolean;
+}
+
+export type OpenOutcome =
+  | { readonly kind: 'opened'; readonly store: LocalStore }
+  | Exclude<OpenFailure, { kind: 'damaged' }>
+  /** `addresses` lists the cluster members that could still be read from the corrupt directory. */
+  | (Extract<OpenFailure, { kind: 'damaged' }> & { readonly addresses: readonly string[] });
+
+/** Names scanned before yielding to the event loop. */
+const NAME_SCAN_BATCH_SIZE = 2_000;
+
+/** A failed read does not imply corruption. The error is passed to the caller, which tries another replica. */
+function throwReadError(error: unknown): never {
+  throw error instanceof DhtError
+    ? error
+    : new DhtError('DHT_ERR_DISK_FAILED', 'failed to read from disk', { cause: error });
+}
+
+export class LocalStore implements RegisterStore, NodeStateStore {
+  readonly #deps: LocalStoreDeps;
+  readonly #options: LocalStoreOptions;
+  readonly #state: StoreState;
+  readonly #identity: Identity;
+  readonly #lock: DiskLock;
+  readonly #owner: OwnershipMonitor;
+  readonly #log: WriteAheadLog;
+  readonly #maintenance: LogMaintenance;
+  readonly #recordCache: LogCache;
+  readonly #bodies: LocalBodies;
+  readonly #space: SpaceGuard;
+  readonly #budget: IndexBudget;
+  readonly #ceiling: PromiseCeiling;
+  #identityUpdate: Promise<void> | null = null;
+  /** Peers whose position was updated since the last batch. */
+  readonly #dirtyPeers = new Set<NodeId>();
+  readonly recoveredPosition: number;
+
+  /** Opens and recovers the store. An unusable directory is reported in the outcome; only disk errors reject. */
+  static async open(deps: LocalStoreDeps, options: LocalStoreOptions): Promise<OpenOutcome> {
+    const states: StoreState[] = [];
+    const newState = (): StoreState => {
+      const state = new StoreState(options);
+      states.push(state);
+      return state;
+    };
+    const outcome = await openStoreDirectory({ ...deps, newState }, options);
+    if (outcome.kind === 'damaged') {
+      const known = states.flatMap(({ node }) => node.layout?.members.map(({ advertise }) => advertise) ?? []);
+      return { ...outcome, addresses: [...new Set([...known, ...outcome.rejoin])] };
+    }
+    if (outcome.kind !== 'opened') return outcome;
+    const { recovered, lock } = outcome.opened;
+    try {
+      const inventory = await scanBodyFiles(deps.disk, options.directory, recovered.state.listBodyFiles());
+      const space = await SpaceGuard.open(
+        { ...deps, random: deps.random.fork('ballast') },
+        { ...options.space, directory: options.directory },
+      );
+      return { kind: 'opened', store: new LocalStore(deps, options, outcome.opened, inventory, space) };
+    } catch (error) {
+      await recovered.segments.close();
+      await lock.release();
+      throw error;
+    }
+  }
+
+  private constructor(
+    deps: LocalStoreDeps,
+    options: LocalStoreOptions,
+    storeDirectory: StoreDirectory,
+    inventory: BodyInventory,
+    space: SpaceGuard,
+  ) {
+    const { identity, lock, logDirectory, recovered } = storeDirectory;
+    const { state, segments, end } = recovered;
+    const salt = Buffer.from(identity.logSalt, 'hex');
+    this.#deps = deps;
+    this.#options = options;
+    this.#state = state;
+    this.#identity = identity;
+    this.#lock = lock;
+    this.#owner = new OwnershipMonitor(deps, options.directory, identity);
+    const confirmOwner = (): Promise<void> => this.#owner.confirm();
+    this.#space = space;
+    this.#budget = new IndexBudget(state, options.indexBytesMax, deps.log);
+    this.#recordCache = new LogCache(options.recordCacheBytes);
+    this.recoveredPosition = end.position;
+    this.#ceiling = new PromiseCeiling(state.node, identity.nodeId);
+    this.#log = new WriteAheadLog(
+      {
+        disk: deps.disk,
+        onFailure: deps.onFailure,
+        onSeal: () => {
+          this.#appendPeers();
+          this.#appendCeiling(this.#ceiling.next(deps.clock.wallNow()));
+        },
+        onDurable: () => {
+          this.#onDurable();
+        },
+        retryUntilSpace: (write) => space.retryUntilSpace(write),
+        confirmOwner,
+      },
+      {
+        directory: logDirectory,
+        nodeId: identity.nodeId,
+        keyBits: identity.keyBits,
+        salt,
+        segmentBytes: options.segmentBytes,
+      },
+      segments,
+      end,
+    );
+    this.#maintenance = new LogMaintenance(
+      {
+        ...deps,
+        operatorLog: deps.log,
+        log: this.#log,
+        state,
+        confirmOwner,
+        onCorruption: (detail, key) => {
+          this.#reportCorruption(detail, key);
+        },
+      },
+      { ...options.maintenance, directory: logDirectory, nodeId: identity.nodeId, keyBits: identity.keyBits, salt },
+      recovered,
+    );
+    this.#bodies = new LocalBodies(
+      {
+        disk: deps.disk,
+        clock: deps.clock,
+        log: deps.log,
+        state,
+        onFailure: deps.onFailure,
+        onOutOfSpace: (detail) => {
+          space.recordRejection(detail);
+        },
+        onCorruption: (detail, key) => {
+          this.#reportCorruption(detail, key);
+        },
+        readLog: (position, length) => this.#log.read(position, length),
+        logFile: (key, bodyId, size, sha256) =>
+          this.#commitChange({ kind: 'body-file', key, bodyId, size, sha256 }, null, key),
+      },
+      { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
+    );
+    this.#bodies.reconcile(inventory);
+    const { lostBodies } = recovered;
+    if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
+    // The newest checkpoint is corrupt, so there is no fallback until another is written.
+    if (recovered.isOutdated) this.#maintenance.requestCheckpoint();
+  }
+
+  /** Cluster members to rejoin after an identity renewal. Empty otherwise. */
+  get rejoin(): readonly string[] {
+    return this.#identity.rejoin;
+  }
+
+  #onDurable(): void {
+    this.#ceiling.onDurable();
+    this.#maintenance.onBatchDurable();
+    if (!this.#identity.hasLog) this.#identityUpdate ??= this.#persistHasLog();
+  }
+
+  /** Sets `hasLog` in the identity file, after which a missing log is treated as corruption. */
+  async #persistHasLog(): Promise<void> {
+    try {
+      await this.#owner.confirm();
+      await writeIdentity(this.#deps.disk, this.#options.directory, { ...this.#identity, hasLog: true });
+    } catch (error) {
+      this.#deps.log.warn('Failed to update the identity file; will retry at the next startup', {
+        detail: String(error),
+      });
+    }
+  }
+
+  /**
+   * Stops waiting for disk space. Blocked changes, and later ones that hit a full volume, fail with an unknown outcome.
+   */
+  abortSpaceWaits(): Promise<void> {
+    return this.#space.close();
+  }
+
+  async close(): Promise<void> {
+    // Must come first: background body work may be waiting on a change that is blocked on disk space.
+    await this.abortSpaceWaits();
+    await this.#bodies.close();
+    await this.#maintenance.close();
+    if (this.#log.failure === null) this.#appendCeiling(this.#ceiling.close());
+    await this.#log.close();
+    await this.#identityUpdate;
+    await this.#owner.stop();
+    await this.#lock.release();
+  }
+
+  // ------------------------------------------------------------------------------------------------- registers: reads
+
+  head(key: ObjectKey): RegisterHead | null {
+    return this.#state.head(key);
+  }
+
+  watermark(key: ObjectKey): Ballot {
+    return this.#state.watermark(key);
+  }
+
+  get promiseFloor(): Ballot {
+    return this.#state.node.floor;
+  }
+
+  async load(key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null> {
+    if (head.kind === 'none') return null;
+    const { position, bytes } = this.#locateRecord(key, head);
+    const cached = this.#recordCache.view(position);
+    const cachedRecord = cached === null ? null : parseAccepted(cached, bytes);
+    if (cachedRecord !== null) return cachedRecord;
+    if (!this.#log.contains(position)) return null;
+    const stored = await this.#log.read(position, bytes).catch(throwReadError);
+    const loaded = parseAccepted(stored, bytes);
+    if (loaded === null) {
+      this.#reportCorruption(`checksum mismatch in the record at log position ${position}`, key);
+      throw new DhtError('DHT_ERR_DATA_DAMAGED', `checksum mismatch in the record at log position ${position}`);
+    }
+    this.#recordCache.put(position, stored);
+    return loaded;
+  }
+
+  /** Returns the next key after `after` (the first key if null), or null if there is none. */
+  keyAfter(after: ObjectKey | null): ObjectKey | null {
+    let next: ObjectKey | null = null;
+    this.#state.index.scan({ first: 0, last: 2 ** 48 - 1 }, after, (key) => {
+      next = key;
+      return 'stop';
+    });
+    return next;
+  }
+
+  /** Verifies the register's record and body on disk, bypassing the caches. Reports any corruption. */
+  async verify(key: ObjectKey, throttle: () => Promise<void>): Promise<VerifyResult> {
+    const entry = this.#state.index.find(key);
+    if (entry === null || entry.kind === 'none') return { bytes: 0, isIntact: true };
+    const { recordAt, recordBytes, bodyId } = entry;
+    const isUnchanged = (): boolean => {
+      const now = this.#state.index.find(key);
+      return now !== null && now.recordAt === recordAt && equalBallots(now.accepted, entry.accepted);
+    };
+    const stored = this.#log.contains(recordAt)
+      ? await readWithRetry(() => this.#log.read(recordAt, recordBytes), throttle)
+      : null;
+    const loaded = stored === null ? null : parseAccepted(stored, recordBytes);
+    if (loaded === null) {
+      if (!isUnchanged()) return { bytes: recordBytes, isIntact: true };
+      this.#recordCache.delete(recordAt);
+      this.#reportCorruption(`checksum mismatch in the record at log position ${recordAt}`, null);
+      return { bytes: recordBytes, isIntact: false };
+    }
+    if (loaded.record.kind !== 'object' || bodyId === null) return { bytes: recordBytes, isIntact: true };
+    const isIntact = await this.#bodies.verify(key, loaded.record.body, throttle);
+    return { bytes: recordBytes + loaded.record.body.size, isIntact: isIntact || !isUnchanged() };
+  }
+
+  /** Returns the object name of an accepted register, even if its record is unreadable. */
+  async findName(key: ObjectKey): Promise<string | null> {
+    const head = this.head(key);
+    if (head === null || head.kind === 'none') return null;
+    const loaded = await this.load(key, head).catch(() => null);
+    if (loaded !== null) return loaded.name;
+    return this.#scanForName(key);
+  }
+
+  settled(key: ObjectKey): Promise<void> {
+    return this.#options.resolveBeforeSync ? Promise.resolve() : this.#log.settled(key);
+  }
+
+  isSettled(key: ObjectKey): boolean {
+    return this.#options.resolveBeforeSync || this.#log.isSettled(key);
+  }
+
+  flushed(): Promise<void> {
+    return this.#options.resolveBeforeSync ? Promise.resolve() : this.#log.commit();
+  }
+
+  hasBody(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#bodies.locate(key, bodyId) !== null;
+  }
+
+  readBody(
+    key: ObjectKey,
+    bodyId: BodyId,
+    offset: number,
+    length: number,
+  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
+    return this.#bodies.read(key, bodyId, offset, length).catch(throwReadError);
+  }
+
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+    return this.#state.scan(range, after, limit);
+  }
+
+  scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
+    return this.#state.scanNames(...args);
+  }
+
+  getRangeWatermark(range: TokenRange): Ballot {
+    return this.#state.getRangeWatermark(range);
+  }
+
+  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
+    return this.#state.digests(ranges, page);
+  }
+
+  countObjects(ranges: readonly TokenRange[]): number {
+    return this.#state.countObjects(ranges);
+  }
+
+  checkCapacity(key: ObjectKey, source: ObjectSource): DhtError | null {
+    return this.#budget.checkCapacity(key, source) ?? this.#space.checkCapacity(source);
+  }
+
+  /** Returns the memory usage and budget of the index. */
+  indexMemory(): IndexMemory {
+    return this.#budget.view();
+  }
+
+  /** Returns the free space status of the volume. */
+  spaceView(): SpaceView {
+    return this.#space.view();
+  }
+
+  scanTombstones(
+    range: TokenRange,
+    after: ObjectKey | null,
+    maxScanned: number,
+  ): ReturnType<RegisterStore['scanTombstones']> {
+    return this.#state.scanTombstones(range, after, maxScanned);
+  }
+
+  /** Returns the disk usage of the store, excluding bodies that are still being received. */
+  diskBytes(): number {
+    return (
+      this.#log.bytes +
+      this.#maintenance.report().checkpointBytes +
+      this.#state.index.fileBytes +
+      this.#space.view().ballastBytes
+    );
+  }
+
+  totals(): StoreTotals {
+    const { registers, objects, tombstones, bodyBytes } = this.#state.index;
+    return { registers, objects, tombstones, bodyBytes, logBytes: this.#log.bytes };
+  }
+
+  /** Requests a checkpoint, for example after a repair so that recovery will not replay the corrupt data. */
+  requestCheckpoint(): void {
+    this.#maintenance.requestCheckpoint();
+  }
+
+  /** Verifies the checkpoint files and replaces corrupt ones. Returns false if any was corrupt. */
+  verifyCheckpoints(throttle: () => Promise<void>): Promise<boolean> {
+    return this.#maintenance.verify(throttle);
+  }
+
+  /** Returns checkpoint and compaction statistics. */
+  maintenanceStats(): MaintenanceStats {
+    return this.#maintenance.report();
+  }
+
+  // ----------------------------------------------------------------------------------------------- registers: changes
+
+  promise(
+    key: ObjectKey,
+    name: string,
+    ballot: Ballot,
+    staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
+  ): Promise<void> {
+    const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
+    if (!this.#ceiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key);
+    try {
+      this.#apply(record, staged?.bytes ?? null, 'none');
+    } catch (error) {
+      return Promise.reject(error as Error);
+    }
+    this.#log.defer();
+    return this.settled(key);
+  }
+
+  accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
+    const bodyAt = record.kind === 'object' ? (this.#bodies.locate(key, record.body.bodyId)?.at ?? 0) : 0;
+    return this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key);
+  }
+
+  stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
+    return this.#commitChange({ kind: 'stage', key, bodyId }, bytes, key);
+  }
+
+  openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
+    const rejection = this.#space.checkCapacity('replica');
+    return rejection === null ? this.#bodies.openWriter(key, bodyId, check) : Promise.reject(rejection);
+  }
+
+  raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {
+    return this.#commitChange({ kind: 'watermark', range, watermark }, null, 'all');
+  }
+
+  release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
+    const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
+    return keys.length === 0 ? Promise.resolve() : this.#commitChange({ kind: 'release', keys }, null, 'all');
+  }
+
+  async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
+    const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    if (purged.length > 0) await this.#commitChange({ kind: 'purge', entries: purged }, null, 'all');
+    return purged.length;
+  }
+
+  // ------------------------------------------------------------------------------------------------------- node state
+
+  get nodeId(): NodeId {
+    return this.#identity.nodeId;
+  }
+  get incarnation(): number {
+    return this.#identity.boot;
+  }
+  layout(): Layout | null {
+    return this.#state.node.layout;
+  }
+  slot(): LayoutSlot {
+    return this.#state.node.slot;
+  }
+  caughtUpRanges(): ReadonlySet<Position> {
+    return this.#state.node.caught;
+  }
+  promisedBootstrapNode(): NodeId | null {
+    return this.#state.node.promisedBootstrapNode;
+  }
+  getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null {
+    return this.#state.node.getPeerPosition(peer);
+  }
+  durablePosition(): number {
+    return this.#log.durablePosition;
+  }
+  appendedPosition(): number {
+    return this.#log.appendedPosition;
+  }
+
+  adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void> {
+    return this.#commitChange({ kind: 'adopt-layout', layout, discards }, null, 'all');
+  }
+  saveSlot(slot: LayoutSlot): Promise<void> {
+    return this.#commitChange({ kind: 'slot', slot }, null, 'none');
+  }
+  saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
+    return this.#commitChange({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] }, null, 'none');
+  }
+  savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void> {
+    return this.#commitChange({ kind: 'promised-bootstrap', bootstrapNode }, null, 'none');
+  }
+  abandonLayout(clusterId: ClusterId): Promise<void> {
+    return this.#commitChange({ kind: 'abandon-layout', clusterId }, null, 'none');
+  }
+  recordPeerPosition(peer: NodeId, boot: number, position: number): void {
+    if (this.#state.node.recordPeerPosition(peer, boot, position)) this.#dirtyPeers.add(peer);
+  }
+
+  // ---------------------------------------------------------------------------------------------------------- private
+
+  /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */
+  #commitChange(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): Promise<void> {
+    try {
+      this.#apply(record, body, changes);
+    } catch (error) {
+      return Promise.reject(error as Error);
+    }
+    const done = this.#log.commit();
+    this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : done);
+    return this.#options.resolveBeforeSync ? Promise.resolve() : done;
+  }
+
+  /** Appends a record to the open batch and applies it. Has no side effects if it throws. */
+  #apply(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): void {
+    const rejection = this.#log.failure ?? this.#checkAdmission(record, body);
+    if (rejection !== null) throw rejection;
+    checkBounds(record);
+    const at = this.#log.append(record, body, changes);
+    this.#state.apply(record, at, body?.length ?? 0, this.#deps.clock.monotonicNow());
+    this.#budget.update();
+    if (record.kind === 'accept') this.#recordCache.put(at.recordAt, this.#log.viewLastRecord(at));
+    if (body !== null) this.#bodies.cacheBody(at.bodyAt, body);
+  }
+
+  /** Returns the current location of the head's record, or its original location if it has since been replaced. */
+  #locateRecord(key: ObjectKey, head: RegisterHead): RecordLocation {
+    const entry = this.#state.index.find(key);
+    if (entry === null || !equalBallots(entry.accepted, head.accepted)) return head.recordAt as RecordLocation;
+    return { position: entry.recordAt, bytes: entry.recordBytes };
+  }
+
+  /**
+   * Admission control. A nearly full volume rejects bodies, and a full index rejects new registers. While the log is
+   * blocked on disk space, promises, accepts and staged bodies are all rejected.
+   */
+  #checkAdmission(record: LogRecord, body: Buffer | null): DhtError | null {
+    if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
+    if (this.#space.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
+    return (
+      (body === null ? null : this.#space.checkCapacity('replica')) ?? this.#budget.checkCapacity(record.key, 'replica')
+    );
+  }
+
+  /** Finds a name by hashing every entry of the name index, yielding to the event loop between batches. */
+  async #scanForName(key: ObjectKey): Promise<string | null> {
+    let name: string | null = null;
+    let isFound = false;
+    for (let isLast = false; !isFound && !isLast;) {
+      let remaining = NAME_SCAN_BATCH_SIZE;
+      const from = name === null ? null : { name, isInclusive: false };
+      const result = this.#state.names.scan('', from, (entry) => {
+        name = entry.name;
+        isFound = entry.key === key;
+        return isFound || --remaining === 0 ? 'stop' : 'continue';
+      });
+      isLast = result === 'end';
+      if (!isFound && !isLast)
+        await new Promise<void>((resolve) => {
+          this.#deps.clock.after(0, resolve);
+        });
+    }
+    return isFound ? name : null;
+  }
+
+  #appendPeers(): void {
+    for (const peer of this.#dirtyPeers) {
+      const stored = this.#state.node.getPeerPosition(peer);
+      if (stored !== null)
+        this.#log.append({ kind: 'peer-position', peer, boot: stored.boot, position: stored.position }, null, 'none');
+    }
+    this.#dirtyPeers.clear();
+  }
+
+  #appendCeiling(ballot: Ballot | null): void {
+    if (ballot !== null) this.#apply({ kind: 'ceiling', ballot }, null, 'none');
+  }
+
+  #reportCorruption(detail: string, key: ObjectKey | null): void {
+    this.#deps.log.error('Data corruption detected', { detail });
+    this.#deps.onCorruption(detail, key);
+  }
+}
+
+/** Rejects records that the log could encode but that recovery or the index could not load. */
+function checkBounds(record: LogRecord): void {
+  if (record.kind !== 'promise' && record.kind !== 'accept') return;
+  if (Buffer.byteLength(record.name) > MAX_NAME_BYTES) throw new RangeError('the name is too long');
+  if (record.ballot.epoch > MAX_EPOCH) throw new RangeError(`epoch ${record.ballot.epoch} is out of range`);
+  if (record.kind !== 'accept' || record.record.kind !== 'object') return;
+  const { contentType, meta } = record.record;
+  // Use the decoder's looser limit, because peers may replicate records written by earlier releases.
+  const isReadable =
+    Buffer.byteLength(contentType) <= 2 * MAX_CONTENT_TYPE_BYTES &&
+    meta.every((pair) => pair.every((text) => Buffer.byteLength(text) <= MAX_META_BYTES));
+  if (!isReadable) throw new DhtError('DHT_ERR_REQUEST_INVALID', "the object's Content-Type or metadata is too long");
+}

@@ -1,0 +1,357 @@
+/**
+ * Bounds the size of the log through checkpoints, segment removal and compaction. A round starts each time the log has
+ * grown by `checkpointBytes`:
+ *
+ *   1. Write a checkpoint and delete all but the two newest.
+ *   2. Delete the unreferenced segments that end before the older of the two.
+ *   3. Compact the segments whose live fraction is at most `liveShareMin`.
+ *   4. Repeat immediately if another checkpoint would reclaim enough space.
+ *
+ * Keeping two checkpoints means that a corrupt one only lengthens startup. One round runs at a time. It is throttled to
+ * protect client I/O, unless the log has become oversized. Shutdown aborts the round and writes a final checkpoint if
+ * that would clearly speed up the next startup.
+ *
+ * A full disk aborts the round, which is retried later. Any other disk error is fatal.
+ *
+ * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
+ * all bytes written. Compaction copies at most one byte per byte reclaimed. Log size is bounded by
+ * `live / liveShareMin + 3 * checkpointBytes`, plus whatever is written during a round.
+ *
+ * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
+ */
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { isTransientDiskError } from '../bodies/disk-errors.ts';
+import { checkpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
+import { verifyCheckpoint } from '../checkpoint/checkpoint-reader.ts';
+import { writeCheckpoint, type Checkpoint } from '../checkpoint/checkpoint-writer.ts';
+import { compactSegments, type CompactionResult } from './log-compaction.ts';
+import type { WriteAheadLog } from './write-ahead-log.ts';
+import { segmentName } from './log-format.ts';
+import type { Segment } from './log-segments.ts';
+import { computeLiveFraction, findUnreferencedSegments, type SegmentUsage } from './segment-usage.ts';
+import type { StoreState } from '../store-state.ts';
+
+export interface LogMaintenanceTuning {
+  /** Minimum log growth between checkpoints. A higher value means fewer writes but longer crash recovery. */
+  readonly checkpointBytes: number;
+  /** Segments with at most this live fraction (0 to 1) are compacted. A higher value reclaims more but copies more. */
+  readonly liveShareMin: number;
+  /** Rate limit for background reads and writes. */
+  readonly bytesPerSecond: number;
+}
+
+export interface LogMaintenanceDeps {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly operatorLog: Log;
+  readonly log: WriteAheadLog;
+  readonly state: StoreState;
+  /** Rejects if another process has taken over the data directory. */
+  readonly confirmOwner: () => Promise<void>;
+  readonly onFailure: (error: unknown) => void;
+  /** `key` is the affected register, or null if there is none or it is unknown. */
+  readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
+}
+
+/** Maintenance statistics. Counters are cumulative since startup. */
+export interface MaintenanceStats {
+  /** Referenced log bytes, measured at startup and at each checkpoint. */
+  readonly liveBytes: number;
+  /** Log bytes that a restart would replay. */
+  readonly sinceCheckpointBytes: number;
+  /** Size of the newest checkpoint, or 0 if there is none. */
+  readonly checkpointBytes: number;
+  readonly checkpointMs: number;
+  readonly checkpoints: number;
+  readonly compactedSegments: number;
+  readonly copiedBytes: number;
+  readonly removedSegments: number;
+}
+
+export interface LogMaintenanceOptions extends LogMaintenanceTuning {
+  /** The log directory. */
+  readonly directory: string;
+  readonly nodeId: string;
+  readonly keyBits: number;
+  readonly salt: Buffer;
+}
+
+/** The log must grow by `checkpointBytes` divided by this before a shutdown checkpoint or a retry. */
+const MIN_GROWTH_DIVISOR = 16;
+/** Lower bound on the cost of replaying a log byte, relative to writing a checkpoint byte. */
+const REPLAY_COST_FACTOR = 4;
+/** Throttling stops when the log exceeds this multiple of its live data plus two checkpoint intervals. */
+const OVERSIZE_FACTOR = 3;
+/** Shorter delays are accumulated instead of scheduling a timer. */
+const MIN_DELAY_MS = 5;
+
+/** Segment bytes compacted per index scan. Equals the default segment size. */
+const GROUP_BYTES = 64 * 1024 * 1024;
+const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corrupt: new Set() };
+
+/** Aborts a round when the store is closing. */
+class AbortedError extends Error {}
+
+export class LogMaintenance {
+  readonly #deps: LogMaintenanceDeps;
+  readonly #options: LogMaintenanceOptions;
+  #newest: Checkpoint | null;
+  /** Log position at which the next checkpoint is due. */
+  #dueAt: number;
+  #task: Promise<void> | null = null;
+  #isStopping = false;
+  #isUnthrottled = false;
+  #pendingDelay: { readonly timer: Timer; readonly stop: () => void } | null = null;
+  #accruedDelayMs = 0;
+  #usage: SegmentUsage;
+  /** Segments that must be kept because they contain an unreadable record. */
+  readonly #corrupt = new Set<number>();
+  #checkpoints = 0;
+  #checkpointMs = 0;
+  #compactedSegments = 0;
+  #copiedBytes = 0;
+  #removedSegments = 0;
+
+  constructor(
+    deps: LogMaintenanceDeps,
+    options: LogMaintenanceOptions,
+    initial: { readonly checkpoint: Checkpoint | null; readonly usage: SegmentUsage },
+  ) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#newest = initial.checkpoint;
+    this.#usage = initial.usage;
+    this.#dueAt = this.#computeDuePosition(initial.checkpoint);
+  }
+
+  report(): MaintenanceStats {
+    return {
+      liveBytes: this.#usage.total,
+      sinceCheckpointBytes: this.#deps.log.durablePosition - (this.#newest?.position ?? 0),
+      checkpointBytes: this.#newest?.bytes ?? 0,
+      checkpointMs: this.#checkpointMs,
+      checkpoints: this.#checkpoints,
+      compactedSegments: this.#compactedSegments,
+      copiedBytes: this.#copiedBytes,
+      removedSegments: this.#removedSegments,
+    };
+  }
+
+  /** Starts a round if a checkpoint is due. Called after each durable batch. */
+  onBatchDurable(): void {
+    if (this.#task !== null || this.#isStopping || this.#deps.log.durablePosition < this.#dueAt) return;
+    this.#task = this.#attempt(() => this.#runRound()).finally(() => {
+      this.#task = null;
+    });
+  }
+
+  /** Requests a checkpoint as soon as possible, so that recovery will not need to replay the current log. */
+  requestCheckpoint(): void {
+    // A checkpoint in progress may predate the request.
+    if (this.#task !== null)
+      void this.#task.then(() => {
+        this.requestCheckpoint();
+      });
+    this.#dueAt = 0;
+    this.onBatchDurable();
+  }
+
+  /**
+   * Verifies the checkpoint files. Requests a new checkpoint if one is corrupt, or if the log has grown since the
+   * newest one, because that part of the log is otherwise unverified until the next replay.
+   *
+   * @returns False if a checkpoint was corrupt.
+   */
+  async verify(delay: () => Promise<void>): Promise<boolean> {
+    const { disk, log, operatorLog } = this.#deps;
+    const { directory } = this.#options;
+    const newest = this.#newest;
+    let intact: Checkpoint | null = null;
+    let isIntact = true;
+    const positions = (await disk.list(directory)).map(parseCheckpointName).filter((position) => position !== null);
+    for (const position of positions.sort((a, b) => a - b)) {
+      const file = `${directory}/${checkpointName(position)}`;
+      const read = await verifyCheckpoint({ disk, delay }, file, this.#options);
+      if (read?.kind === 'read') intact = read;
+      if (read?.kind !== 'damaged') continue;
+      isIntact = false;
+      const { offset, detail } = read;
+      operatorLog.error('Corrupt checkpoint detected; writing a new one', { file, offset, detail });
+      // Retain the segments that the intact checkpoint needs until there are two valid checkpoints again.
+      if (position === newest?.position && newest === this.#newest) this.#newest = intact;
+    }
+    if (!isIntact || log.durablePosition > (newest?.position ?? 0)) this.requestCheckpoint();
+    return isIntact;
+  }
+
+  /** Aborts the current round, then writes a final checkpoint if it is worthwhile. */
+  async close(): Promise<void> {
+    this.#isStopping = true;
+    this.#pendingDelay?.timer.cancel();
+    this.#pendingDelay?.stop();
+    await this.#task;
+    if (this.#deps.log.failure !== null || !this.#shouldCheckpointOnClose()) return;
+    this.#isUnthrottled = true;
+    await this.#attempt(() => this.#checkpoint());
+  }
+
+  async #attempt(work: () => Promise<unknown>): Promise<void> {
+    const { log, operatorLog, onFailure } = this.#deps;
+    try {
+      await work();
+    } catch (error) {
+      if (error instanceof AbortedError || log.failure !== null) return;
+      if (!isTransientDiskError(error)) {
+        onFailure(error);
+        return;
+      }
+      operatorLog.warn('Failed to write a checkpoint; the log keeps growing until a retry succeeds', {
+        detail: String(error),
+      });
+      this.#dueAt = log.durablePosition + this.#options.checkpointBytes / MIN_GROWTH_DIVISOR;
+    }
+  }
+
+  /** Alternates checkpoints and compaction while enough space can be reclaimed. */
+  async #runRound(): Promise<void> {
+    // Each pass needs a new checkpoint to refresh segment usage, or it would select the same segments again.
+    while (await this.#checkpoint()) {
+      if ((await this.#compact()) < Math.max(this.#options.checkpointBytes, this.#newest?.bytes ?? 0)) return;
+    }
+  }
+
+  /** Returns false if the log has failed. */
+  async #checkpoint(): Promise<boolean> {
+    const { disk, log, state, clock, confirmOwner } = this.#deps;
+    await confirmOwner();
+    // Checkpoints are named by position, so append a no-op record if the log has not advanced.
+    if (log.durablePosition === (this.#newest?.position ?? 0)) log.append({ kind: 'release', keys: [] }, null, 'none');
+    const start = clock.monotonicNow();
+    const result = await writeCheckpoint(
+      { disk, log, state, throttle: (bytes) => this.#throttle(bytes) },
+      this.#options,
+    );
+    if (result === null) return false;
+    this.#checkpoints++;
+    this.#checkpointMs = elapsedMs(start, clock.monotonicNow());
+    await this.#adoptCheckpoint(result.checkpoint, result.usage);
+    return true;
+  }
+
+  /** Compacts sparse segments and returns the bytes that the next checkpoint will reclaim. */
+  async #compact(): Promise<number> {
+    const { log, state, clock, onCorruption } = this.#deps;
+    const usage = this.#usage;
+    const checkpointPosition = this.#newest?.position ?? 0;
+    const candidates = log.segments
+      .all()
+      .filter(
+        (segment) => segment.end !== null && segment.end <= checkpointPosition && !this.#corrupt.has(segment.number),
+      )
+      .map((segment) => ({ segment, share: computeLiveFraction(segment, usage) }))
+      .filter(({ share }) => share <= this.#options.liveShareMin)
+      .sort((a, b) => a.share - b.share);
+    let reclaimedBytes = 0;
+    for (const group of groupSegments(candidates.map(({ segment }) => segment))) {
+      const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);
+      const { copiedBytes, corrupt } =
+        liveSegments.length === 0
+          ? NOTHING_COPIED
+          : await compactSegments(
+              {
+                log,
+                state,
+                onCorruption,
+                now: () => clock.monotonicNow(),
+                throttle: (bytes) => this.#throttle(bytes),
+                isBehind: () => this.#isOversized(),
+              },
+              liveSegments,
+            );
+      this.#copiedBytes += copiedBytes;
+      this.#compactedSegments += liveSegments.length;
+      for (const number of corrupt) this.#corrupt.add(number);
+      for (const { number, position, end } of group)
+        if (!corrupt.has(number)) reclaimedBytes += (end ?? position) - position;
+      reclaimedBytes -= copiedBytes;
+    }
+    return reclaimedBytes;
+  }
+
+  /** Adopts a durable checkpoint and deletes the checkpoints and segments that are now obsolete. */
+  async #adoptCheckpoint(checkpoint: Checkpoint, usage: SegmentUsage): Promise<void> {
+    const { disk, log } = this.#deps;
+    const { directory } = this.#options;
+    const older = this.#newest;
+    this.#newest = checkpoint;
+    this.#usage = usage;
+    this.#dueAt = this.#computeDuePosition(checkpoint);
+    for (const name of await disk.list(directory)) {
+      const position = parseCheckpointName(name);
+      if (position !== null && position !== checkpoint.position && position !== older?.position)
+        await disk.remove(`${directory}/${name}`);
+    }
+    for (const number of older === null ? [] : findUnreferencedSegments(log.segments, usage, older.position)) {
+      await log.segments.remove(number);
+      await disk.remove(`${directory}/${segmentName(number)}`);
+      this.#removedSegments++;
+    }
+    await disk.syncDirectory(directory);
+  }
+
+  #computeDuePosition(checkpoint: Checkpoint | null): number {
+    return (checkpoint?.position ?? 0) + Math.max(this.#options.checkpointBytes, checkpoint?.bytes ?? 0);
+  }
+
+  /** Returns whether a final checkpoint would save clearly more replay time than it takes to write. */
+  #shouldCheckpointOnClose(): boolean {
+    const { log, state } = this.#deps;
+    const growthBytes = log.durablePosition - (this.#newest?.position ?? 0);
+    const stateBytes = state.index.allocatedBytes + state.names.bytes;
+    return (
+      growthBytes >= this.#options.checkpointBytes / MIN_GROWTH_DIVISOR &&
+      growthBytes * REPLAY_COST_FACTOR >= stateBytes
+    );
+  }
+
+  #isOversized(): boolean {
+    return this.#deps.log.bytes > OVERSIZE_FACTOR * (this.#usage.total + 2 * this.#options.checkpointBytes);
+  }
+
+  async #throttle(bytes: number): Promise<void> {
+    if (this.#isUnthrottled) return;
+    if (this.#isStopping) throw new AbortedError();
+    this.#accruedDelayMs += (bytes / this.#options.bytesPerSecond) * 1000;
+    if (this.#accruedDelayMs < MIN_DELAY_MS) return;
+    const delayMs = this.#isOversized() ? 0 : this.#accruedDelayMs;
+    this.#accruedDelayMs = 0;
+    await new Promise<void>((resolve, reject) => {
+      const timer = this.#deps.clock.after(delayMs, resolve);
+      this.#pendingDelay = {
+        timer,
+        stop: () => {
+          reject(new AbortedError());
+        },
+      };
+    });
+    this.#pendingDelay = null;
+  }
+}
+
+function groupSegments(segments: readonly Segment[]): readonly (readonly Segment[])[] {
+  const groups: Segment[][] = [];
+  let bytes = GROUP_BYTES;
+  for (const segment of segments) {
+    if (bytes >= GROUP_BYTES) {
+      groups.push([]);
+      bytes = 0;
+    }
+    groups.at(-1)?.push(segment);
+    bytes += (segment.end ?? segment.position) - segment.position;
+  }
+  return groups;
+}

@@ -1,0 +1,319 @@
+/**
+ * Wraps a Disk to monitor fsync latency and detect stalls.
+ *
+ *   slow     an fsync exceeded `slowMs`; clears after `recoveryMs` without another
+ *   stalled  operations are pending and none has completed for `stallMs`
+ *   fatal    an fsync exceeded `stuckMs`, or a stall lasted `stallTimeoutMs`; the process exits
+ *
+ * Any completed operation counts as progress, so a long recovery is not mistaken for a stall.
+ *
+ * The slow flag is sent with every ping, and peers then query this node last. An idle disk is probed with a 4 KiB write
+ * and fsync, to detect failures before a client does. A late check means that the process itself was paused, so pending
+ * operations are timed afresh.
+ *
+ * Cost: a periodic timer while operations are in flight, and one small fsync per idle `probeMs`.
+ *
+ * Source: protocol#overload.
+ */
+import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { SlotMap } from '../../common/domain/slot-map.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
+import { isTransientDiskError, openIfExists } from '../bodies/disk-errors.ts';
+
+export interface DiskMonitorDeps {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  /** Called after every fsync, successful or not. */
+  readonly onSync: (durationMs: number, isOk: boolean) => void;
+  /** Called once, when the disk times out or a probe fails. The process must exit. */
+  readonly onFailure: (error: unknown) => void;
+  /** Called when the disk stalls, and with null when it recovers. */
+  readonly onStall: (stall: DiskStall | null) => void;
+}
+
+export interface DiskStall {
+  /** Path of the oldest pending operation. */
+  readonly path: string;
+  readonly forMs: number;
+}
+
+export interface DiskMonitorOptions {
+  /** An fsync that takes longer than this marks the disk as slow. */
+  readonly slowMs: number;
+  /** Time without a slow fsync after which the slow flag clears. */
+  readonly recoveryMs: number;
+  /** An fsync that takes longer than this is fatal. */
+  readonly stuckMs: number;
+  /** Interval between checks of pending operations. */
+  readonly checkIntervalMs: number;
+  /** Time without an fsync after which the disk is probed. */
+  readonly probeMs: number;
+  /** Time without progress on pending operations after which a stall is reported. */
+  readonly stallMs: number;
+  /** Stall duration that is fatal. A higher value tolerates longer file server outages but delays the restart. */
+  readonly stallTimeoutMs: number;
+}
+
+interface PendingSync {
+  startedAt: MonotonicMs;
+}
+
+interface PendingOperation {
+  readonly path: string;
+}
+
+const PROBE_BYTES = 4096;
+/** A check that is late by more than this many intervals indicates a process pause. */
+const PAUSE_DETECTION_INTERVALS = 4;
+
+export class DiskMonitor {
+  /** The instrumented disk. */
+  readonly disk: Disk;
+  readonly #deps: DiskMonitorDeps;
+  readonly #options: DiskMonitorOptions;
+  readonly #pendingSyncs = new SlotMap<PendingSync>();
+  /** All pending operations, oldest first. */
+  readonly #pendingOperations = new SlotMap<PendingOperation>();
+  /** When an operation last completed, or was started on an idle disk. */
+  #lastProgressAt: MonotonicMs;
+  #isStalled = false;
+  #lastSlowAt: MonotonicMs | null = null;
+  #lastSyncAt: MonotonicMs;
+  #nextCheckAt: MonotonicMs;
+  #probe: { readonly directory: string; file: DiskFile | null; running: Promise<void> | null } | null = null;
+  #timer: Timer;
+  #isStopped = false;
+
+  constructor(deps: DiskMonitorDeps, options: DiskMonitorOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#lastSyncAt = deps.clock.monotonicNow();
+    this.#nextCheckAt = this.#lastSyncAt;
+    this.#lastProgressAt = this.#lastSyncAt;
+    this.disk = new TimedDisk(deps.disk, {
+      time: (sync) => this.#time(sync),
+      track: (path, operation) => this.#track(path, operation),
+    });
+    this.#timer = this.#scheduleNextCheck();
+  }
+
+  get isSlow(): boolean {
+    if (this.#isStalled) return true;
+    return (
+      this.#lastSlowAt !== null &&
+      elapsedMs(this.#lastSlowAt, this.#deps.clock.monotonicNow()) < this.#options.recoveryMs
+    );
+  }
+
+  /** The current stall, or null if the disk is responsive or idle. */
+  get stall(): DiskStall | null {
+    const [oldest] = this.#pendingOperations.values();
+    if (oldest === undefined || !this.#isStalled) return null;
+    return { path: oldest.path, forMs: elapsedMs(this.#lastProgressAt, this.#deps.clock.monotonicNow()) };
+  }
+
+  /** Enables idle probing with a file in the given directory. */
+  enableProbe(directory: string): void {
+    this.#probe = { directory, file: null, running: null };
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#timer.cancel();
+    const probe = this.#probe;
+    this.#probe = null;
+    await probe?.running;
+    await probe?.file?.close();
+  }
+
+  #track<T>(path: string, operation: () => Promise<T>): Promise<T> {
+    if (this.#pendingOperations.size === 0) this.#lastProgressAt = this.#deps.clock.monotonicNow();
+    const slot = this.#pendingOperations.add({ path });
+    this.#ensureCheckWithin(this.#options.stallMs);
+    const result = operation();
+    const onSettled = (): void => {
+      this.#pendingOperations.delete(slot);
+      this.#lastProgressAt = this.#deps.clock.monotonicNow();
+    };
+    result.then(onSettled, onSettled);
+    return result;
+  }
+
+  async #time(sync: () => Promise<void>): Promise<void> {
+    const { clock } = this.#deps;
+    const pendingSync: PendingSync = { startedAt: clock.monotonicNow() };
+    const slot = this.#pendingSyncs.add(pendingSync);
+    this.#ensureCheckWithin(this.#options.checkIntervalMs);
+    let isOk = false;
+    try {
+      await sync();
+      isOk = true;
+    } finally {
+      this.#pendingSyncs.delete(slot);
+      const now = clock.monotonicNow();
+      const durationMs = elapsedMs(pendingSync.startedAt, now);
+      this.#lastSyncAt = now;
+      if (durationMs > this.#options.slowMs) this.#lastSlowAt = now;
+      this.#deps.onSync(durationMs, isOk);
+    }
+  }
+
+  /** Schedules the next check. On an idle disk, that is when the probe is due. */
+  #scheduleNextCheck(): Timer {
+    const { checkIntervalMs, probeMs } = this.#options;
+    const isIdle = this.#pendingOperations.size === 0 && this.#pendingSyncs.size === 0 && !this.#isStalled;
+    const idleMs = elapsedMs(this.#lastSyncAt, this.#deps.clock.monotonicNow());
+    return this.#scheduleCheck(isIdle ? Math.max(checkIntervalMs, probeMs - idleMs) : checkIntervalMs);
+  }
+
+  /** Ensures that the next check runs within `delayMs`. */
+  #ensureCheckWithin(delayMs: number): void {
+    if (this.#isStopped || elapsedMs(this.#deps.clock.monotonicNow(), this.#nextCheckAt) <= delayMs) return;
+    this.#timer.cancel();
+    this.#timer = this.#scheduleCheck(delayMs);
+  }
+
+  #scheduleCheck(delayMs: number): Timer {
+    this.#nextCheckAt = plusMs(this.#deps.clock.monotonicNow(), delayMs);
+    return this.#deps.clock.after(delayMs, () => {
+      this.#check();
+      if (!this.#isStopped) this.#timer = this.#scheduleNextCheck();
+    });
+  }
+
+  #check(): void {
+    const { slowMs, stuckMs, checkIntervalMs, probeMs } = this.#options;
+    const now = this.#deps.clock.monotonicNow();
+    const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
+    for (const sync of this.#pendingSyncs.values()) {
+      if (wasPaused) sync.startedAt = now;
+      const ageMs = elapsedMs(sync.startedAt, now);
+      if (ageMs > slowMs) this.#lastSlowAt = now;
+      if (ageMs <= stuckMs) continue;
+      this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
+      return;
+    }
+    if (wasPaused) this.#lastProgressAt = now;
+    this.#checkStall(now);
+    if (!this.#isStopped && this.#pendingSyncs.size === 0 && elapsedMs(this.#lastSyncAt, now) >= probeMs)
+      this.#startProbe();
+  }
+
+  #checkStall(now: MonotonicMs): void {
+    const { stallMs, stallTimeoutMs } = this.#options;
+    const forMs = this.#pendingOperations.size === 0 ? 0 : elapsedMs(this.#lastProgressAt, now);
+    if (forMs >= stallMs !== this.#isStalled) {
+      this.#isStalled = !this.#isStalled;
+      this.#deps.onStall(this.stall);
+    }
+    if (forMs >= stallTimeoutMs)
+      this.#fail(
+        new Error(`disk I/O stalled for ${Math.round(forMs / 1000)} s (oldest operation: ${this.stall?.path ?? ''})`),
+      );
+  }
+
+  #startProbe(): void {
+    const probe = this.#probe;
+    if (probe === null || probe.running !== null) return;
+    // Time the whole probe, because the disk may hang before the fsync is reached.
+    probe.running = this.#time(() => this.#writeProbe(probe))
+      .catch((error: unknown) => {
+        if (!isTransientDiskError(error) && !this.#isStopped) this.#fail(error);
+      })
+      .finally(() => {
+        probe.running = null;
+      });
+  }
+
+  async #writeProbe(probe: { readonly directory: string; file: DiskFile | null }): Promise<void> {
+    const path = `${probe.directory}/probe`;
+    const { disk } = this.#deps;
+    probe.file ??= (await openIfExists(disk, path, 'update')) ?? (await disk.open(path, 'create'));
+    await probe.file.write(0, [Buffer.alloc(PROBE_BYTES, 1)]);
+    await probe.file.sync();
+  }
+
+  #fail(error: unknown): void {
+    if (this.#isStopped) return;
+    this.#isStopped = true;
+    this.#timer.cancel();
+    this.#deps.onFailure(error);
+  }
+}
+
+interface DiskHooks {
+  /** Measures the latency of an fsync. */
+  time(sync: () => Promise<void>): Promise<void>;
+  /** Tracks an operation as pending until it settles. */
+  track<T>(path: string, operation: () => Promise<T>): Promise<T>;
+}
+
+class TimedDisk implements Disk {
+  readonly #disk: Disk;
+  readonly #hooks: DiskHooks;
+
+  constructor(disk: Disk, hooks: DiskHooks) {
+    this.#disk = disk;
+    this.#hooks = hooks;
+  }
+
+  makeDirectory(path: string): Promise<void> {
+    return this.#hooks.track(path, () => this.#disk.makeDirectory(path));
+  }
+  list(path: string): Promise<string[]> {
+    return this.#hooks.track(path, () => this.#disk.list(path));
+  }
+  async open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
+    return new TimedFile(path, await this.#hooks.track(path, () => this.#disk.open(path, mode)), this.#hooks);
+  }
+  rename(from: string, to: string): Promise<void> {
+    return this.#hooks.track(to, () => this.#disk.rename(from, to));
+  }
+  remove(path: string): Promise<void> {
+    return this.#hooks.track(path, () => this.#disk.remove(path));
+  }
+  syncDirectory(path: string): Promise<void> {
+    return this.#hooks.time(() => this.#hooks.track(path, () => this.#disk.syncDirectory(path)));
+  }
+  space(path: string): Promise<DiskSpace> {
+    return this.#hooks.track(path, () => this.#disk.space(path));
+  }
+  lock(directory: string): Promise<DiskLock> {
+    return this.#hooks.track(directory, () => this.#disk.lock(directory));
+  }
+}
+
+class TimedFile implements DiskFile {
+  readonly #path: string;
+  readonly #file: DiskFile;
+  readonly #hooks: DiskHooks;
+
+  constructor(path: string, file: DiskFile, hooks: DiskHooks) {
+    this.#path = path;
+    this.#file = file;
+    this.#hooks = hooks;
+  }
+
+  read(position: number, length: number): Promise<Buffer> {
+    return this.#hooks.track(this.#path, () => this.#file.read(position, length));
+  }
+  write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
+    return this.#hooks.track(this.#path, () => this.#file.write(position, chunks));
+  }
+  writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
+    return this.#hooks.time(() => this.#hooks.track(this.#path, () => this.#file.writeDurably(position, chunks)));
+  }
+  sync(): Promise<void> {
+    return this.#hooks.time(() => this.#hooks.track(this.#path, () => this.#file.sync()));
+  }
+  truncate(length: number): Promise<void> {
+    return this.#hooks.track(this.#path, () => this.#file.truncate(length));
+  }
+  size(): Promise<number> {
+    return this.#hooks.track(this.#path, () => this.#file.size());
+  }
+  close(): Promise<void> {
+    return this.#hooks.track(this.#path, () => this.#file.close());
+  }
+}

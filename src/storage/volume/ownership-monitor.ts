@@ -1,0 +1,71 @@
+/**
+ * Detects another process taking over the data directory. The directory lock works only within one machine, so it does
+ * not protect a network volume. Every startup increments the boot number in `node.json`, and this process exits if that
+ * number changes. The check runs every few seconds and before creating a segment or checkpoint. Writes made before
+ * detection may be lost, which the cluster handles like any other log data loss.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import { readIdentity, type Identity } from './identity-file.ts';
+
+const CHECK_INTERVAL_MS = 5_000;
+
+export interface OwnershipMonitorDeps {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  /** Called when another process has taken over the directory. This process must exit. */
+  readonly onFailure: (error: unknown) => void;
+}
+
+export class OwnershipMonitor {
+  readonly #deps: OwnershipMonitorDeps;
+  readonly #directory: string;
+  readonly #identity: Identity;
+  #timer: Timer;
+  #pendingCheck: Promise<void> | null = null;
+  #isStopped = false;
+
+  constructor(deps: OwnershipMonitorDeps, directory: string, identity: Identity) {
+    this.#deps = deps;
+    this.#directory = directory;
+    this.#identity = identity;
+    this.#timer = this.#scheduleCheck();
+  }
+
+  /**
+   * Checks ownership.
+   *
+   * @throws DHT_ERR_DATA_DIR_IN_USE if another process has opened the directory.
+   */
+  async confirm(): Promise<void> {
+    // A read error is not evidence of a takeover.
+    const stored = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
+    if (stored?.kind !== 'identity') return;
+    const { nodeId, boot } = stored.identity;
+    if (nodeId !== this.#identity.nodeId || boot !== this.#identity.boot)
+      throw new DhtError(
+        'DHT_ERR_DATA_DIR_IN_USE',
+        'another process, possibly on another machine, has opened the data directory',
+      );
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#timer.cancel();
+    await this.#pendingCheck;
+  }
+
+  #scheduleCheck(): Timer {
+    return this.#deps.clock.after(CHECK_INTERVAL_MS, () => {
+      this.#pendingCheck = this.confirm().then(
+        () => {
+          if (!this.#isStopped) this.#timer = this.#scheduleCheck();
+        },
+        (error: unknown) => {
+          if (!this.#isStopped) this.#deps.onFailure(error);
+        },
+      );
+    });
+  }
+}

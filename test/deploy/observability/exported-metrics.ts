@@ -1,0 +1,112 @@
+/**
+ * Collects the metrics exported by the canary and by a node with Kubernetes API access and all optional metrics
+ * enabled. Alert rules, dashboards and the metrics reference are checked against them.
+ */
+import { writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { CanaryMetrics } from '../../../src/cli/canary/canary-metrics.ts';
+import { PromMeter } from '../../../src/platform/metrics/prom-meter.ts';
+import { MockApi } from '../../support/mock-kubernetes-api.ts';
+import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { parseExposition, type Family } from './exposition.ts';
+
+const POD_SCRIPT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
+export const TOKEN = 'a-token-of-the-tests';
+
+export class MetricsCluster {
+  readonly #ring: RealRing;
+  readonly #api: MockApi;
+  readonly node: RealNode;
+
+  private constructor(ring: RealRing, api: MockApi, node: RealNode) {
+    this.#ring = ring;
+    this.#api = api;
+    this.node = node;
+  }
+
+  /** Starts a single-node cluster with authentication enabled that has not served any request. */
+  static async start(): Promise<MetricsCluster> {
+    const api = await MockApi.start();
+    api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
+    const ring = await RealRing.create({ hasSecretFile: false });
+    await writeFile(tokensFile(ring), `tests:${TOKEN}\n`, { mode: 0o600 });
+    const cluster = new MetricsCluster(ring, api, await ring.add());
+    await cluster.#start(cluster.node).catch(async (error: unknown) => {
+      await cluster.stop();
+      throw error;
+    });
+    return cluster;
+  }
+
+  /** Adds a second node and waits for it to appear in the per-peer metrics. */
+  async addNode(): Promise<void> {
+    await this.#start(await this.#ring.add());
+    await until(
+      async () =>
+        parseExposition(await this.scrape()).every(
+          ({ name, series }) =>
+            (name !== 'dht_peer_last_contact_timestamp_seconds' || series.length > 0) &&
+            // The remaining time is NaN at the start of a rebalance.
+            !series.some(({ value }) => Number.isNaN(value)),
+        ),
+      30_000,
+      'the first node reports its peer and a rebalance estimate',
+    );
+  }
+
+  async scrape(): Promise<string> {
+    return (await fetch(`${this.node.adminUrl}/metrics`, { signal: AbortSignal.timeout(10_000) })).text();
+  }
+
+  async stop(): Promise<void> {
+    await this.#ring.stop();
+    await this.#api.stop();
+  }
+
+  async #start(node: RealNode): Promise<void> {
+    this.#ring.start(
+      node,
+      [
+        '--join',
+        this.node.name,
+        '--kubernetes-namespace',
+        'store',
+        '--kubernetes-stateful-set',
+        'dht',
+        '--kubernetes-secret',
+        'dht-cluster',
+        '--metrics-per-peer',
+        '--gateway-tokens-file',
+        tokensFile(this.#ring),
+      ],
+      POD_SCRIPT,
+      { CHAOS_API: this.#api.url },
+    );
+    await this.#ring.waitUntilReady(node);
+  }
+}
+
+const tokensFile = (ring: RealRing): string => path.join(ring.directory, 'tokens');
+
+/** Returns the initial metrics of an idle canary. */
+export function scrapeCanary(): Promise<string> {
+  const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+  new CanaryMetrics(meter, () => ({ objects: 0, anomalies: 0, usesS3: 0, unknownWrites: 0, oldestVerified: 0 }));
+  return meter.text();
+}
+
+/** Merges the node and canary metric families, without duplicates. */
+export async function mergeFamilies(nodeText: string): Promise<readonly Family[]> {
+  const families = parseExposition(nodeText);
+  const names = new Set(families.map(({ name }) => name));
+  return [...families, ...parseExposition(await scrapeCanary()).filter(({ name }) => !names.has(name))];
+}
+
+export async function listMetricNames(): Promise<ReadonlySet<string>> {
+  const ring = await MetricsCluster.start();
+  try {
+    return new Set((await mergeFamilies(await ring.scrape())).map(({ name }) => name));
+  } finally {
+    await ring.stop();
+  }
+}

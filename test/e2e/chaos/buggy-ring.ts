@@ -1,0 +1,199 @@
+/** A fake cluster for testing the oracle: the real gateway on in-memory registers, with at most one injected bug. */
+import { VERSION_PREFIX } from '../../../src/model/documents/reserved-names.ts';
+import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
+import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
+import type { ChaosNode, ChaosRing } from './chaos-ring.ts';
+
+export const INJECTED_BUGS = [
+  'lost-write',
+  'lost-noncurrent-version',
+  'stale-read',
+  'resurrected-delete',
+  'corrupt-byte',
+  'split-brain',
+  'missing-replica',
+  'unavailable',
+  'crashed-node',
+  'unhandled-rejection',
+  'leaked-files',
+] as const;
+export type InjectedBug = (typeof INJECTED_BUGS)[number];
+
+const NODES = 3;
+/** The bug triggers on every nth eligible call. */
+const BUG_PERIOD = 3;
+const LEAKED_FILE_COUNT = 1_000;
+
+export class BuggyRing implements ChaosRing {
+  readonly capabilities = new Set<never>();
+  readonly replicas = NODES;
+  readonly unexpectedExits: readonly string[];
+  readonly nodes: readonly ChaosNode[];
+  readonly #bug: InjectedBug | null;
+  /** For OracleOptions. */
+  readonly token = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  readonly #gateway: S3Gateway;
+  #calls = 0;
+  #openFiles = 10;
+
+  private constructor(bug: InjectedBug | null, gateway: S3Gateway) {
+    this.#gateway = gateway;
+    this.#bug = bug;
+    this.unexpectedExits = bug === 'crashed-node' ? ['node 1 exited with code 70'] : [];
+    this.#injectBug();
+    this.nodes = Array.from({ length: NODES }, (_, ordinal) => this.#createNode(ordinal));
+  }
+
+  static async start(bug: InjectedBug | null): Promise<BuggyRing> {
+    return new BuggyRing(bug, await S3Gateway.start());
+  }
+
+  get serviceUrl(): string {
+    return `http://${this.#gateway.host}`;
+  }
+
+  explainUnsupported = (): string => 'not supported by the fake cluster';
+  kill = rejectUnsupported;
+  restart = rejectUnsupported;
+  rollingRestart = rejectUnsupported;
+  evict = rejectUnsupported;
+  scale = rejectUnsupported;
+  loseVolumes = rejectUnsupported;
+  pause = rejectUnsupported;
+  resume = rejectUnsupported;
+  setLinkFault = rejectUnsupported;
+  swapAddresses = rejectUnsupported;
+  impersonate = rejectUnsupported;
+  fillDisk = rejectUnsupported;
+  freeDisk = rejectUnsupported;
+  corruptFiles = rejectUnsupported;
+  setApiFault = rejectUnsupported;
+  shiftClock = rejectUnsupported;
+  slowDown = rejectUnsupported;
+  setProtocolVersion = rejectUnsupported;
+  replaceCertificate = rejectUnsupported;
+  rotateSecret = rejectUnsupported;
+  bootstrapNewCluster = rejectUnsupported;
+  heal = (): Promise<void> => Promise.resolve();
+  findHealthProblem = (): Promise<string | null> => Promise.resolve(null);
+  waitUntilHealthy = (): Promise<number> => Promise.resolve(0);
+  waitUntilReady = (): Promise<number> => Promise.resolve(0);
+  findFatalLogLines = (): Promise<readonly string[]> =>
+    Promise.resolve(this.#bug === 'unhandled-rejection' ? ['node 0 logged: unhandledRejection'] : []);
+
+  countOpenFiles(): Promise<ReadonlyMap<string, number>> {
+    const count = this.#openFiles;
+    if (this.#bug === 'leaked-files') this.#openFiles += LEAKED_FILE_COUNT;
+    return Promise.resolve(new Map([['node 0', count]]));
+  }
+
+  async stop(): Promise<string> {
+    await this.#gateway.stop();
+    return '';
+  }
+
+  #createNode(ordinal: number): ChaosNode {
+    const ring: BuggyRing = this;
+    return {
+      ordinal,
+      isReady: true,
+      name: `node ${ordinal}`,
+      get url() {
+        return ring.serviceUrl;
+      },
+      objectUrl: (key) => `${ring.serviceUrl}/v1/objects/${key}`,
+      metric: () => Promise.resolve(0),
+      view: () =>
+        Promise.resolve({ clusterId: ring.#bug === 'split-brain' && ordinal === 2 ? 'second' : 'first' } as NodeView),
+      ring: () => Promise.resolve({ members: [] as RingView['members'] } as RingView),
+      explain: (key) => Promise.resolve(ring.#explain(key)),
+    };
+  }
+
+  #explain(key: string): ExplainView {
+    const record = this.#gateway.registers.registers.get(key)?.record;
+    const body = record?.kind === 'object' ? record.body : null;
+    const preferenceList = Array.from({ length: NODES }, (_, ordinal) => {
+      const isMissing = body === null || (this.#bug === 'missing-replica' && ordinal === 2);
+      return {
+        node: `node ${ordinal}`,
+        nodeId: '',
+        reason: '',
+        liveness: 'alive' as const,
+        holds: isMissing
+          ? { version: null, kind: 'none' as const, size: 0, sha256: null, durable: true }
+          : {
+              version: '1',
+              kind: 'object' as const,
+              size: body.size,
+              sha256: body.sha256,
+              durable: true,
+            },
+      };
+    });
+    return {
+      name: key,
+      hash: '',
+      key: 0,
+      arc: { from: 0, to: 0 },
+      epoch: 1,
+      owner: null,
+      preferenceList,
+      nextOwner: null,
+      repairsPending: 0,
+    };
+  }
+
+  #shouldTrigger(bug: InjectedBug): boolean {
+    return this.#bug === bug && ++this.#calls % BUG_PERIOD === 0;
+  }
+
+  #injectBug(): void {
+    const service = this.#gateway.registers;
+    const stored = service.registers;
+    const [put, get, remove] = [service.put.bind(service), service.get.bind(service), service.delete.bind(service)];
+    const previous: typeof stored = new Map();
+    const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)\//.test(name);
+    const undo = (name: string): void => {
+      const old = previous.get(name);
+      if (old === undefined) stored.delete(name);
+      else stored.set(name, old);
+    };
+    const savePrevious = (name: string): void => {
+      const current = stored.get(name);
+      if (current !== undefined) previous.set(name, current);
+    };
+    service.put = async (request) => {
+      const { name } = request;
+      savePrevious(name);
+      const outcome = await put(request);
+      if (outcome.kind !== 'stored') return outcome;
+      if (isWorkloadKey(name) && this.#shouldTrigger('lost-write')) undo(name);
+      if (name.startsWith(VERSION_PREFIX) && this.#shouldTrigger('lost-noncurrent-version')) undo(name);
+      return outcome;
+    };
+    service.delete = async (request) => {
+      const { name } = request;
+      savePrevious(name);
+      const outcome = await remove(request);
+      if (this.#bug === 'resurrected-delete' && (isWorkloadKey(name) || name.startsWith(VERSION_PREFIX))) undo(name);
+      return outcome;
+    };
+    service.get = async (request) => {
+      const { name } = request;
+      if (name.includes('probe/') && stored.has(name) && this.#shouldTrigger('unavailable'))
+        return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'injected' };
+      const outcome = await get(request);
+      if (outcome.kind !== 'found' || outcome.body === null || !isWorkloadKey(name)) return outcome;
+      const old = previous.get(name);
+      if (old?.record.kind === 'object' && this.#shouldTrigger('stale-read'))
+        return { ...outcome, record: old.record, body: old.body };
+      if (!this.#shouldTrigger('corrupt-byte')) return outcome;
+      return { ...outcome, body: Buffer.from(outcome.body.map((byte, i) => (i === 0 ? byte ^ 1 : byte))) };
+    };
+  }
+}
+
+function rejectUnsupported(): Promise<never> {
+  return Promise.reject(new Error('The fake cluster does not support fault injection.'));
+}

@@ -1,0 +1,115 @@
+/**
+ * Statistics for repeated pod kills: failure detection time, availability during the outage, and time to full
+ * replication after the restart.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { until } from '../../deploy/kube/kube-client.ts';
+import type { KillMethod } from './cluster-kill.ts';
+import type { ClusterRing } from './cluster-ring.ts';
+import { watchDetection, type Detection } from './detection.ts';
+import type { Target } from '../histories/target.ts';
+import { Probe, quantile, type Availability } from './probe.ts';
+
+const UNDER_REPLICATED_METRIC = 'dht_replication_under_replicated_objects';
+/** Allows for the kubelet's growing restart backoff. */
+const RESTART_TIMEOUT_MS = 300_000;
+/**
+ * Availability is measured over at least this window per kill. One kill a minute is already a pessimistic failure rate.
+ */
+const MIN_WINDOW_MS = 60_000;
+const PROBES_PER_SECOND = 50;
+const LIGHT_PROBES_PER_SECOND = 10;
+const COOLDOWN_MS = 5_000;
+const HEALTHY_TIMEOUT_MS = 60_000;
+
+export interface KillStats {
+  readonly victim: string;
+  readonly method: KillMethod;
+  readonly detection: Detection;
+  readonly availability: Availability;
+  /** From the kill to readiness. */
+  readonly restartMs: number;
+  /** From readiness to full replication. */
+  readonly recoveryMs: number;
+  readonly underReplicatedMax: number;
+}
+
+/**
+ * Kills a pod's process, confirms that it exited and waits for full replication.
+ *
+ * @param isMeasured - False if timing limits are not enforced. The probe then runs at a lower rate and for less time.
+ */
+export async function measureKill(
+  ring: ClusterRing,
+  target: Target,
+  ordinal: number,
+  isMeasured: boolean,
+): Promise<KillStats> {
+  const detection = watchDetection(ring, ordinal, RESTART_TIMEOUT_MS);
+  const probe = await Probe.begin(ring.serviceUrl, target, isMeasured ? PROBES_PER_SECOND : LIGHT_PROBES_PER_SECOND);
+  const startedAt = performance.now();
+  let isStopped = false;
+  let underReplicatedMax = 0;
+  const poller = (async () => {
+    while (!isStopped) {
+      for (const node of ring.nodes)
+        if (node.ordinal !== ordinal)
+          underReplicatedMax = Math.max(
+            underReplicatedMax,
+            (await node.metric(UNDER_REPLICATED_METRIC).catch(() => null)) ?? 0,
+          );
+      await sleep(500);
+    }
+  })();
+  let recovery: Pick<KillStats, 'method' | 'restartMs' | 'recoveryMs'>;
+  let measurements: [Detection, Availability, unknown];
+  try {
+    await sleep(1_000);
+    const kill = await ring.sendKill(ordinal);
+    detection.begin();
+    const [restartMs] = await Promise.all([ring.waitUntilReady([ordinal], RESTART_TIMEOUT_MS), kill.confirm()]);
+    const isRepaired = async (): Promise<boolean> =>
+      (await isFullyReplicated(ring)) && (await ring.findHealthProblem()) === null;
+    const recoveryMs = await until(
+      isRepaired,
+      isMeasured ? HEALTHY_TIMEOUT_MS : RESTART_TIMEOUT_MS,
+      'all objects are fully replicated',
+    );
+    recovery = { method: kill.method, restartMs, recoveryMs };
+    await detection.end();
+    await sleep(Math.max(COOLDOWN_MS, isMeasured ? MIN_WINDOW_MS - (performance.now() - startedAt) : 0));
+  } finally {
+    isStopped = true;
+    measurements = await Promise.all([detection.end(), probe.end(), poller]);
+  }
+  const [detectionTimes, availability] = measurements;
+  return { victim: ring.podName(ordinal), ...recovery, detection: detectionTimes, availability, underReplicatedMax };
+}
+
+async function isFullyReplicated(ring: ClusterRing): Promise<boolean> {
+  const underReplicated = await Promise.all(ring.nodes.map((node) => node.metric(UNDER_REPLICATED_METRIC)));
+  return underReplicated.every((objects) => objects === 0);
+}
+
+export function formatKillStats(kills: readonly KillStats[]): readonly string[] {
+  const sorted = (values: readonly number[]): number[] => [...values].sort((a, b) => a - b);
+  const suspect = sorted(kills.flatMap(({ detection }) => detection.suspectMs));
+  const down = sorted(kills.flatMap(({ detection }) => detection.downMs));
+  const requests = kills.reduce((sum, { availability }) => sum + availability.requests, 0);
+  const failed = kills.reduce((sum, { availability }) => sum + availability.failed, 0);
+  const formatSeconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`;
+  const worst = Math.max(0, ...kills.map(({ availability }) => (100 * availability.failed) / availability.requests));
+  return [
+    `${kills.length} kills; marked suspect after ${formatSeconds(quantile(suspect, 0.5))} (median), ` +
+      `${formatSeconds(quantile(suspect, 0.99))} (p99) of ${suspect.length}; marked down after ` +
+      `${formatSeconds(quantile(down, 0.5))}, ${formatSeconds(quantile(down, 0.99))} of ${down.length}`,
+    `${failed} of ${requests} requests failed (${((100 * failed) / requests).toFixed(2)} %; worst kill ` +
+      `${worst.toFixed(2)} %); longest outage ` +
+      `${formatSeconds(Math.max(0, ...kills.map(({ availability }) => availability.longestGapMs)))}`,
+    `ready after ${formatSeconds(quantile(sorted(kills.map(({ restartMs }) => restartMs)), 0.5))} (median), ` +
+      `${formatSeconds(Math.max(0, ...kills.map(({ restartMs }) => restartMs)))} (max); fully replicated ` +
+      `${formatSeconds(quantile(sorted(kills.map(({ recoveryMs }) => recoveryMs)), 0.5))} (median), ` +
+      `${formatSeconds(Math.max(0, ...kills.map(({ recoveryMs }) => recoveryMs)))} (max) later; ` +
+      `peak under-replicated objects ${Math.max(0, ...kills.map(({ underReplicatedMax }) => underReplicatedMax))}`,
+  ];
+}

@@ -1,0 +1,254 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { ERRORS } from '../../src/common/domain/error-catalog.ts';
+import { renderErrorsDocument } from '../../src/api/errors-document.ts';
+import { buildOpenApiDocument, type OpenApiDocument } from '../../src/api/openapi-document.ts';
+import { HttpFixture, readProblem } from './http-fixture.ts';
+
+let fixture: HttpFixture;
+
+beforeEach(async () => {
+  fixture = await HttpFixture.start();
+});
+
+afterEach(() => fixture.stop());
+
+const post = (route: string, body?: unknown, headers: Record<string, string> = {}): Promise<Response> =>
+  fixture.fetchAdmin(route, { method: 'POST', headers, ...(body !== undefined && { body: JSON.stringify(body) }) });
+
+describe('admin API', () => {
+  test('GET /v1/node returns the node and paginates its object keys', async () => {
+    for (const name of ['a', 'b', 'c']) await fixture.fetchObject(name, { method: 'PUT', body: '1' });
+    expect(await (await fixture.fetchAdmin('/v1/node')).json()).toEqual(fixture.node.view());
+    const first = (await (await fixture.fetchAdmin('/v1/node?files=true&limit=2')).json()) as {
+      files: string[];
+      cursor: string;
+    };
+    expect(first.files).toEqual(['a', 'b']);
+    const second = (await (await fixture.fetchAdmin(`/v1/node?files=true&limit=2&cursor=${first.cursor}`)).json()) as {
+      files: string[];
+      backUpFiles: string[];
+      cursor: null;
+    };
+    expect(second).toMatchObject({ host: 'localhost', files: ['c'], backUpFiles: [], cursor: null });
+  });
+
+  test.each([
+    '/v1/node?files=yes',
+    '/v1/node?files=true&limit=0',
+    '/v1/node?files=true&limit=10001',
+    '/v1/node?files=true&cursor=%00',
+  ])('rejects %s', async (route) => {
+    expect(await readProblem(await fixture.fetchAdmin(route))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
+  });
+
+  test('returns the ring, and decodes the lookup key exactly once', async () => {
+    expect(await (await fixture.fetchAdmin('/v1/ring')).json()).toEqual(fixture.node.ring());
+    expect(await (await fixture.fetchAdmin('/v1/ring/lookup?name=a%2525+b%2Fc')).json()).toMatchObject({
+      name: 'a%25 b/c',
+      key: 7,
+    });
+    expect(await readProblem(await fixture.fetchAdmin('/v1/ring/lookup'))).toMatchObject({
+      code: 'DHT_ERR_NAME_EMPTY',
+    });
+    expect(await readProblem(await fixture.fetchAdmin('/v1/ring/lookup?name=%'))).toMatchObject({
+      code: 'DHT_ERR_NAME_INVALID',
+    });
+  });
+
+  test('join passes the seeds to the node and reports failures', async () => {
+    expect((await post('/v1/node/join', { seeds: ['localhost:7401'] })).status).toBe(200);
+    expect((await post('/v1/node/join', { seeds: [] })).status).toBe(200);
+    expect(fixture.node.joins).toEqual([['localhost:7401'], []]);
+    fixture.node.joinOutcome = { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'already in another cluster' };
+    expect(await readProblem(await post('/v1/node/join', { seeds: [] }))).toMatchObject({
+      status: 409,
+      detail: 'already in another cluster',
+    });
+  });
+
+  test.each([
+    [undefined],
+    [[]],
+    [{}],
+    [{ seeds: 'localhost:1' }],
+    [{ seeds: [1] }],
+    [{ seeds: ['nowhere'] }],
+    [{ seeds: ['a:0'] }],
+    [{ seeds: Array(101).fill('a:1') }],
+  ])('join rejects the body %j', async (body) => {
+    expect(await readProblem(await post('/v1/node/join', body))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
+    expect(fixture.node.joins).toEqual([]);
+  });
+
+  test('previews a membership change with its command, and removes a member', async () => {
+    expect(await (await fixture.fetchAdmin('/v1/ring/preview?add=b.example')).json()).toMatchObject({
+      name: 'b.example:7400',
+      command: 'start b.example',
+      isElsewhere: true,
+    });
+    expect(await (await fixture.fetchAdmin('/v1/ring/preview?remove=a%3A1')).json()).toMatchObject({
+      name: 'a:1',
+      command: null,
+    });
+    for (const query of ['', '?add=a&remove=b', '?remove=%', '?remove=unknown:1'])
+      expect(await readProblem(await fixture.fetchAdmin(`/v1/ring/preview${query}`))).toMatchObject({
+        code: 'DHT_ERR_REQUEST_INVALID',
+      });
+    expect((await post('/v1/ring/remove', { member: 'a:1' })).status).toBe(202);
+    for (const body of [undefined, [], {}, { member: 1 }, { member: '' }])
+      expect(await readProblem(await post('/v1/ring/remove', body))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
+    expect(await readProblem(await post('/v1/ring/remove', { member: 'pod:7400' }))).toMatchObject({
+      status: 409,
+      detail: 'To remove this member, run: scale',
+    });
+    fixture.node.removeOutcome = { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'too few members' };
+    expect(await readProblem(await post('/v1/ring/remove', { member: 'a:1' }))).toMatchObject({
+      detail: 'too few members',
+    });
+    expect(fixture.node.removed).toEqual(['a:1', 'a:1']);
+  });
+
+  test('leave returns 202', async () => {
+    expect((await post('/v1/node/leave')).status).toBe(202);
+    expect(fixture.node.leaveCount).toBe(1);
+  });
+
+  test('recover requires a boolean acceptDataLoss and reports failures', async () => {
+    expect((await post('/v1/ring/recover', { acceptDataLoss: true })).status).toBe(200);
+    expect((await post('/v1/ring/recover', {})).status).toBe(200);
+    expect(fixture.node.recoveries).toEqual([true, false]);
+    for (const body of [undefined, [], { acceptDataLoss: 'true' }, { acceptDataLoss: 1 }]) {
+      expect(await readProblem(await post('/v1/ring/recover', body))).toMatchObject({
+        code: 'DHT_ERR_REQUEST_INVALID',
+      });
+    }
+    fixture.node.recoverOutcome = { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'nothing to recover' };
+    expect(await readProblem(await post('/v1/ring/recover', { acceptDataLoss: true }))).toMatchObject({
+      status: 409,
+      detail: 'nothing to recover',
+    });
+    expect(fixture.node.recoveries).toHaveLength(3);
+  });
+
+  test('POST requires the admin token when the port is not bound to loopback', async () => {
+    await fixture.stop();
+    fixture = await HttpFixture.start({ adminToken: 'right' });
+    for (const headers of [{}, { authorization: 'Bearer wrong' }, { authorization: 'Basic right' }] as Record<
+      string,
+      string
+    >[]) {
+      const response = await post('/v1/node/leave', undefined, headers);
+      expect(response.headers.get('www-authenticate')).toMatch(/^Bearer, Basic /);
+      expect(await readProblem(response)).toMatchObject({ code: 'DHT_ERR_UNAUTHORIZED', status: 401 });
+    }
+    expect(fixture.node.leaveCount).toBe(0);
+    expect((await post('/v1/node/leave', undefined, { authorization: 'Bearer right' })).status).toBe(202);
+    expect((await fixture.fetchAdmin('/v1/node')).status).toBe(200);
+  });
+
+  test('health checks report a reason, and fail during startup', async () => {
+    expect(await (await fixture.fetchAdmin('/readyz')).json()).toEqual({ status: 'ok', reason: 'serving' });
+    fixture.node.health = { isOk: false, reason: 'waiting for a quorum' };
+    for (const route of ['/readyz', '/startupz', '/healthz/cluster']) {
+      const response = await fixture.fetchAdmin(route);
+      expect(response.status).toBe(503);
+      expect(await response.json()).toEqual({ status: 'unavailable', reason: 'waiting for a quorum' });
+    }
+    fixture.isStarted = false;
+    expect((await fixture.fetchAdmin('/readyz')).status).toBe(503);
+    expect((await fixture.fetchAdmin('/livez')).status).toBe(200);
+    expect(await readProblem(await fixture.fetchAdmin('/v1/ring'))).toMatchObject({ code: 'DHT_ERR_NOT_READY' });
+  });
+
+  test('request counters start at zero, and gauges have no _total suffix', async () => {
+    const before = await (await fixture.fetchAdmin('/metrics')).text();
+    expect(before).toContain('dht_gateway_requests_total{method="PUT",route="/v1/objects/{name}",code="201"} 0');
+    expect(before).toContain('dht_gateway_request_duration_seconds_count{method="GET",route="/v1/objects/{name}"} 0');
+    expect(before).toMatch(/^dht_build_info\{.*\} 1$/m);
+    expect(before).not.toMatch(/nodejs_active_\w+_total/);
+    await fixture.fetchObject('x', { method: 'PUT', body: '1' });
+    expect(await (await fixture.fetchAdmin('/metrics')).text()).toContain(
+      'dht_gateway_requests_total{method="PUT",route="/v1/objects/{name}",code="201"} 1',
+    );
+  });
+
+  test('limits the size of a POST body', async () => {
+    expect(await readProblem(await post('/v1/node/join', { seeds: ['x'.repeat(70_000)] }))).toMatchObject({
+      code: 'DHT_ERR_TOO_LARGE',
+    });
+  });
+});
+
+describe('OpenAPI document', () => {
+  const METHODS = ['get', 'head', 'put', 'post', 'delete', 'patch'];
+  // HEAD is implied by GET and is not documented separately.
+  const isImplied = (operations: object, method: string): boolean => method === 'head' && 'get' in operations;
+
+  test.each(['gateway', 'admin'] as const)(
+    'is served on the %s port and lists exactly the supported methods of each route',
+    async (port) => {
+      const send = (route: string, method: string): Promise<Response> =>
+        fetch(`http://127.0.0.1:${port === 'gateway' ? fixture.port : fixture.adminPort}${route}`, {
+          method: method.toUpperCase(),
+        });
+      const document = (await (await send('/v1/openapi.json', 'get')).json()) as OpenApiDocument;
+      expect(document).toEqual(JSON.parse(JSON.stringify(buildOpenApiDocument(port, '0'))));
+      await fixture.fetchObject('here', { method: 'PUT', body: '1' });
+      for (const [route, operations] of Object.entries(document.paths)) {
+        for (const method of METHODS) {
+          const response = await send(route.replace('{name}', 'here'), method);
+          // The event stream never ends, so cancel it instead of reading it.
+          const isStream = route === '/v1/events' && response.status === 200;
+          const body = isStream ? await response.body?.cancel() : await response.text();
+          const isRoute = response.status !== 404 || (body !== '' && !body?.includes('DHT_ERR_ROUTE_NOT_FOUND'));
+          const isServed = response.status !== 405 && isRoute;
+          expect(`${method} ${route} ${isServed || isImplied(operations, method)}`).toBe(
+            `${method} ${route} ${method in operations || isImplied(operations, method)}`,
+          );
+          if (method === 'put') await fixture.fetchObject('here', { method: 'PUT', body: '1' });
+        }
+      }
+    },
+  );
+
+  test.each(['gateway', 'admin'] as const)('documents every route of the %s port', (port) => {
+    const documentedRoutes = Object.entries(buildOpenApiDocument(port, '0').paths).flatMap(([route, operations]) => [
+      route,
+      ...Object.keys(operations).map((method) => `${method} ${route}`),
+    ]);
+    expect(fixture.routes(port)).toContain('get /v1/openapi.json');
+    const routes = fixture.routes(port).map((route) => route.replace(':name', '{name}'));
+    expect(routes.filter((route) => !documentedRoutes.includes(route))).toEqual([]);
+  });
+
+  test('lists only success statuses and statuses from the error catalog', () => {
+    const knownStatuses = new Set([
+      200,
+      201,
+      202,
+      204,
+      206,
+      207,
+      304,
+      ...Object.values(ERRORS).map(({ status }) => status as number),
+    ]);
+    for (const port of ['gateway', 'admin'] as const) {
+      for (const operations of Object.values(buildOpenApiDocument(port, '0').paths)) {
+        for (const operation of Object.values(operations))
+          expect(
+            Object.keys(operation.responses)
+              .map(Number)
+              .filter((status) => !knownStatuses.has(status)),
+          ).toEqual([]);
+      }
+    }
+  });
+});
+
+test('docs/reference/errors.md matches the error catalog', () => {
+  expect(readFileSync(path.resolve(import.meta.dirname, '../../docs/reference/errors.md'), 'utf8')).toBe(
+    renderErrorsDocument(),
+  );
+});

@@ -1,0 +1,394 @@
+/** Bearer token authentication and TLS on the gateway and admin ports. */
+import * as https from 'node:https';
+import * as net from 'node:net';
+import * as tls from 'node:tls';
+import { afterEach, describe, expect, test } from '@jest/globals';
+import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
+import {
+  CERTIFICATE,
+  CERTIFICATE_KEY,
+  OTHER_KEY,
+  RENEWED_CERTIFICATE,
+  RENEWED_CERTIFICATE_KEY,
+} from '../support/gateway-certificate.ts';
+import { until } from '../support/real-ring.ts';
+import { HttpFixture, readProblem } from './http-fixture.ts';
+
+const ANNA = 'anna-token-0123456789';
+const BERT = 'bert-token-0123456789';
+const BERT_OLD = 'bert-token-of-last-year';
+const TOKENS = parseBearerTokens(`anna:${ANNA}\n\nbert: ${BERT}\r\nbert:${BERT_OLD}\n`);
+const TLS = { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) };
+const bearer = (token: string): { headers: { authorization: string } } => ({
+  headers: { authorization: `Bearer ${token}` },
+});
+
+let fixture: HttpFixture;
+
+afterEach(() => fixture.stop());
+
+async function readMetric(line: string): Promise<number> {
+  const text = await (await fixture.fetchAdmin('/metrics')).text();
+  return Number(
+    text
+      .split('\n')
+      .find((candidate) => candidate.startsWith(`${line} `))
+      ?.split(' ')
+      .at(-1) ?? NaN,
+  );
+}
+
+describe('gateway with bearer tokens', () => {
+  test('accepts any configured token', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    expect((await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA) })).status).toBe(201);
+    for (const token of [ANNA, BERT, BERT_OLD, `anna:${ANNA}`])
+      expect(await (await fixture.fetchObject('x', bearer(token))).text()).toBe('hello');
+    expect((await fixture.fetchObject('x', { headers: { authorization: `bearer  ${ANNA}` } })).status).toBe(200);
+  });
+
+  test.each([
+    ['nothing', {}],
+    ['an unknown token', { authorization: 'Bearer unknown-0123456789ab' }],
+    ['a truncated token', { authorization: `Bearer ${ANNA.slice(0, -1)}` }],
+    ['a token with an extra character', { authorization: `Bearer ${ANNA}x` }],
+    ['a token name without the token', { authorization: 'Bearer anna' }],
+    ["a token with another user's name", { authorization: `Bearer bert:${ANNA}` }],
+    ['another scheme', { authorization: `Basic ${ANNA}` }],
+    ['an empty token', { authorization: 'Bearer ' }],
+  ])('returns 401 for %s and applies nothing', async (_label, headers) => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    for (const [method, outcome] of [
+      ['PUT', 'not-applied'],
+      ['DELETE', 'not-applied'],
+      ['GET', undefined],
+    ] as const) {
+      const response = await fixture.fetchObject('x', { method, headers, ...(method === 'PUT' && { body: 'hello' }) });
+      expect(response.status).toBe(401);
+      expect(response.headers.get('www-authenticate')).toBe('Bearer');
+      const problem = await readProblem(response);
+      expect([problem.code, problem.outcome]).toEqual(['DHT_ERR_UNAUTHORIZED', outcome]);
+    }
+    expect((await fixture.fetchObject('x', { method: 'HEAD', headers })).status).toBe(401);
+    expect((await fetch(`http://127.0.0.1:${fixture.port}/v1/objects`, { headers })).status).toBe(401);
+    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(404);
+  });
+
+  test('closes the connection after an unauthenticated request', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    const response = await fixture.sendRaw('GET /v1/objects/x HTTP/1.1\r\nHost: x\r\n\r\n');
+    expect(response).toMatch(/^HTTP\/1.1 401 /);
+    expect(response).toMatch(/^connection: close\r$/im);
+  });
+
+  test('shares request slots fairly by user, regardless of source address', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS, requestsMax: 4 });
+    const resolvers: (() => void)[] = [];
+    fixture.node.nextPut = () =>
+      new Promise((resolve) => {
+        resolvers.push(() => {
+          resolve({ kind: 'precondition-failed', current: null });
+        });
+      });
+    const pendingRequests = Array.from({ length: 3 }, () =>
+      fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA) }),
+    );
+    while (resolvers.length < 3) await new Promise((resolve) => setImmediate(resolve));
+    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(503);
+    expect((await fixture.fetchObject('x', bearer(BERT))).status).toBe(404);
+    for (const resolve of resolvers) resolve();
+    for (const { status } of await Promise.all(pendingRequests)) expect(status).toBe(412);
+    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(404);
+  });
+
+  test('scopes idempotency keys by user, across all tokens of that user', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    for (const token of [ANNA, BERT, BERT_OLD]) {
+      expect(
+        (
+          await fixture.fetchObject('x', {
+            method: 'PUT',
+            body: 'hello',
+            headers: { authorization: `Bearer ${token}`, 'idempotency-key': 'nightly' },
+          })
+        ).status,
+      ).toBeLessThan(300);
+    }
+    const [anna, bert, bertOld] = fixture.node.puts.map((request) => request.opId);
+    expect(anna).not.toBe(bert);
+    expect(bert).toBe(bertOld);
+  });
+
+  test('authenticates before validating the key or method', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    expect(await fixture.sendTarget('/v1/objects/..')).toMatch(/^HTTP\/1.1 401 /);
+    expect(await fixture.sendTarget('/v1/objects/x', 'PATCH')).toMatch(/^HTTP\/1.1 401 /);
+    expect(await fixture.sendTarget('http://x/v1/objects/x')).toMatch(/^HTTP\/1.1 401 /);
+    expect(await fixture.sendTarget('/v1/objects/x?consistency=one')).toMatch(/^HTTP\/1.1 401 /);
+  });
+
+  test('uses the first of two Authorization headers', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    const response = await fixture.sendRaw(
+      'GET /v1/objects/x HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer wrong-0123456789abc\r\nAuthorization: ' +
+        `Bearer ${ANNA}\r\nConnection: close\r\n\r\n`,
+    );
+    expect(response).toMatch(/^HTTP\/1.1 401 /);
+  });
+
+  test('does not send 100 Continue to an unauthenticated client', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    const response = await fixture.sendRaw(
+      'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000000\r\nExpect: 100-continue\r\n\r\n',
+    );
+    expect(response).toMatch(/^HTTP\/1.1 401 /);
+    expect(response).not.toContain('100 Continue');
+  });
+
+  test('audits writes and denials without logging secrets', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    await fixture.fetchObject('x?X-Amz-Signature=secret', bearer('guess-0123456789abcdef'));
+    await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA) });
+    await fixture.fetchObject('x', bearer(ANNA));
+    await fetch(`http://127.0.0.1:${fixture.port}/v1/users/eve`, { method: 'PUT', ...bearer(BERT) });
+    await until(() => Promise.resolve(fixture.auditLines.length === 3), 5_000, 'three audit entries are written');
+    const lines = fixture.auditLines.map((line) => JSON.parse(line) as Record<string, unknown>);
+    expect(lines).toMatchObject([
+      { user: null, method: 'GET', path: '/v1/objects/x', parameters: ['X-Amz-Signature'], status: 401 },
+      { user: 'anna', method: 'PUT', path: '/v1/objects/x', status: 201, bytes: 5, remote: expect.any(String) },
+      { user: 'bert', method: 'PUT', path: '/v1/users/eve', status: 401 },
+    ]);
+    for (const secret of [ANNA, BERT, 'guess', 'secret']) expect(fixture.auditLines.join()).not.toContain(secret);
+  });
+
+  test('serves the OpenAPI document without authentication', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    expect((await fetch(`http://127.0.0.1:${fixture.port}/v1/openapi.json`)).status).toBe(200);
+  });
+
+  test('logs user names, omits them from metrics, and never exposes a token', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    await fixture.fetchObject('x', bearer(BERT));
+    await fixture.fetchObject('x', bearer(BERT_OLD));
+    await fixture.fetchObject('x', bearer('guess-0123456789abcdef'));
+    await fixture.fetchObject('x');
+    expect(await readMetric('dht_gateway_rejected_requests_total{reason="unauthorized"}')).toBe(2);
+    expect(await readMetric('dht_gateway_requests_total{method="GET",route="/v1/objects/{name}",code="401"}')).toBe(2);
+    const log = fixture.logLines.join('');
+    expect(log).toContain('"user":"bert"');
+    expect(log).toContain('Invalid token');
+    const metrics = await (await fixture.fetchAdmin('/metrics')).text();
+    for (const secret of [ANNA, BERT, BERT_OLD, 'guess-']) expect(log + metrics).not.toContain(secret);
+    expect(metrics).not.toMatch(/anna|bert/);
+  });
+});
+
+describe('admin port with bearer tokens', () => {
+  const READ_PATHS = [
+    '/',
+    '/v1/node',
+    '/v1/node?files=true',
+    '/v1/ring',
+    '/v1/ring/lookup?name=secret.txt',
+    '/v1/ring/capacity',
+    '/v1/ring/preview?add=',
+    '/v1/events',
+    '/v1/openapi.json',
+    '/none',
+    '/v1/none',
+    '/V1/node',
+    '//v1/node',
+    '/v1/node/',
+    '/v1/%6eode',
+    '/metrics/',
+    '/livez/../v1/node',
+  ];
+  const OPERATOR_PATHS = ['/v1/sign-in-link', '/v1/ring/remove', '/v1/node/join', '/v1/node/leave', '/v1/ring/recover'];
+  const PUBLIC_PATHS = ['/livez', '/readyz', '/startupz', '/healthz/cluster', '/metrics'];
+  const basic = (password: string): { headers: { authorization: string } } => ({
+    headers: { authorization: `Basic ${Buffer.from(`any name:${password}`).toString('base64')}` },
+  });
+  const start = async (adminToken: string | null = null): Promise<void> => {
+    fixture = await HttpFixture.start({ tokens: TOKENS, adminToken });
+    expect((await fixture.fetchObject('secret.txt', { method: 'PUT', body: 'x', ...bearer(ANNA) })).status).toBe(201);
+  };
+  const getStatus = async (path: string, init?: RequestInit): Promise<number> => {
+    const response = await fixture.fetchAdmin(path, init);
+    await response.body?.cancel();
+    return response.status;
+  };
+
+  test('exposes only health checks and metrics to anonymous clients', async () => {
+    await start();
+    expect(fixture.findUncoveredPaths('admin', [...READ_PATHS, ...OPERATOR_PATHS, ...PUBLIC_PATHS])).toEqual([]);
+    for (const path of READ_PATHS) {
+      for (const method of ['GET', 'HEAD', 'POST', 'PUT', 'DELETE', 'OPTIONS'])
+        expect([path, method, await getStatus(path, { method })]).toEqual([path, method, 401]);
+      for (const init of [bearer('guess-0123456789abcdef'), basic('guess-0123456789abcdef'), basic('')])
+        expect(await getStatus(path, init)).toBe(401);
+    }
+    for (const path of OPERATOR_PATHS) expect(await getStatus(path, { method: 'POST' })).toBe(401);
+    for (const path of PUBLIC_PATHS) {
+      const response = await fixture.fetchAdmin(path);
+      expect(response.status).toBe(200);
+      expect(await response.text()).not.toMatch(/secret|anna|bert/);
+    }
+  });
+
+  test('allows reads with any token, and cluster operations only with the operator token', async () => {
+    await start('of-the-operator');
+    for (const path of ['/v1/node', '/v1/ring', '/v1/events']) {
+      for (const init of [bearer(ANNA), bearer('of-the-operator'), basic(BERT), basic('of-the-operator')])
+        expect([path, await getStatus(path, init)]).toEqual([path, 200]);
+    }
+    expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer(ANNA) })).toBe(401);
+    expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer('of-the-operator') })).toBe(202);
+  });
+
+  test('shows object keys and digests only to administrators', async () => {
+    await start('of-the-operator');
+    for (const path of ['/v1/node?files=true', '/v1/node?limit=1&files=true', '/v1/ring/lookup?name=a']) {
+      expect([path, await getStatus(path, bearer(ANNA))]).toEqual([path, 401]);
+      expect([path, await getStatus(path, bearer('of-the-operator'))]).toEqual([path, 200]);
+    }
+    fixture.node.stored.clear();
+    expect(await getStatus('/v1/node?files=true', bearer(ANNA))).toBe(200);
+  });
+
+  test('supports Basic authentication for browsers, but not from cross-site pages', async () => {
+    await start();
+    const { headers } = await fixture.fetchAdmin('/v1/ring');
+    expect(headers.get('www-authenticate')).toMatch(/^Bearer, Basic realm="[^"]+"/);
+    const getStatusLine = async (lines: string, { authorization } = basic(ANNA).headers): Promise<string> =>
+      (
+        await fixture.sendRaw(
+          `GET /v1/ring HTTP/1.1\r\nConnection: close\r\nAuthorization: ${authorization}\r\n${lines}\r\n`,
+          { port: fixture.adminPort },
+        )
+      ).slice(0, 12);
+    expect(await getStatusLine('Host: localhost:9464\r\nSec-Fetch-Site: same-origin\r\n')).toBe('HTTP/1.1 200');
+    expect(await getStatusLine('Host: localhost:9464\r\nSec-Fetch-Site: cross-site\r\n')).toBe('HTTP/1.1 403');
+    expect(await getStatusLine('Host: localhost:9464\r\nOrigin: https://site.example\r\n')).toBe('HTTP/1.1 403');
+    expect(await getStatusLine('Host: site.example\r\nSec-Fetch-Site: same-origin\r\n')).toBe('HTTP/1.1 403');
+    expect(await getStatusLine('Host: site.example\r\n', bearer(ANNA).headers)).toBe('HTTP/1.1 200');
+  });
+});
+
+describe('token rotation', () => {
+  test('accepts the new tokens and rejects the old ones', async () => {
+    fixture = await HttpFixture.start({ tokens: TOKENS });
+    fixture.tokens = parseBearerTokens('carl:carl-token-0123456789');
+    expect((await fixture.fetchObject('x', bearer('carl-token-0123456789'))).status).toBe(404);
+    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(401);
+  });
+});
+
+describe('gateway without tokens', () => {
+  test('accepts requests with or without a token', async () => {
+    fixture = await HttpFixture.start();
+    expect((await fixture.fetchObject('x')).status).toBe(404);
+    expect((await fixture.fetchObject('x', bearer('anything'))).status).toBe(404);
+  });
+});
+
+describe('gateway with TLS', () => {
+  function get(path: string, options: https.RequestOptions = {}): Promise<{ status: number; body: string }> {
+    return new Promise((resolve, reject) => {
+      const request = https.request(
+        { host: '127.0.0.1', port: fixture.port, path, ca: CERTIFICATE, agent: false, ...options },
+        (response) => {
+          const chunks: Buffer[] = [];
+          response.on('data', (chunk: Buffer) => chunks.push(chunk));
+          response.on('end', () => {
+            resolve({ status: response.statusCode ?? 0, body: Buffer.concat(chunks).toString() });
+          });
+          response.on('error', reject);
+        },
+      );
+      request.on('error', reject);
+      request.end();
+    });
+  }
+
+  const sendRawTls = (bytes: string): Promise<string> =>
+    new Promise((resolve) => {
+      const socket = tls.connect({ host: '127.0.0.1', port: fixture.port, ca: CERTIFICATE }, () => socket.write(bytes));
+      const chunks: Buffer[] = [];
+      socket.on('data', (chunk: Buffer) => chunks.push(chunk));
+      socket.on('error', () => undefined);
+      socket.on('close', () => {
+        resolve(Buffer.concat(chunks).toString('latin1'));
+      });
+    });
+
+  test('serves objects over HTTPS, with TLS 1.3 and 1.2', async () => {
+    fixture = await HttpFixture.start({ tls: TLS });
+    expect(await get('/v1/objects/x', { minVersion: 'TLSv1.3' })).toMatchObject({ status: 404 });
+    expect(await get('/v1/openapi.json', { maxVersion: 'TLSv1.2' })).toMatchObject({ status: 200 });
+    await expect(get('/v1/openapi.json', { ca: [] })).rejects.toThrow(/self-signed/);
+  });
+
+  test('still requires a token', async () => {
+    fixture = await HttpFixture.start({ tls: TLS, tokens: TOKENS });
+    expect(await get('/v1/objects/x')).toMatchObject({ status: 401 });
+    expect(await get('/v1/objects/x', bearer(ANNA))).toMatchObject({ status: 404 });
+  });
+
+  test('disconnects plaintext and malformed clients and keeps serving', async () => {
+    fixture = await HttpFixture.start({ tls: TLS });
+    expect(await fixture.sendTarget('/v1/objects/x')).not.toContain('HTTP/1.1 2');
+    await fixture.sendRaw('\x16\x03\x01\xff\xff'.repeat(40), { end: true });
+    expect(await get('/v1/openapi.json')).toMatchObject({ status: 200 });
+  });
+
+  test('returns 400 over TLS for a malformed request and closes', async () => {
+    fixture = await HttpFixture.start({ tls: TLS });
+    expect(await sendRawTls('NONSENSE\r\n\r\n')).toMatch(/^HTTP\/1.1 400 [^]*DHT_ERR_REQUEST_INVALID/);
+  });
+
+  test('disconnects stalled clients', async () => {
+    fixture = await HttpFixture.start({
+      tls: TLS,
+      progress: { intervalMs: 30, sentBytesMin: 100, stalledChecksMax: 3 },
+    });
+    expect(await sendRawTls('PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\nhello')).toBe('');
+  });
+
+  test('uses a renewed certificate for new connections and keeps existing ones open', async () => {
+    fixture = await HttpFixture.start({ tls: TLS });
+    const agent = new https.Agent({ keepAlive: true, maxSockets: 1 });
+    expect(await get('/v1/openapi.json', { agent })).toMatchObject({ status: 200 });
+    fixture.renewTls({ cert: Buffer.from(RENEWED_CERTIFICATE), key: Buffer.from(RENEWED_CERTIFICATE_KEY) });
+    expect(await get('/v1/openapi.json', { agent })).toMatchObject({ status: 200 });
+    agent.destroy();
+    expect(await get('/v1/openapi.json', { ca: RENEWED_CERTIFICATE })).toMatchObject({ status: 200 });
+    await expect(get('/v1/openapi.json')).rejects.toThrow(/self-signed/);
+  });
+
+  test('keeps the current certificate if the renewed one is invalid', async () => {
+    fixture = await HttpFixture.start({ tls: TLS });
+    expect(() => {
+      fixture.renewTls({ cert: Buffer.from(RENEWED_CERTIFICATE), key: TLS.key });
+    }).toThrow(/invalid TLS certificate or key/);
+    expect(await get('/v1/openapi.json')).toMatchObject({ status: 200 });
+  });
+
+  test('does not wait for pending handshakes on shutdown', async () => {
+    fixture = await HttpFixture.start({ tls: TLS });
+    const socket = net.connect({ host: '127.0.0.1', port: fixture.port });
+    const closed = new Promise((resolve) => socket.on('error', () => undefined).on('close', resolve));
+    await new Promise((resolve) => socket.once('connect', resolve));
+    await fixture.stop();
+    await closed;
+  });
+
+  test('fails to start with a mismatched key or an invalid certificate', async () => {
+    fixture = await HttpFixture.start();
+    await expect(HttpFixture.start({ tls: { ...TLS, key: Buffer.from(OTHER_KEY) } })).rejects.toMatchObject({
+      code: 'DHT_ERR_SETTING_INVALID',
+    });
+    await expect(HttpFixture.start({ tls: { ...TLS, cert: Buffer.from('none') } })).rejects.toMatchObject({
+      code: 'DHT_ERR_SETTING_INVALID',
+    });
+  });
+});

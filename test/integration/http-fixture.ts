@@ -1,0 +1,316 @@
+/** Test fixture that serves the gateway, admin and console apps on real sockets, backed by a fake node. */
+import type { RequestListener } from 'node:http';
+import * as net from 'node:net';
+import { MAX_OBJECT_BYTES } from '../../src/common/domain/limits.ts';
+import { AuditLog } from '../../src/api/http/audit-log.ts';
+import { Authenticator } from '../../src/api/http/authenticator.ts';
+import type { Hosting } from '../../src/api/admin/membership-changes.ts';
+import { createAdminApp } from '../../src/api/admin/admin-app.ts';
+import { findTokenKey, type BearerToken } from '../../src/api/http/bearer-tokens.ts';
+import { createConsoleApp } from '../../src/api/console/console-app.ts';
+import { SignInLinks } from '../../src/api/console/sign-in-links.ts';
+import { createGatewayApp } from '../../src/api/gateway-app.ts';
+import { buildOpenApiDocument, type ApiPort } from '../../src/api/openapi-document.ts';
+import { encodeRawProblem } from '../../src/api/http/problem.ts';
+import { RequestIds } from '../../src/api/http/request-ids.ts';
+import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
+import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
+import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
+import type { ObjectService } from '../../src/common/domain/object-operation.ts';
+import { Documents } from '../../src/model/documents/documents.ts';
+import { Identities, type Credential } from '../../src/model/identity/identities.ts';
+import { Keyring } from '../../src/model/identity/keyring.ts';
+import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
+import { ObjectModel } from '../../src/model/objects/object-model.ts';
+import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
+import type { NodeService } from '../../src/node/status/node-service.ts';
+import type { Clock } from '../../src/common/ports/clock.ts';
+import { HttpServer } from '../../src/platform/runtime/http-server.ts';
+import type { TlsIdentity } from '../../src/platform/runtime/tls-identity.ts';
+import { createLogger } from '../../src/platform/runtime/logger.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import type { ProgressOptions } from '../../src/platform/runtime/progress-watchdog.ts';
+import { FakeNode } from './fake-node.ts';
+
+interface HttpFixtureOptions {
+  readonly connectionsMax?: number;
+  readonly requestsMax?: number;
+  readonly uploadsMax?: number;
+  readonly adminToken?: string | null;
+  readonly objectBytesMax?: number;
+  readonly progress?: ProgressOptions;
+  readonly tokens?: readonly BearerToken[] | null;
+  readonly tls?: TlsIdentity | null;
+  readonly allowedHosts?: readonly string[];
+  /** Clock used by the HTTP apps. */
+  readonly clock?: Clock;
+  /** Replaces the fake node. */
+  readonly service?: NodeService | null;
+  readonly rootKey?: Credential | null;
+  readonly isConsoleExposed?: boolean;
+  readonly auditReads?: boolean;
+}
+
+/** A layer of an Express router. */
+interface Layer {
+  readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
+}
+
+const HOSTING: Hosting = {
+  describeNextNode: (host) => ({ name: `${host || 'new'}:7400`, command: `start ${host}`, isElsewhere: true }),
+  describeRemoval: (member) => (member === 'pod:7400' ? { command: 'scale' } : null),
+};
+
+/** Progress limits that no test is slow enough to hit. */
+const LENIENT_PROGRESS: ProgressOptions = { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 };
+
+export class HttpFixture {
+  readonly node = new FakeNode();
+  readonly logLines: string[] = [];
+  isStarted = true;
+  readonly auditLines: string[] = [];
+  /** Assign to simulate token rotation. Has no effect unless the fixture was started with tokens. */
+  tokens: readonly BearerToken[] = [];
+  readonly #servers: HttpServer[];
+  readonly #undocumentedResponses = new Set<string>();
+  readonly #routes = new Map<ApiPort, readonly string[]>();
+
+  private constructor(servers: HttpServer[]) {
+    this.#servers = servers;
+  }
+
+  get port(): number {
+    return this.#servers[0]?.port ?? 0;
+  }
+
+  get adminPort(): number {
+    return this.#servers[1]?.port ?? 0;
+  }
+
+  get consolePort(): number {
+    return this.#servers[2]?.port ?? 0;
+  }
+
+  static async start({
+    connectionsMax = 100,
+    requestsMax = 16,
+    uploadsMax = 16,
+    adminToken = null,
+    objectBytesMax = MAX_OBJECT_BYTES,
+    progress = LENIENT_PROGRESS,
+    tokens = null,
+    tls = null,
+    allowedHosts = ['own.example'],
+    clock = new NodeClock(),
+    service = null,
+    rootKey = null,
+    isConsoleExposed = false,
+    auditReads = false,
+  }: HttpFixtureOptions = {}): Promise<HttpFixture> {
+    const servers: HttpServer[] = [];
+    const fixture = new HttpFixture(servers);
+    fixture.tokens = tokens ?? [];
+    const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+    const requestIds = new RequestIds(new NodeRandom());
+    const log = createLogger((line) => fixture.logLines.push(line), { level: 'debug', format: 'json', fields: {} });
+    const node = (): NodeService | null => (fixture.isStarted ? (service ?? fixture.node) : null);
+    const serverOptions = {
+      host: '127.0.0.1',
+      port: 0,
+      connectionsMax,
+      progress,
+      formatErrorResponse: (code: string) => encodeRawProblem(code, requestIds.next()),
+    };
+    const registers: ObjectService = (service ?? fixture.node).objects;
+    const documents = new Documents(registers);
+    const keyring = new Keyring({ documents, random: new NodeRandom(), wrappingKeys: () => [Buffer.alloc(32, 1)] });
+    const store = new ObjectModel(
+      { registers, clock, random: new NodeRandom(), log, owns: () => true, keyWrapper: keyring },
+      { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
+    );
+    const identities = new Identities({
+      documents,
+      keyring,
+      clock,
+      random: new NodeRandom(),
+      log,
+      rootKey: () => rootKey,
+    });
+    const objects = {
+      store,
+      region: 'us-east-1',
+      findUser: (name: string) => identities.findUser(name),
+      accessKey: (id: string) => identities.findKey(id),
+    };
+    const access = new Authenticator(log, {
+      hosts: { own: ['Node-0.Peers.example.'], allowed: allowedHosts },
+      isOpen: () => tokens === null,
+      gatewayTokens: () => fixture.tokens,
+      key: async (id) => findTokenKey(id, fixture.tokens) ?? (await identities.findKey(id)),
+      wallNow: () => clock.wallNow(),
+      operatorToken: () => adminToken,
+      isAdminExposed: adminToken !== null,
+      audit: new AuditLog(
+        { write: (line) => fixture.auditLines.push(line), wallNow: () => clock.wallNow() },
+        { includesReads: auditReads },
+      ),
+      onUser: ({ socket }, user) => {
+        for (const server of servers) server.assignToUser(socket, user);
+      },
+    });
+    const deps = { node, clock, log, requestIds, access };
+    const gateway = createGatewayApp(
+      {
+        ...deps,
+        meter,
+        hostBucket: createHostBucketResolver('s3.test'),
+        service: () => (fixture.isStarted ? objects : null),
+        identities: () => (fixture.isStarted ? identities : null),
+        getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
+      },
+      { requestsMax, uploadsMax, objectBytesMax, version: '0' },
+    );
+    servers.push(await HttpServer.start(fixture.#withOpenApiCheck('gateway', gateway), { ...serverOptions, tls }));
+    const signInLinks = new SignInLinks({ clock, random: new NodeRandom() });
+    const admin = createAdminApp(
+      {
+        ...deps,
+        metrics: meter,
+        hosting: HOSTING,
+        signInLinks,
+        adminKeyId: () => rootKey?.id ?? null,
+        waitReason: () => null,
+        startupDelayReason: () => null,
+        drainReason: () => null,
+      },
+      { version: '0' },
+    );
+    servers.push(await HttpServer.start(fixture.#withOpenApiCheck('admin', admin), { ...serverOptions, tls: null }));
+    const consoleApp = createConsoleApp(
+      { clock, log, requestIds, access, gateway, admin, signInLinks, documents, random: new NodeRandom() },
+      {
+        page: '<style>a {}</style><script>1</script>',
+        publicUrl: null,
+        httpPort: () => fixture.port,
+        isTls: false,
+        region: 'us-east-1',
+        s3Domain: null,
+        isExposed: isConsoleExposed,
+      },
+    );
+    servers.push(await HttpServer.start(consoleApp, { ...serverOptions, tls: null }));
+    return fixture;
+  }
+
+  renewTls(identity: TlsIdentity): void {
+    this.#servers[0]?.renewTls(identity);
+  }
+
+  /**
+   * Stops all servers.
+   *
+   * @throws If any response had a status that the OpenAPI document does not list.
+   */
+  async stop(): Promise<void> {
+    await Promise.all(this.#servers.map((server) => server.close(0)));
+    if (this.#undocumentedResponses.size > 0)
+      throw new Error(`Responses missing from the OpenAPI document: ${[...this.#undocumentedResponses].join(', ')}`);
+  }
+
+  /** Returns the routes of a port in the form `get /path`. */
+  routes(port: ApiPort): readonly string[] {
+    return this.#routes.get(port) ?? [];
+  }
+
+  /** Returns the route paths of a port that none of `targets` covers. */
+  findUncoveredPaths(port: ApiPort, targets: readonly string[]): readonly string[] {
+    const coveredPaths = new Set(targets.map((target) => parseRequestTarget(target).path));
+    const paths = this.routes(port).map((route) => route.replace(/^\w+ /, ''));
+    return [...new Set(paths)].filter((path) => !coveredPaths.has(path));
+  }
+
+  /** Wraps an app to record its routes and check each response status against the OpenAPI document. */
+  #withOpenApiCheck(port: ApiPort, app: RequestListener): RequestListener {
+    const { stack } = (app as unknown as { readonly router: { readonly stack: readonly Layer[] } }).router;
+    this.#routes.set(
+      port,
+      stack.flatMap(({ route }) =>
+        Object.keys(route?.methods ?? {})
+          .filter((method) => method !== '_all')
+          .map((method) => `${method} ${route?.path ?? ''}`),
+      ),
+    );
+    const { paths } = buildOpenApiDocument(port, '0');
+    return (req, res) => {
+      const { path } = parseRequestTarget(req.url ?? '');
+      const route = path
+        .replace(/^\/v1\/objects\/.*/s, '/v1/objects/{name}')
+        .replace(/^\/v1\/(users|keys|buckets)\/[^/]+/, '/v1/$1/{name}');
+      const method = String(req.method).toLowerCase();
+      const operation = paths[route]?.[method] ?? (method === 'head' ? paths[route]?.['get'] : undefined);
+      res.on('finish', () => {
+        const { statusCode: status } = res;
+        // Paths outside /v1 belong to the S3 API, which the document does not cover. Any route may return 500.
+        if (port === 'gateway' && !isApiPath(path)) return;
+        const isDocumented = operation === undefined ? status >= 400 : status === 500 || status in operation.responses;
+        if (!isDocumented) this.#undocumentedResponses.add(`${method} ${route} ${status}`);
+      });
+      app(req, res);
+    };
+  }
+
+  fetchObject(target: string, init?: RequestInit): Promise<Response> {
+    return fetch(`http://127.0.0.1:${this.port}/v1/objects/${target}`, init);
+  }
+
+  fetchAdmin(path: string, init?: RequestInit): Promise<Response> {
+    return fetch(`http://127.0.0.1:${this.adminPort}${path}`, init);
+  }
+
+  /**
+   * Sends raw bytes and returns everything received until the server closes. Half-closes the socket if `end` is set.
+   */
+  sendRaw(
+    bytes: string | Buffer,
+    { end = false, port = this.port }: { end?: boolean; port?: number } = {},
+  ): Promise<string> {
+    return new Promise((resolve) => {
+      const socket = net.connect({ port, host: '127.0.0.1', allowHalfOpen: true });
+      const chunks: Buffer[] = [];
+      socket.on('data', (chunk: Buffer) => chunks.push(chunk));
+      socket.on('error', () => undefined);
+      socket.on('close', () => resolve(Buffer.concat(chunks).toString('latin1')));
+      socket.on('end', () => socket.destroy());
+      socket.write(typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes);
+      if (end) socket.end();
+    });
+  }
+
+  /** Sends one request with an unnormalized target and returns the raw response. */
+  sendTarget(target: string, method = 'GET'): Promise<string> {
+    return this.sendRaw(`${method} ${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`);
+  }
+}
+
+export interface ProblemJson {
+  readonly code: string;
+  readonly status: number;
+  readonly title: string;
+  readonly detail: string;
+  readonly retryable: boolean;
+  readonly requestId: string;
+  readonly outcome?: string;
+  readonly currentEtag?: string | null;
+}
+
+/**
+ * Parses an RFC 9457 problem details response.
+ *
+ * @throws If the response has another content type.
+ */
+export async function readProblem(response: Response): Promise<ProblemJson> {
+  if (response.headers.get('content-type') !== 'application/problem+json')
+    throw new Error(`Expected application/problem+json, got ${response.status} ${await response.text()}`);
+  return (await response.json()) as ProblemJson;
+}

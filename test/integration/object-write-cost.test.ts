@@ -1,0 +1,73 @@
+/** Garbage collection and disk sync cost per object. Counted rather than timed, so machine speed does not matter. */
+import { randomBytes } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import path from 'node:path';
+import { expect, test } from '@jest/globals';
+import { RealRing, type RealNode } from '../support/real-ring.ts';
+import type { Counts } from './instrumented-node.ts';
+
+const LARGE_OBJECT_COUNT = 4;
+const BODY = randomBytes(64 * 2 ** 20);
+/**
+ * Major collections per large object, on the coordinator and on the replica. V8 counts buffer memory toward GC
+ * pressure, so unless buffers are freed explicitly both nodes run ten or more.
+ */
+const MAX_COLLECTIONS = [4, 8];
+/** Per large object, including node startup. */
+const MAX_SYNCS = 40;
+
+const SMALL_OBJECT_COUNT = 1000;
+/** Total for startup and a PUT and GET of every small object. Twice the measured value. */
+const MAX_SCAVENGES = 60;
+
+/** Runs `work` against the first node of a two-node cluster and returns the counts of both nodes. */
+async function measureCounts(work: (node: RealNode) => Promise<void>): Promise<readonly Counts[]> {
+  const cluster = await RealRing.create();
+  try {
+    const countsFile = (i: number): string => path.join(cluster.directory, `counts-${i}`);
+    for (let i = 0; i < 2; i++) {
+      const node = await cluster.add();
+      const seeds = cluster.nodes.slice(0, i).flatMap((seed) => ['--join', seed.name]);
+      cluster.start(node, seeds, path.join(import.meta.dirname, 'instrumented-node.ts'), {
+        COUNTS_FILE: countsFile(i),
+      });
+      await cluster.waitUntilReady(node);
+    }
+    await cluster.waitUntilStable();
+    await work(cluster.nodes[0] as RealNode);
+    for (const node of cluster.nodes) node.kill('SIGTERM');
+    await Promise.all(cluster.nodes.map((node) => node.exited));
+    return await Promise.all(
+      cluster.nodes.map(async (_, i) => JSON.parse(await readFile(countsFile(i), 'utf8')) as Counts),
+    );
+  } finally {
+    await cluster.stop();
+  }
+}
+
+test('a 64 MiB PUT causes few major collections and disk syncs on each node', async () => {
+  const counts = await measureCounts(async (node) => {
+    for (let i = 0; i < LARGE_OBJECT_COUNT; i++)
+      expect((await fetch(node.objectUrl(`large-${i}`), { method: 'PUT', body: BODY })).status).toBe(201);
+  });
+  for (const [i, { collections, syncs }] of counts.entries()) {
+    expect(collections / LARGE_OBJECT_COUNT).toBeLessThan(MAX_COLLECTIONS[i] ?? 0);
+    expect(syncs / LARGE_OBJECT_COUNT).toBeLessThan(MAX_SYNCS);
+    expect(syncs).toBeGreaterThan(0);
+  }
+}, 60_000);
+
+test('a 4 KiB PUT causes one disk sync and few allocations on each node', async () => {
+  const body = BODY.subarray(0, 4096);
+  const counts = await measureCounts(async (node) => {
+    for (let i = 0; i < SMALL_OBJECT_COUNT; i++) {
+      await (await fetch(node.objectUrl(`small-${i}`), { method: 'PUT', body })).text();
+      expect(body.equals(await (await fetch(node.objectUrl(`small-${i}`))).bytes())).toBe(true);
+    }
+  });
+  for (const { scavenges, syncs } of counts) {
+    expect(syncs / SMALL_OBJECT_COUNT).toBeGreaterThanOrEqual(1);
+    expect(syncs / SMALL_OBJECT_COUNT).toBeLessThan(1.5);
+    expect(scavenges).toBeLessThan(MAX_SCAVENGES);
+  }
+}, 120_000);

@@ -1,0 +1,123 @@
+/**
+ * A leaving node holds a record with a higher ballot than any new replica. It must still finish cleanup and exit,
+ * without the loss of a chosen value.
+ */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { KEY_BITS, Scenario, SYNC_MS, TRANSIT_MS } from '../../support/scenario.ts';
+
+const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
+/** Time from the start of a put until its ACCEPT is in flight: a PREPARE round trip, one fsync and half a transit. */
+const ACCEPT_IN_FLIGHT_MS = 2 * TRANSIT_MS + SYNC_MS + TRANSIT_MS / 2;
+
+interface Fixture {
+  readonly scenario: Scenario;
+  /** The only replica that accepts the last put. */
+  readonly leavingNode: SimNode;
+  readonly others: readonly [SimNode, SimNode];
+  readonly name: string;
+}
+
+/** Makes only the leaving node accept a put, and crashes it before it can retry. */
+async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fixture): Promise<void> {
+  void scenario.put(leavingNode, name, 'accepted by one');
+  await scenario.sleep(ACCEPT_IN_FLIGHT_MS);
+  for (const other of others) scenario.partition(leavingNode, other);
+  await scenario.sleep(50);
+  leavingNode.crash();
+  leavingNode.start();
+  await scenario.until(
+    () => leavingNode.program() !== null,
+    () => 'the leaving node is up',
+  );
+}
+
+/** Keeps the leaving node down during the rebalance so that catch-up cannot read its record. */
+async function leaveWithoutCatchUp({ scenario, leavingNode, others: [other] }: Fixture): Promise<void> {
+  const head = must(scenario.program(leavingNode).store.head(objectKey('the name', KEY_BITS)), 'the record');
+  expect(head.kind).toBe('object');
+  for (const node of scenario.cluster.nodes()) if (node !== leavingNode) scenario.heal(leavingNode, node);
+  await scenario.until(
+    () => leavingNode.program()?.service.view().state === 'serving',
+    () => 'the leaving node is serving',
+  );
+  await scenario.program(leavingNode).service.leave();
+  await scenario.until(
+    () => other.program()?.layout()?.phase === 'moving',
+    () => 'the rebalance starts',
+  );
+  leavingNode.crash();
+  await scenario.until(
+    () => other.program()?.layout()?.phase === 'stable',
+    () => 'the rebalance completes',
+  );
+  leavingNode.start();
+}
+
+async function runScenario(steps: (fixture: Fixture) => Promise<void>): Promise<void> {
+  const scenario = new Scenario(ALL_RULES);
+  const name = 'the name';
+  expect(
+    await scenario.run(async () => {
+      const nodes = await scenario.bootstrap(NODE_NAMES);
+      for (const node of nodes) await scenario.put(node, 'something else', 'to warm up');
+      const [first, second, last] = scenario.findReplicas(name, must(nodes[0], 'a node')).map((replica) =>
+        must(
+          nodes.find((node) => node.name === replica),
+          'a replica',
+        ),
+      );
+      await steps({
+        scenario,
+        name,
+        leavingNode: must(last, 'a replica'),
+        others: [must(first, 'a replica'), must(second, 'a replica')],
+      });
+    }),
+  ).toEqual([]);
+}
+
+describe('a leaving node that holds an accepted but unchosen write', () => {
+  test('exits once the previously chosen value is written back at a higher ballot', async () => {
+    await runScenario(async (fixture) => {
+      const {
+        scenario,
+        name,
+        others: [other],
+        leavingNode,
+      } = fixture;
+      await scenario.put(other, name, 'acknowledged');
+      await scenario.sleep(100);
+      await putOnLeavingNodeOnly(fixture);
+      await leaveWithoutCatchUp(fixture);
+      await scenario.until(
+        () => leavingNode.isGone() && !leavingNode.isUp(),
+        () => 'the leaving node exits',
+      );
+      await scenario.waitUntilQuiescent();
+      expect(await scenario.get(other, name)).toBe('acknowledged');
+    });
+  });
+
+  test('exits when the new replicas never held the key, which stays absent', async () => {
+    await runScenario(async (fixture) => {
+      const {
+        scenario,
+        name,
+        others: [other],
+        leavingNode,
+      } = fixture;
+      await putOnLeavingNodeOnly(fixture);
+      await leaveWithoutCatchUp(fixture);
+      await scenario.until(
+        () => leavingNode.isGone() && !leavingNode.isUp(),
+        () => 'the leaving node exits',
+      );
+      await scenario.waitUntilQuiescent();
+      expect(await scenario.get(other, name)).toBe(null);
+    });
+  });
+});

@@ -1,0 +1,91 @@
+/** A node with a corrupt log never votes under its old ID again, and never discards data that the cluster may need. */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { Scenario } from '../../support/scenario.ts';
+
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
+
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+): Promise<void> {
+  const scenario = new Scenario(ALL_RULES);
+  expect(
+    await scenario.run(async () => {
+      const nodes = await scenario.bootstrap(NODE_NAMES);
+      for (const file of OBJECT_KEYS) await scenario.put(must(nodes[0], 'a node'), file, `content of ${file}`);
+      await scenario.sleep(2_000);
+      await steps(scenario, nodes as unknown as readonly [SimNode, SimNode, SimNode]);
+    }),
+  ).toEqual([]);
+}
+
+async function readAll(scenario: Scenario, coordinator: SimNode): Promise<void> {
+  for (const file of OBJECT_KEYS) expect(await scenario.get(coordinator, file)).toBe(`content of ${file}`);
+}
+
+describe('a node with a corrupt log', () => {
+  test('rejoins as a new member and is repopulated if the other nodes have a quorum for every range', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      const oldNodeId = scenario.program(c).service.view().nodeId;
+      c.crash();
+      expect(c.corruptLog()).toBe(true);
+      c.start();
+      await scenario.waitUntilQuiescent();
+      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
+      expect(scenario.program(a).service.view().clusterId).toBe(scenario.program(c).service.view().clusterId);
+      await scenario.until(
+        () => scenario.program(c).store.totals().objects === OBJECT_KEYS.length,
+        () => 'all objects are replicated to the node',
+      );
+      // Stop another node so that reads depend on the rebuilt replica.
+      b.crash();
+      await readAll(scenario, c);
+      b.start();
+      await scenario.waitUntilQuiescent();
+    });
+  });
+
+  test('does not start or modify its disk while another member is down', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      const oldNodeId = scenario.program(c).service.view().nodeId;
+      b.crash();
+      c.crash();
+      c.corruptLog();
+      const disk = new Map(c.disk.snapshot());
+      c.expectExits(true);
+      c.start();
+      await scenario.sleep(60_000);
+      expect(c.program()).toBeNull();
+      for (const [path, bytes] of disk) expect(c.disk.snapshot().get(path)?.equals(bytes)).toBe(true);
+      b.start();
+      await scenario.until(
+        () => c.program() !== null,
+        () => 'the node starts once its peers are up',
+      );
+      c.expectExits(false);
+      await scenario.waitUntilQuiescent();
+      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
+      await readAll(scenario, a);
+    });
+  });
+
+  test('keeps its log when two of three nodes are corrupt', async () => {
+    await runScenario(async (scenario, [, b, c]) => {
+      for (const node of [b, c]) {
+        node.crash();
+        node.corruptLog();
+        node.expectExits(true);
+        node.start();
+      }
+      await scenario.sleep(60_000);
+      for (const node of [b, c]) {
+        expect(node.program()).toBeNull();
+        node.crash();
+        node.expectExits(false);
+      }
+    });
+  });
+});

@@ -1,0 +1,155 @@
+/**
+ * Corruption on one replica is detected by reads or the scrub and repaired. Corrupt data is never served or treated as
+ * a missing value.
+ */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { Scenario } from '../../support/scenario.ts';
+
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const SMALL_BODY = 'small and long enough to be found in the log '.repeat(20);
+
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+): Promise<void> {
+  const scenario = new Scenario(ALL_RULES);
+  expect(
+    await scenario.run(async () => {
+      await steps(scenario, (await scenario.bootstrap(NODE_NAMES)) as unknown as readonly [SimNode, SimNode, SimNode]);
+    }),
+  ).toEqual([]);
+}
+
+/** Flips a bit in every occurrence of `text` on the node's disk, and returns the number of occurrences. */
+function injectCorruption(node: SimNode, text: string): number {
+  let count = 0;
+  for (const [path, bytes] of node.disk.snapshot()) {
+    for (let offset = bytes.indexOf(text); offset >= 0; offset = bytes.indexOf(text, offset + text.length)) {
+      node.disk.flipBit(path, offset + 3, 2);
+      count++;
+    }
+  }
+  return count;
+}
+
+const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
+  scenario.program(node).service.view().storage.scrub;
+
+describe('corruption on one replica', () => {
+  test('an inline body is detected by the scrub and repaired by write-back', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      await scenario.put(a, 'file', SMALL_BODY);
+      await scenario.sleep(1_000);
+      expect(injectCorruption(c, SMALL_BODY)).toBeGreaterThan(0);
+      await scenario.until(
+        () => getScrubStats(scenario, c).corrupt === 1,
+        () => 'the scrub detects the corruption',
+      );
+      await scenario.until(
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
+      );
+      await scenario.checkBodies(c);
+      b.crash();
+      expect(await scenario.get(c, 'file')).toBe(SMALL_BODY);
+      b.start();
+      await scenario.waitUntilQuiescent();
+    });
+  });
+
+  test('a corrupt record is not served and is repaired', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      const name = 'a name that is easy to find';
+      await scenario.put(a, name, SMALL_BODY);
+      await scenario.sleep(1_000);
+      expect(injectCorruption(c, name)).toBeGreaterThan(0);
+      await scenario.until(
+        () => getScrubStats(scenario, c).corrupt > 0,
+        () => 'the scrub detects the corruption',
+      );
+      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
+      await scenario.until(
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
+      );
+      a.crash();
+      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
+      a.start();
+      await scenario.waitUntilQuiescent();
+      void b;
+    });
+  });
+
+  test('a restart after repair does not replay the corrupt part of the log', async () => {
+    await runScenario(async (scenario, [a, , c]) => {
+      const name = 'a name that is easy to find';
+      await scenario.put(a, name, SMALL_BODY);
+      await scenario.sleep(1_000);
+      const nodeId = scenario.program(c).service.view().nodeId;
+      expect(injectCorruption(c, name)).toBeGreaterThan(0);
+      await scenario.until(
+        () => getScrubStats(scenario, c).corrupt > 0,
+        () => 'the scrub detects the corruption',
+      );
+      await scenario.until(
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
+      );
+      await scenario.sleep(1_000);
+      c.kill();
+      c.start();
+      await scenario.waitUntilQuiescent();
+      expect(scenario.program(c).service.view().nodeId).toBe(nodeId);
+      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
+    });
+  });
+
+  test('a corrupt body file is quarantined and fetched from another replica', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      const marker = 'here is the middle of a large body';
+      const body = Buffer.alloc(300 * 1024, 'x');
+      body.write(marker, 200 * 1024);
+      let isRead = false;
+      const source = {
+        next: () => {
+          const chunk = isRead ? null : body;
+          isRead = true;
+          return Promise.resolve(chunk);
+        },
+      };
+      const outcome = await scenario.program(a).service.objects.putStream({
+        name: 'large',
+        source,
+        expectedSize: null,
+        verify: () => null,
+        contentType: '',
+        meta: [],
+        condition: { kind: 'none' },
+        opId: null,
+      });
+      expect(outcome.kind).toBe('stored');
+      await scenario.sleep(2_000);
+      expect(injectCorruption(c, marker)).toBe(1);
+      await scenario.until(
+        () => getScrubStats(scenario, c).corrupt > 0,
+        () => 'the scrub detects the corruption',
+      );
+      await scenario.until(
+        () => getScrubStats(scenario, c).unhealed === 0,
+        () => 'the replica is repaired',
+      );
+      const paths = [...c.disk.snapshot().keys()];
+      expect(paths.filter((path) => path.includes('/quarantine/')).length).toBe(1);
+      expect(
+        must(
+          [...c.disk.snapshot()].find(([path]) => path.includes('/bodies/')),
+          'the file',
+        )[1].includes(marker),
+      ).toBe(true);
+      await scenario.checkBodies(c);
+      void b;
+    });
+  });
+});

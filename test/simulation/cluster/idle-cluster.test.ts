@@ -1,0 +1,26 @@
+/** Bounds timer wakeups in an idle cluster, where waking the process costs more CPU than the work it then does. */
+import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { Scenario } from '../../support/scenario.ts';
+
+const SECONDS = 60;
+/** Per node, in a three-node cluster. Covers four pings, their replies and background maintenance. */
+const MAX_WAKEUPS_PER_SECOND = 7;
+
+test('an idle cluster wakes its nodes for little more than pings', async () => {
+  const scenario = new Scenario(ALL_RULES);
+  const wakeups = new Set<number>();
+  const violations = await scenario.run(async () => {
+    await scenario.bootstrap(['node:1', 'node:2', 'node:3']);
+    const { clock } = scenario.sim;
+    const after = clock.after.bind(clock);
+    clock.after = (delayMs, fn) =>
+      after(delayMs, () => {
+        wakeups.add(clock.nowMs());
+        fn();
+      });
+    await scenario.sleep(SECONDS * 1000);
+  });
+  expect(violations).toEqual([]);
+  expect(wakeups.size / SECONDS / 3).toBeLessThan(MAX_WAKEUPS_PER_SECOND);
+});

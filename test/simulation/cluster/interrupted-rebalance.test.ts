@@ -1,0 +1,105 @@
+/** Regression scenarios, originally found by swarm testing, in which a crash interrupts a rebalance. */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { Scenario } from '../../support/scenario.ts';
+
+const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
+/** Exceeds the timeout after which a rebalance to an unreachable joining node is aborted. */
+const ABORT_MS = 12_000;
+
+function getLayout(node: SimNode): Layout | null {
+  return node.program()?.layout() ?? null;
+}
+
+function memberNames(node: SimNode): readonly string[] {
+  return (getLayout(node)?.members ?? []).map(({ name }) => name).sort();
+}
+
+async function runScenario(steps: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void>): Promise<void> {
+  const scenario = new Scenario(ALL_RULES);
+  expect(
+    await scenario.run(async () => {
+      await steps(scenario, await scenario.bootstrap(NODE_NAMES));
+    }),
+  ).toEqual([]);
+}
+
+describe('an interrupted rebalance', () => {
+  test('a leaving node resumes leaving after a crash, then exits', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const leavingNode = must(nodes[3], 'a node');
+      const other = must(nodes[0], 'a node');
+      await scenario.put(other, 'file', 'content');
+      await scenario.program(leavingNode).service.leave();
+      await scenario.until(
+        () => getLayout(other)?.phase === 'moving',
+        () => 'the rebalance starts',
+      );
+      leavingNode.crash();
+      leavingNode.start();
+      await scenario.until(
+        () => leavingNode.isGone() && !leavingNode.isUp(),
+        () => 'the leaving node exits',
+      );
+      await scenario.waitUntilQuiescent();
+      expect(memberNames(other)).toEqual(NODE_NAMES.slice(0, 3));
+      expect(await scenario.get(other, 'file')).toBe('content');
+    });
+  });
+
+  test('a wiped node retries an aborted join and replaces its old identity', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const wiped = must(nodes[3], 'a node');
+      const other = must(nodes[0], 'a node');
+      const oldNodeId = scenario.program(wiped).service.view().nodeId;
+      wiped.wipe(NODE_NAMES.slice(0, 3));
+      wiped.start();
+      await scenario.until(
+        () => getLayout(wiped)?.phase === 'moving',
+        () => 'the rebalance starts',
+      );
+      wiped.crash();
+      await scenario.sleep(ABORT_MS);
+      expect(getLayout(other)?.members.map(({ nodeId }) => nodeId)).toContain(oldNodeId);
+      wiped.start();
+      await scenario.waitUntilQuiescent();
+      expect(memberNames(other)).toEqual(NODE_NAMES);
+      expect(getLayout(other)?.members.map(({ nodeId }) => nodeId)).not.toContain(oldNodeId);
+    });
+  });
+
+  test('a joining node cannot leave until it is a member', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const joiningNode = scenario.add('node:5', NODE_NAMES, 1);
+      await scenario.until(
+        () => getLayout(joiningNode)?.phase === 'moving',
+        () => 'the rebalance starts',
+      );
+      expect(await scenario.program(joiningNode).service.leave()).toMatchObject({
+        kind: 'failed',
+        code: 'DHT_ERR_CONFLICT',
+      });
+      await scenario.waitUntilQuiescent();
+      expect(memberNames(must(nodes[0], 'a node'))).toContain('node:5');
+    });
+  });
+
+  test('two members that leave in quick succession both exit without data loss', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const [a, b, c, d] = nodes.map((node) => must(node, 'a node'));
+      for (let i = 0; i < 8; i++) await scenario.put(must(a, 'a'), `file ${i}`, `content ${i}`);
+      await scenario.program(must(c, 'c')).service.leave();
+      await scenario.sleep(300);
+      await scenario.program(must(d, 'd')).service.leave();
+      await scenario.until(
+        () => [c, d].every((node) => node?.isGone() === true && !node.isUp()),
+        () => 'both leaving nodes exit',
+      );
+      await scenario.waitUntilQuiescent();
+      for (let i = 0; i < 8; i++) expect(await scenario.get(must(b, 'b'), `file ${i}`)).toBe(`content ${i}`);
+    });
+  });
+});

@@ -1,0 +1,161 @@
+/** Hinted handoff and anti-entropy repair the writes that a replica missed while it was unavailable. */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import { equalBallots, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import type { Position, TokenRange } from '../../../src/common/domain/ring-position.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { Scenario } from '../../support/scenario.ts';
+
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
+
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+): Promise<void> {
+  const scenario = new Scenario(ALL_RULES);
+  expect(
+    await scenario.run(async () => {
+      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
+      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+    }),
+  ).toEqual([]);
+}
+
+/** Counts the keys whose accepted ballots differ between two nodes. */
+function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
+  const [storeA, other] = [scenario.program(a).store, scenario.program(b).store];
+  const keys = new Set(
+    [storeA, other].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
+  );
+  return [...keys].filter(
+    (key) => !equalBallots(storeA.head(key)?.accepted ?? ZERO_BALLOT, other.head(key)?.accepted ?? ZERO_BALLOT),
+  ).length;
+}
+
+function haveSameDigests(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
+  const [first, ...others] = nodes.map((node) => Buffer.from(scenario.program(node).store.digests([FULL_RING], null)));
+  return others.every((other) => first?.equals(other) === true);
+}
+
+async function putAll(scenario: Scenario, coordinator: SimNode, count: number, body: string): Promise<void> {
+  for (let offset = 0; offset < count; offset += 100) {
+    await Promise.all(
+      Array.from({ length: Math.min(100, count - offset) }, (_, i) =>
+        scenario.put(coordinator, `file ${offset + i}`, `${body} ${offset + i}`),
+      ),
+    );
+  }
+}
+
+/** Writes so that `c` misses the writes, during a partition too short for the failure detector to notice. */
+async function putWithout(
+  scenario: Scenario,
+  coordinator: SimNode,
+  c: SimNode,
+  names: readonly string[],
+): Promise<void> {
+  scenario.network.block(coordinator.name, c.name);
+  for (const name of names) await scenario.put(coordinator, name, `new ${name}`);
+  scenario.network.resetConnections(c.name);
+  scenario.network.heal(coordinator.name, c.name);
+}
+
+describe('a replica that missed individual writes', () => {
+  test('is repaired within seconds by hinted handoff', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      await putAll(scenario, a, 20, 'before');
+      await putWithout(scenario, a, c, ['file 3', 'file 7', 'another']);
+      expect(countDivergentKeys(scenario, a, c)).toBe(3);
+      await scenario.until(
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
+      );
+      const { repair } = scenario.program(a).service.ring();
+      expect(repair).toMatchObject({ underReplicatedObjects: 0, hintsQueued: 0, oldestUnrepairedSeconds: null });
+    });
+  });
+
+  test('is reported as under-replicated until it is repaired', async () => {
+    await runScenario(async (scenario, [a, , c]) => {
+      await putAll(scenario, a, 20, 'before');
+      await scenario.sleep(100);
+      c.crash();
+      await scenario.sleep(3_000);
+      await scenario.put(a, 'file 3', 'meanwhile');
+      await scenario.sleep(3_000);
+      const status = scenario.program(a).service.ring();
+      expect(status).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
+      expect(status.repair.summary).toMatch(
+        /20 objects are under-replicated; the oldest repair has been pending for \d+ s/,
+      );
+      c.start();
+      await scenario.waitUntilQuiescent();
+      await scenario.until(
+        () => scenario.program(a).service.ring().isSafe && scenario.program(c).service.ring().isSafe,
+        () => scenario.program(a).service.ring().safety,
+      );
+    });
+  });
+});
+
+describe('a replica that was unavailable', () => {
+  test('converges within seconds after missing 500 writes', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      await putAll(scenario, a, 300, 'before');
+      c.crash();
+      await putAll(scenario, a, 500, 'meanwhile');
+      expect(countDivergentKeys(scenario, a, b)).toBe(0);
+      c.start();
+      await scenario.waitUntilQuiescent();
+      const missed = countDivergentKeys(scenario, a, c);
+      const startMs = scenario.sim.clock.nowMs();
+      await scenario.until(
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
+      );
+      expect(missed).toBeGreaterThan(0);
+      expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(3_000);
+      await scenario.checkBodies(c);
+    });
+  }, 120_000);
+
+  test('converges through anti-entropy alone when all hints are lost', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      await putAll(scenario, a, 50, 'before');
+      await scenario.sleep(100);
+      c.crash();
+      await putAll(scenario, a, 30, 'meanwhile');
+      await scenario.sleep(3_000);
+      for (const node of [a, b]) node.crash();
+      for (const node of [a, b, c]) node.start();
+      await scenario.waitUntilQuiescent();
+      expect(scenario.program(a).service.ring().repair.hintsQueued).toBe(0);
+      await scenario.until(
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
+      );
+      await scenario.until(
+        () => scenario.program(c).service.ring().isSafe,
+        () => scenario.program(c).service.ring().safety,
+      );
+    });
+  });
+
+  test('converges after a partition heals', async () => {
+    await runScenario(async (scenario, [a, b, c]) => {
+      await putAll(scenario, a, 40, 'before');
+      scenario.partition(a, c);
+      scenario.partition(b, c);
+      await scenario.sleep(5_000);
+      await putAll(scenario, a, 60, 'meanwhile');
+      scenario.heal(a, c);
+      scenario.heal(b, c);
+      expect(countDivergentKeys(scenario, a, c)).toBe(60);
+      await scenario.until(
+        () => haveSameDigests(scenario, a, b, c),
+        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
+      );
+    });
+  });
+});

@@ -1,0 +1,117 @@
+/**
+ * If the disk stalls at any operation during startup, startup must time out with an error that names the data
+ * directory.
+ */
+import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { SimDisk } from '../harness/sim-disk.ts';
+import { SimLog } from '../harness/sim-log.ts';
+import { SIM_METER } from '../harness/sim-meter.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
+import { Simulation } from '../harness/simulation.ts';
+
+interface StartupResult {
+  /** Null if startup succeeded. */
+  readonly error: string | null;
+  readonly elapsedMs: number;
+  /** Status details reported to the readiness probe during startup. */
+  readonly readinessDetails: readonly (string | null)[];
+  readonly log: string;
+}
+
+/** Writes an object, shuts down cleanly, and restarts on a disk that stalls from operation number `stallAt` onward. */
+async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
+  const sim = new Simulation({ seed: 1, linesMax: 5000, durationMsMax: 600_000, eventsMax: 1_000_000 });
+  const latency = { minMs: 0, maxMs: 0 };
+  let count = 0;
+  const disk = new SimDisk(
+    {
+      clock: sim.clock,
+      random: sim.random.fork('disk'),
+      onOperation: () => {
+        if (++count >= stallAt) Object.assign(latency, { minMs: 10 ** 9, maxMs: 10 ** 9 });
+      },
+    },
+    { capacityBytes: 2 ** 30, syncLatency: latency, otherLatency: latency },
+  );
+  const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+  const readinessDetails: (string | null)[] = [];
+  const lines: string[] = [];
+  const start = (boot: number): Promise<DhtNode> =>
+    DhtNode.start(
+      {
+        clock: sim.clock,
+        random: sim.random.fork(`life ${boot}`),
+        network: network.endpoint('localhost:7400'),
+        disk: disk.boot(),
+        log: new SimLog((level, text) => {
+          lines.push(`${level}: ${text}`);
+        }, {}),
+        meter: SIM_METER,
+        loopDelayMs: () => 0,
+        authorizeBootstrap: null,
+        rules: ALL_RULES,
+      },
+      {
+        address: { host: 'localhost', port: 7400 },
+        advertise: null,
+        listenHost: 'localhost',
+        dataDirectory: '/data',
+        join: [],
+        bootstrapExpect: 1,
+        isAutoJoinDisabled: false,
+        ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
+        zone: '',
+        weight: 1,
+        outAfterMs: null,
+        metricsPerPeer: false,
+        transport: 'plaintext',
+        versions: PROTOCOL_VERSIONS,
+        tuning: NODE_TUNING,
+      },
+      (detail) => {
+        readinessDetails.push(detail);
+      },
+    );
+  const outcome: { error: string | null; elapsedMs: number } = { error: null, elapsedMs: 0 };
+  await sim.run(async () => {
+    count = -(10 ** 9);
+    const first = await start(1);
+    await sim.waitUntil(() => first.readiness().isOk, 10_000, 20);
+    await first.objects.put({
+      name: 'file',
+      body: Buffer.from('text'),
+      contentType: '',
+      meta: [],
+      condition: { kind: 'none' },
+      opId: null,
+    });
+    await first.stop();
+    count = 0;
+    const startMs = sim.clock.monotonicNow();
+    outcome.error = await start(2)
+      .then((node) => node.stop())
+      .then(() => null, String);
+    outcome.elapsedMs = sim.clock.monotonicNow() - startMs;
+  });
+  return { ...outcome, readinessDetails, log: lines.join('\n') };
+}
+
+test('startup fails and names the data directory, whichever disk operation stalls', async () => {
+  let stallAt = 1;
+  for (; stallAt < 200; stallAt++) {
+    const { error, elapsedMs, readinessDetails, log } = await restartOnStalledDisk(stallAt);
+    if (error === null) break;
+    expect(error).toMatch(/^DhtError: data directory \/data\/localhost_7400 is no longer usable: disk I\/O stalled/);
+    expect(elapsedMs).toBeLessThan(70_000);
+    if (elapsedMs > 30_000) {
+      expect(readinessDetails.at(-1)).toBe('I/O on data directory /data/localhost_7400 is stalled; check its volume');
+      expect(log).toContain('warn: Data directory I/O is stalled; check its volume');
+    }
+  }
+  expect(stallAt).toBeGreaterThan(15);
+  expect(stallAt).toBeLessThan(200);
+});

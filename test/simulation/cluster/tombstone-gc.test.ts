@@ -1,0 +1,139 @@
+/** A tombstone is purged only after every replica holds it, and the deleted value never reappears. */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { KEY_BITS, Scenario } from '../../support/scenario.ts';
+
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+const AGE_MS = 2_000;
+const KEY = objectKey('file', KEY_BITS);
+const tombstoneGc = {
+  ...NODE_TUNING.tombstoneGc,
+  ageMs: AGE_MS,
+  settledMs: 500,
+  staggerMs: 1_000,
+  passMs: 300,
+  stepMs: 5,
+};
+
+async function runScenario(
+  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
+): Promise<void> {
+  const scenario = new Scenario(ALL_RULES, { tombstoneGc });
+  expect(
+    await scenario.run(async () => {
+      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
+      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+    }),
+  ).toEqual([]);
+}
+
+const countTombstones = (scenario: Scenario, nodes: readonly SimNode[]): readonly number[] =>
+  nodes.map((node) => scenario.program(node).store.totals().tombstones);
+const arePurged = (scenario: Scenario, nodes: readonly SimNode[]) => (): boolean =>
+  countTombstones(scenario, nodes).every((count) => count === 0);
+
+describe('a tombstone', () => {
+  test('is purged from all replicas after the grace period, and not before', async () => {
+    await runScenario(async (scenario, nodes) => {
+      await scenario.put(nodes[0], 'file', 'gone soon');
+      await scenario.remove(nodes[1], 'file');
+      await scenario.sleep(AGE_MS - 100);
+      expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
+      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      for (const node of nodes) {
+        expect(scenario.program(node).store.head(KEY)).toBe(null);
+        expect(await scenario.get(node, 'file')).toBe(null);
+      }
+      await scenario.put(nodes[2], 'file', 'again');
+      expect(await scenario.get(nodes[0], 'file')).toBe('again');
+    });
+  });
+
+  test.each([0, 1, 2])('is not purged early when the clock of replica %d is ten days ahead', async (skewedIndex) => {
+    await runScenario(async (scenario, nodes) => {
+      await scenario.put(nodes[0], 'file', 'gone soon');
+      await scenario.remove(nodes[0], 'file');
+      const { skew } = must(nodes[skewedIndex], 'node');
+      skew.skewMs = 10 * 86_400_000;
+      await scenario.sleep(AGE_MS / 2 - 100);
+      expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
+      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      skew.skewMs = 0;
+      for (const node of nodes) expect(await scenario.put(node, 'file', 'again')).toBe('stored');
+    });
+  });
+
+  test('is kept while a replica with the old value is down, so the value is not resurrected', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const [a, b, c] = nodes;
+      await scenario.put(a, 'file', 'old');
+      await scenario.sleep(50);
+      c.crash();
+      await scenario.remove(a, 'file');
+      await scenario.sleep(10 * AGE_MS);
+      expect(countTombstones(scenario, [a, b])).toEqual([1, 1]);
+      c.start();
+      await scenario.waitUntilQuiescent();
+      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      for (const node of nodes) expect(await scenario.get(node, 'file')).toBe(null);
+      scenario.partition(a, c);
+      expect(await scenario.get(b, 'file')).toBe(null);
+    });
+  });
+
+  test('is purged when it remains on only one replica, and the watermarks survive a restart', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const [a, b, c] = nodes;
+      await scenario.put(a, 'file', 'x');
+      await scenario.remove(a, 'file');
+      await scenario.sleep(50);
+      const ballot = must(scenario.program(a).store.head(KEY), 'tombstone').accepted;
+      // Simulate a lost purge message to the third replica.
+      for (const node of [a, b])
+        expect(await scenario.program(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
+      expect(countTombstones(scenario, nodes)).toEqual([0, 0, 1]);
+      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      await scenario.sleep(50);
+      for (const node of nodes) node.crash();
+      for (const node of nodes) node.start();
+      await scenario.waitUntilQuiescent();
+      for (const node of nodes) expect(scenario.program(node).store.watermark(KEY)).toEqual(ballot);
+      expect(await scenario.get(c, 'file')).toBe(null);
+    });
+  });
+
+  test('does not block cleanup on a leaving node after the other replicas have purged it', async () => {
+    await runScenario(async (scenario, nodes) => {
+      const d = scenario.add('node:4', NODE_NAMES, 1);
+      await scenario.until(
+        () => d.program()?.layout()?.phase === 'stable',
+        () => 'the node has joined',
+      );
+      for (let i = 0; i < 20; i++) {
+        await scenario.put(nodes[0], `file ${i}`, 'x');
+        await scenario.remove(nodes[0], `file ${i}`);
+      }
+      expect(scenario.program(d).store.totals().tombstones).toBeGreaterThan(0);
+      await scenario.program(d).service.leave();
+      await scenario.until(
+        () =>
+          scenario.program(nodes[0]).layout()?.phase === 'stable' &&
+          scenario.program(nodes[0]).layout()?.members.length === 3,
+        () => 'the node is removed from the layout',
+      );
+      // Partition the leaving node before it has all acknowledgments, until its peers have purged the tombstones.
+      for (const node of nodes) scenario.partition(node, d);
+      await scenario.until(arePurged(scenario, nodes), () => 'the other nodes have purged the tombstones');
+      expect(scenario.program(d).store.totals().tombstones).toBeGreaterThan(0);
+      scenario.network.healAll();
+      await scenario.until(
+        () => d.program() === null,
+        () => 'the leaving node has exited',
+      );
+    });
+  });
+});

@@ -1,0 +1,18 @@
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+
+/** Returns a string that uniquely identifies the layout. */
+export function serializeLayout(layout: Layout): string {
+  const ranges = layout.ranges.map((range) => ({
+    ...range,
+    since: [...range.since].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
+  }));
+  return JSON.stringify({ ...layout, arcs: ranges });
+}
+
+/** Formats a layout for traces, e.g. `layout 2 moving (A B C D*; voters A B C)`. `*` is joining and `-` is leaving. */
+export function formatLayoutLabel({ epoch, phase, members, voters }: Layout): string {
+  const toLetter = (id: string): string => id.charAt(0).toUpperCase();
+  const mark = { joining: '*', leaving: '-', member: '', lost: '' };
+  const all = members.map(({ nodeId, state }) => `${toLetter(nodeId)}${mark[state]}`);
+  return `layout ${epoch} ${phase} (${all.join(' ')}; voters ${voters.map(toLetter).join(' ')})`;
+}

@@ -1,0 +1,136 @@
+/**
+ * Maintenance state in the register search: an in-flight anti-entropy transfer, tombstone GC, and each replica's
+ * catch-up during a range movement. The transitions are in register-space.ts.
+ */
+import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { PurgeTally, compareTombstone } from '../../../../src/kv/register/tombstone-purge.ts';
+import { JointQuorum, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
+import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
+import {
+  formatBallotLabel,
+  formatReplyState,
+  toAcceptorState,
+  formatValue,
+  type AcceptorCell,
+} from './acceptor-cells.ts';
+import { Interner } from './interner.ts';
+import { toReplicaIndex, replicaId } from './register-scope.ts';
+
+export interface RepairCell {
+  readonly used: number;
+  readonly inFlight: { readonly layout: number; readonly value: AcceptedValue } | null;
+}
+
+export function createRepairCells(): Interner<RepairCell> {
+  return new Interner(
+    ({ used, inFlight }) => `${used} ${inFlight === null ? '' : `${inFlight.layout} ${formatValue(inFlight.value)}`}`,
+  );
+}
+
+/** The state that one replica returned. */
+export interface ReplicaReply {
+  readonly replica: number;
+  readonly cell: AcceptorCell;
+}
+
+export interface TombstoneGcCell {
+  readonly layout: number;
+  /** Ballot of the tombstone, or null if none has been found yet. */
+  readonly ballot: Ballot | null;
+  /** Bitmask of the replicas that hold the same tombstone. */
+  readonly equal: number;
+  /** A purge request is in flight to every replica. */
+  readonly isPurging: boolean;
+}
+
+export const IDLE_TOMBSTONE_GC: TombstoneGcCell = { layout: 0, ballot: null, equal: 0, isPurging: false };
+
+export function createTombstoneGcCells(): Interner<TombstoneGcCell> {
+  return new Interner(
+    ({ layout, ballot, equal, isPurging }) =>
+      `${layout} ${ballot === null ? '' : formatBallotLabel(ballot)} ${equal} ${String(isPurging)}`,
+  );
+}
+
+/** Applies one replica's reply. Returns null if the replica differs, which aborts the purge (R13). */
+export function applyTombstoneGcReply(
+  gcState: TombstoneGcCell & { readonly ballot: Ballot },
+  { replica, cell }: ReplicaReply,
+  sets: ReplicaSets,
+  rules: Rules,
+): TombstoneGcCell | null {
+  if (compareTombstone(toAcceptorState(cell), gcState.ballot) === 'differs') return null;
+  const equal = gcState.equal | (1 << replica);
+  const tally = new PurgeTally(sets, rules);
+  let decision = tally.decision;
+  sets.old.forEach((id) => {
+    if ((equal & (1 << toReplicaIndex(id))) !== 0) decision = tally.add(id, 'equal');
+  });
+  return { ...gcState, equal, isPurging: decision === 'erase' };
+}
+
+export interface CatchUpCell {
+  readonly pages: readonly ReplicaReply[];
+  readonly isCaughtUp: boolean;
+}
+
+export const NOT_CAUGHT_UP: CatchUpCell = { pages: [], isCaughtUp: false };
+
+export function createCatchUpCells(): Interner<CatchUpCell> {
+  return new Interner(
+    ({ pages, isCaughtUp }) =>
+      `${String(isCaughtUp)} ` +
+      `${pages.map(({ replica, cell }) => `${replica}${formatReplyState(cell)}~${formatBallotLabel(cell.promised)}`).join(' ')}`,
+  );
+}
+
+export interface MergedPages {
+  readonly value: AcceptedValue | null;
+  /** A majority holds the value. */
+  readonly isChosen: boolean;
+  readonly promised: Ballot;
+  readonly watermark: Ballot;
+}
+
+/**
+ * Returns the highest record, promise and watermark, or null unless the pages are from a majority of old replicas
+ * (R11).
+ */
+export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: ReplicaSets): MergedPages | null {
+  const quorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
+  let value: AcceptedValue | null = null;
+  let watermark = ZERO_BALLOT;
+  let promised = ZERO_BALLOT;
+  for (const { replica, cell } of pages) {
+    quorum.add(replicaId(replica));
+    promised = maxBallot(promised, cell.promised);
+    watermark = [watermark, cell.watermark, cell.floor].reduce(maxBallot);
+    const isHigher =
+      cell.accepted !== null && (value === null || maxBallot(cell.accepted.ballot, value.ballot) !== value.ballot);
+    if (isHigher) value = cell.accepted;
+  }
+  if (!quorum.isMet) return null;
+  const holders = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
+  for (const { replica, cell } of pages)
+    if (equalBallots(cell.accepted?.ballot ?? ZERO_BALLOT, value?.ballot ?? ZERO_BALLOT))
+      holders.add(replicaId(replica));
+  const isChosen = value === null || holders.isMet;
+  return { value, isChosen, promised: isChosen ? promised : maxBallot(promised, watermark), watermark };
+}
+
+export function sortByReplica(replies: readonly ReplicaReply[]): readonly ReplicaReply[] {
+  return [...replies].sort((a, b) => a.replica - b.replica);
+}
+
+export function permuteReplies(replies: readonly ReplicaReply[], to: readonly number[]): readonly ReplicaReply[] {
+  return sortByReplica(replies.map(({ replica, cell }) => ({ replica: to[replica] ?? replica, cell })));
+}
+
+/** Applies a replica permutation to a bitmask. */
+export function permuteBits(bits: number, to: readonly number[]): number {
+  return to.reduce(
+    (renamed, target, replica) => ((bits & (1 << replica)) === 0 ? renamed : renamed | (1 << target)),
+    0,
+  );
+}

@@ -1,0 +1,146 @@
+/**
+ * Liveness mode: after the fault phase, only a core containing a majority of voters is healed. The other nodes stay
+ * faulty. Within a bounded virtual time, every key with a majority of each active replica set in the core must be
+ * readable and writable. If at most one member is outside the core, a new node must also be able to join.
+ *
+ * Healing every node would hide bugs that need a permanently missing node, such as a range movement that waits forever
+ * for a joining node or a quorum counted over the wrong set. Source: [VOPR] "Liveness"; protocol#tests.
+ */
+import type { NodeId } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import { hasher } from '../../../src/common/domain/hasher.ts';
+import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../src/cluster/ring/placement.ts';
+import type { PermanentFault, LivenessPlan } from './fault-plan.ts';
+import type { SimCluster } from './sim-cluster.ts';
+import type { SimNetwork } from './sim-network.ts';
+import type { SimNode } from './sim-node.ts';
+import type { Simulation } from './simulation.ts';
+
+export interface CoreDeps {
+  readonly sim: Simulation;
+  readonly cluster: SimCluster;
+  readonly network: SimNetwork;
+}
+
+const isMajority = (count: number, total: number): boolean => 2 * count > total;
+
+export class LivenessCore {
+  readonly #deps: CoreDeps;
+  readonly #nodes: Set<SimNode>;
+  readonly #outside: readonly (readonly [SimNode, PermanentFault])[];
+
+  private constructor(
+    deps: CoreDeps,
+    nodes: readonly SimNode[],
+    outside: readonly (readonly [SimNode, PermanentFault])[],
+  ) {
+    this.#deps = deps;
+    this.#nodes = new Set(nodes);
+    this.#outside = outside;
+  }
+
+  /** Selects the nodes outside the core. Returns null if there is no layout or every remaining voter is needed. */
+  static choose(deps: CoreDeps, { first, states }: LivenessPlan): LivenessCore | null {
+    const layout = deps.cluster.newestLayout();
+    const nodes = deps.cluster.nodes();
+    if (layout === null || nodes.length < 2) return null;
+    const outside: (readonly [SimNode, PermanentFault])[] = [];
+    for (const [i, state] of states.entries()) {
+      const candidate = nodes[(first + i) % nodes.length] as SimNode;
+      if (outside.some(([node]) => node === candidate)) break;
+      const core = nodes.filter((node) => node !== candidate && !outside.some(([other]) => other === node));
+      if (!hasVoterMajority(layout, core)) break;
+      outside.push([candidate, state]);
+    }
+    return outside.length === 0
+      ? null
+      : new LivenessCore(
+          deps,
+          nodes.filter((node) => !outside.some(([other]) => other === node)),
+          outside,
+        );
+  }
+
+  /** Whether clients may connect to this node. Only core members qualify; a node that is still joining is not ready. */
+  acceptsClients(name: string): boolean {
+    const isMember = this.#deps.cluster.newestLayout()?.members.some((member) => member.name === name) ?? false;
+    return isMember && [...this.#nodes].some((node) => node.name === name);
+  }
+
+  /** Adds a new node to the core. */
+  add(joiningNode: SimNode): void {
+    this.injectOutsideFaults(joiningNode);
+    this.#nodes.add(joiningNode);
+  }
+
+  /**
+   * Applies the permanent faults to the nodes outside the core, or only to their links to a new node if one is given.
+   */
+  injectOutsideFaults(joiningNode: SimNode | null): void {
+    const { cluster, network, sim } = this.#deps;
+    for (const [node, state] of this.#outside) {
+      if (joiningNode === null) sim.note('fault', `permanent fault: ${node.name} ${state}`);
+      const others = joiningNode === null ? cluster.nodes().filter((other) => other !== node) : [joiningNode];
+      for (const other of others) {
+        if (state === 'cut off' || state === 'mute') network.block(node.name, other.name);
+        if (state === 'cut off' || state === 'deaf') network.block(other.name, node.name);
+      }
+      if (joiningNode !== null) continue;
+      if (state === 'down') node.crash();
+      if (state === 'standing still') node.pause();
+      if (state === 'without space') node.disk.setCapacity(node.disk.usedBytes());
+    }
+  }
+
+  /** Whether the core contains a majority of each of the key's active replica sets. */
+  hasQuorumFor(name: string): boolean {
+    const layout = this.#deps.cluster.newestLayout();
+    if (layout === null) return false;
+    const live = this.#liveIds();
+    const { old, new: next } = findReplicaSets(layout, hasher(name, layout.keyBits));
+    return [old, next].every((set) => isMajority(set.filter((id) => live.has(id)).length, set.length));
+  }
+
+  /**
+   * Whether a join must succeed: at most one member is outside the core, and every token range has a majority inside.
+   */
+  canGrow(): boolean {
+    const layout = this.#deps.cluster.newestLayout();
+    if (layout === null) return false;
+    const live = this.#liveIds();
+    const hasQuorum = ({ old, new: next }: ReplicaSets): boolean =>
+      [old, next].every((set) => isMajority(set.filter((id) => live.has(id)).length, set.length));
+    return (
+      layout.members.filter(({ nodeId }) => !live.has(nodeId)).length <= 1 && getAllReplicaSets(layout).every(hasQuorum)
+    );
+  }
+
+  /** Returns why the core has not reached a stable layout that includes the new node, or null if it has. */
+  describeInstability(joiningNode: SimNode): string | null {
+    const programs = [...this.#nodes].map((node) => [node, node.program()] as const);
+    const layout = this.#deps.cluster.newestLayout();
+    if (layout === null) return 'no layout';
+    if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
+    for (const [node, program] of programs) {
+      if (node.isGone()) continue;
+      if (program === null) return `${node.name} is not up`;
+      const { state } = program.status();
+      // A removed node stays in `leaving` until all new replicas acknowledge, which nodes outside the core never do.
+      if (state === 'leaving' && !layout.members.some(({ nodeId }) => nodeId === node.currentId())) continue;
+      if (state !== 'serving' && state !== 'left')
+        return `${node.name} is ${state}: ${program.service.view().stateDetail}`;
+      if (state === 'serving' && program.layout()?.epoch !== layout.epoch)
+        return `${node.name} is in epoch ${program.layout()?.epoch ?? 0}, another in ${layout.epoch}`;
+    }
+    return layout.members.some(({ name }) => name === joiningNode.name) ? null : `${joiningNode.name} is not a member`;
+  }
+
+  #liveIds(): ReadonlySet<NodeId> {
+    return new Set([...this.#nodes].flatMap((node) => node.currentId() ?? []));
+  }
+}
+
+function hasVoterMajority(layout: Layout, core: readonly SimNode[]): boolean {
+  const ids = new Set(core.flatMap((node) => node.currentId() ?? []));
+  return isMajority(layout.voters.filter((id) => ids.has(id)).length, layout.voters.length);
+}

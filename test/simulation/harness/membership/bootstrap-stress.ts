@@ -1,0 +1,62 @@
+/**
+ * Bootstrap stress run: three initial nodes discover each other under partitions and message loss for 20 seconds, while
+ * up to two lose their disks. Two clusters must never exist on disk at the same time (I2). Bootstrapping again is safe
+ * if the first cluster existed only on the lost disks, because it never acknowledged a write.
+ */
+import { between, chance, pick } from '../sim-random.ts';
+import { MembershipRing } from './membership-ring.ts';
+
+const FAULT_PHASE_MS = 20_000;
+const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402'] as const;
+
+export interface BootstrapStressOutcome {
+  /** Maximum number of clusters on disk at the same time. */
+  readonly clusters: number;
+  readonly wipes: number;
+}
+
+export function runBootstrapStress(seed: number): BootstrapStressOutcome {
+  const ring = new MembershipRing(seed, {
+    ring: { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
+    latencyMs: [0.2, 100],
+    writeMs: [0.2, 200],
+    catchUpMs: [5, 500],
+  });
+  const { random } = ring;
+  const start = (name: string): void => {
+    ring.start(name, { kind: 'join', seeds: NAMES, initialNames: NAMES, whenMember: 'stay', timeoutMs: null });
+  };
+  ring.faults.lossRate = chance(random, 0.5) ? between(random, 0, 0.4) : 0;
+  ring.faults.slowRate = chance(random, 0.5) ? 0.2 : 0;
+  let wipes = 0;
+  let clusters = 0;
+  const sampleClusters = (): boolean => {
+    clusters = Math.max(
+      clusters,
+      new Set(NAMES.map((name) => ring.node(name).disk.layout?.clusterId).filter((id) => id !== undefined)).size,
+    );
+    return false;
+  };
+  for (const name of NAMES)
+    ring.at(between(random, 0, 6000), () => {
+      start(name);
+    });
+  while (ring.nowMs < FAULT_PHASE_MS) {
+    ring.run(ring.nowMs + between(random, 20, 2500), sampleClusters);
+    const victim = pick(random, NAMES);
+    if (chance(random, 0.6)) {
+      ring.blockedLinks.clear();
+      for (const other of NAMES) if (other !== victim) ring.disconnect(victim, other);
+      if (chance(random, 0.2)) ring.blockedLinks.clear();
+    } else if (ring.node(victim).machine !== null) {
+      if (wipes < 2 && chance(random, 0.5)) {
+        ring.wipe(victim);
+        wipes += 1;
+      } else ring.crash(victim);
+      ring.at(between(random, 0, 2000), () => {
+        start(victim);
+      });
+    }
+  }
+  return { clusters, wipes };
+}

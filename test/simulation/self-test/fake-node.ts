@@ -1,0 +1,360 @@
+/**
+ * Fake node for testing the simulator itself. All nodes share one in-memory store and run no protocol, so every run
+ * must pass unless a bug is injected, and every injected bug must be detected.
+ */
+import { hash } from 'node:crypto';
+import type { Ballot } from '../../../src/common/domain/ballot.ts';
+import { formatBallot, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
+import { compareNames } from '../../../src/common/domain/name-order.ts';
+import type {
+  BodyReader,
+  ByteRange,
+  ListOutcome,
+  ListRequest,
+  PutOutcome,
+  PutStreamRequest,
+  WriteCondition,
+} from '../../../src/common/domain/object-operation.ts';
+import type { Position } from '../../../src/common/domain/ring-position.ts';
+import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-object.ts';
+import type { NodeService, NodeState, NodeView, RepairView, RingView } from '../../../src/node/status/node-service.ts';
+import { isConditionMet } from '../../../src/kv/register/proposal.ts';
+import { nodeKey } from '../../../src/common/domain/hasher.ts';
+import type { NodeAdapters, SimNodeConfig, NodeProgram, StartProgram } from '../harness/sim-node.ts';
+import type { RegisterStore } from '../../../src/storage/register-store.ts';
+
+export type InjectedBug =
+  | 'none'
+  | 'stale read'
+  | 'lost write'
+  | 'leaked timer'
+  | 'wrong pointer'
+  | 'two layouts'
+  | 'mixed versions'
+  | 'partial upload stored'
+  | 'unlisted name'
+  | 'listed twice'
+  | 'listed by UTF-16'
+  | 'stuck layout';
+
+const KEY_BITS = 16;
+/** Larger bodies are streamed in chunks. */
+export const INLINE_BYTES_MAX = 4096;
+const CHUNK_BYTES = 1000;
+/** Number of writes after which the `stuck layout` bug blocks joins. */
+const STUCK_WRITES = 30;
+const id = (text: string): string => hash('sha256', text).slice(0, 32);
+
+interface Cell {
+  readonly record: LiveRecord | null;
+  readonly body: Buffer;
+  readonly ops: readonly OpResult[];
+}
+
+/** State shared by all fake nodes in a run. */
+export class FakeCluster {
+  readonly cells = new Map<string, Cell>();
+  /** The value of each cell before its last put. */
+  readonly #before = new Map<string, Cell>();
+  readonly #members = new Map<string, LayoutMember>();
+  readonly #bug: InjectedBug;
+  #epoch = 0;
+  #writes = 0;
+
+  constructor(bug: InjectedBug) {
+    this.#bug = bug;
+  }
+
+  readonly startProgram: StartProgram = async (adapters, nodeConfig) => {
+    await adapters.disk.makeDirectory('/data');
+    await sleep(adapters, 20);
+    if (!(await adapters.disk.list('/data')).includes('identity')) {
+      const file = await adapters.disk.open('/data/identity', 'create');
+      await file.write(0, [Buffer.from('fake identity')]);
+      await file.sync();
+      await file.close();
+      await adapters.disk.syncDirectory('/data');
+    }
+    this.#join(nodeConfig);
+    return this.#program(adapters, nodeConfig);
+  };
+
+  #join(nodeConfig: SimNodeConfig): void {
+    const name = `${nodeConfig.host}:${nodeConfig.port}`;
+    if (this.#members.has(name) || (this.#bug === 'stuck layout' && this.#writes > STUCK_WRITES)) return;
+    const nodeId = id(name) as NodeId;
+    this.#members.set(name, {
+      nodeId,
+      name,
+      advertise: name,
+      tokens: [nodeKey(nodeConfig, KEY_BITS)],
+      zone: '',
+      weight: 1,
+      state: 'member',
+    });
+    this.#epoch++;
+  }
+
+  #layout(name: string): Layout {
+    const members = [...this.#members.values()].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+    const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
+    const ranges = [{ end: 0 as Position, old: owners, new: owners, since: new Map() }];
+    const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
+    return {
+      clusterId: id('cluster') as ClusterId,
+      epoch: this.#epoch,
+      keyBits: KEY_BITS,
+      replicas: isDivergent ? 2 : 3,
+      tokensPerNode: 1,
+      candidatesPerToken: 1,
+      members,
+      voters: owners,
+      phase: 'stable',
+      ranges,
+      recoveries: [],
+    };
+  }
+
+  #program(adapters: NodeAdapters, nodeConfig: SimNodeConfig): NodeProgram {
+    const name = `${nodeConfig.host}:${nodeConfig.port}`;
+    let hasLeft = false;
+    const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: id('watermark') };
+    const store = {
+      scan: () => ({ entries: [], isLast: true }),
+      head: () => null,
+      watermark: () => watermark,
+      flushed: () => Promise.resolve(),
+    } as unknown as RegisterStore;
+    const repair = { underReplicatedObjects: 0, comparisonsLeft: 0, hintsQueued: 0, summary: '' } as RepairView;
+    const service: Pick<NodeService, 'objects' | 'view' | 'leave' | 'ring'> = {
+      ring: () => ({ repair }) as RingView,
+      objects: {
+        put: async (request) => {
+          await sleep(adapters, adapters.random.below(20));
+          const outcome = this.#put(request.name, request.body, request.condition, request.opId ?? ('' as OpId));
+          await sleep(adapters, adapters.random.below(20));
+          return outcome;
+        },
+        get: async (request) => {
+          await sleep(adapters, adapters.random.below(20));
+          const isStale = this.#bug === 'stale read' && adapters.random.below(20) === 0;
+          const cell = (isStale ? this.#before : this.cells).get(request.name);
+          if (cell === undefined || cell.record === null) return { kind: 'absent' };
+          const isLarge = cell.body.length > INLINE_BYTES_MAX;
+          return {
+            kind: 'found',
+            record: cell.record,
+            body: isLarge ? null : cell.body,
+            open: (range) => this.#open(adapters, request.name, cell.body, range),
+            isStalePossible: false,
+          };
+        },
+        putStream: (request) => this.#putStream(adapters, request),
+        list: async (request) => {
+          await sleep(adapters, adapters.random.below(20));
+          return this.#list(request);
+        },
+        updateMetadata: () => Promise.reject(new Error('simulated clients never update metadata')),
+        delete: async (request) => {
+          await sleep(adapters, adapters.random.below(20));
+          const cell = this.cells.get(request.name);
+          const previousResult = cell?.ops.find(({ opId }) => opId === request.opId);
+          if (previousResult !== undefined) return { kind: 'deleted', wasPresent: true };
+          if (!isConditionMet(request.condition, cell?.record ?? null))
+            return { kind: 'precondition-failed', current: cell?.record?.version ?? null };
+          const version = this.#nextVersion();
+          const ops = [...(cell?.ops ?? []), { opId: request.opId as OpId, version, kind: 'deleted' as const }];
+          this.cells.set(request.name, { record: null, body: Buffer.alloc(0), ops });
+          return { kind: 'deleted', wasPresent: (cell?.record ?? null) !== null };
+        },
+      },
+      view: () => this.#view(nodeConfig, hasLeft ? 'left' : 'serving'),
+      leave: async () => {
+        this.#members.delete(name);
+        this.#epoch++;
+        hasLeft = true;
+        return { kind: 'leaving' };
+      },
+    };
+    if (this.#bug === 'leaked timer') adapters.clock.after(1e9, () => {});
+    return {
+      service: service as NodeService,
+      store,
+      status: () => service.view(),
+      layout: () => this.#layout(name),
+      logPosition: () => this.#writes,
+      changes: () => this.#writes,
+      stop: () => sleep(adapters, 100),
+    };
+  }
+
+  #open(adapters: NodeAdapters, name: string, body: Buffer, { offset, length }: ByteRange): BodyReader {
+    let at = offset;
+    return {
+      next: async () => {
+        await sleep(adapters, adapters.random.below(20));
+        const now = this.#bug === 'mixed versions' ? (this.cells.get(name)?.body ?? body) : body;
+        const chunk = now.subarray(at, Math.min(offset + length, at + CHUNK_BYTES));
+        at += CHUNK_BYTES;
+        return chunk.length === 0 ? null : chunk;
+      },
+      cancel: () => {},
+    };
+  }
+
+  async #putStream(
+    adapters: NodeAdapters,
+    { source, expectedSize, verify, ...request }: PutStreamRequest,
+  ): Promise<PutOutcome> {
+    const chunks: Buffer[] = [];
+    try {
+      for (let chunk = await source.next(); chunk !== null; chunk = await source.next()) chunks.push(chunk);
+    } catch (error) {
+      if (this.#bug !== 'partial upload stored')
+        return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: String(error) };
+    }
+    const body = Buffer.concat(chunks);
+    const rejection = verify(() => hash('sha256', body));
+    if (rejection !== null) return { kind: 'not-applied', ...rejection };
+    if (expectedSize !== null && expectedSize !== body.length)
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: '' };
+    await sleep(adapters, adapters.random.below(20));
+    return this.#put(request.name, body, request.condition, request.opId ?? ('' as OpId));
+  }
+
+  #list({ prefix, delimiter, limit, cursor }: ListRequest): ListOutcome {
+    const order =
+      this.#bug === 'listed by UTF-16'
+        ? (a: string, b: string): number => (a < b ? -1 : a === b ? 0 : 1)
+        : compareNames;
+    const existingKeys = [...this.cells]
+      .filter(([name, { record }]) => record !== null && name.startsWith(prefix))
+      .map(([name]) => name);
+    const entries = new Set(
+      existingKeys.map((name) => {
+        const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+        return delimiterIndex < 0 ? name : name.slice(0, delimiterIndex + 1);
+      }),
+    );
+    // Skip the page size of the final listing, so that only the history check can detect this bug.
+    if (this.#bug === 'unlisted name' && limit !== 3) entries.delete('a/file 1');
+    const all = [...entries].sort(order);
+    const isAfterCursor = (name: string): boolean =>
+      this.#bug === 'listed twice' ? order(name, cursor ?? '') >= 0 : cursor === null || order(name, cursor) > 0;
+    const page = all.filter(isAfterCursor).slice(0, limit);
+    const isPrefix = (name: string): boolean => delimiter !== null && name.endsWith(delimiter);
+    const last = page.at(-1);
+    return {
+      kind: 'page',
+      commonPrefixes: page.filter(isPrefix),
+      cursor: last === undefined || last === all.at(-1) ? null : last,
+      objects: page.filter((name) => !isPrefix(name)).map((name) => ({ name, size: 0, etag: '', modified: '' })),
+    };
+  }
+
+  #nextVersion(): Ballot {
+    return { epoch: 1, hlc: ++this.#writes, nodeId: id('writer') as NodeId };
+  }
+
+  #put(name: string, body: Buffer, condition: WriteCondition, opId: OpId): PutOutcome {
+    const cell = this.cells.get(name);
+    const previousResult = cell?.ops.find((op) => op.opId === opId);
+    const isCreated =
+      previousResult === undefined ? (cell?.record ?? null) === null : previousResult.kind === 'created';
+    if (previousResult === undefined && !isConditionMet(condition, cell?.record ?? null))
+      return { kind: 'precondition-failed', current: cell?.record?.version ?? null };
+    const version = previousResult?.version ?? this.#nextVersion();
+    const ops = [
+      ...(cell?.ops ?? []),
+      { opId, version, kind: isCreated ? ('created' as const) : ('replaced' as const) },
+    ];
+    const sha256 = hash('sha256', body);
+    const record: LiveRecord = {
+      kind: 'object',
+      version,
+      ops,
+      historyWatermark: ZERO_BALLOT,
+      contentType: 'text/plain',
+      meta: [],
+      createdMs: 0,
+      body: { bodyId: opId as string as BodyId, size: body.length, sha256, where: 'inline', chunkCrcs: [] },
+    };
+    const isLost = this.#bug === 'lost write' && this.#writes % 10 === 0;
+    if (previousResult === undefined && !isLost) {
+      if (cell !== undefined) this.#before.set(name, cell);
+      this.cells.set(name, { record, body, ops });
+    }
+    const text = formatBallot(version);
+    return {
+      kind: 'stored',
+      isCreated,
+      receipt: {
+        name,
+        key: 0,
+        size: body.length,
+        sha256,
+        etag: `"${text}"`,
+        version: text,
+        owner: '',
+        replicas: [],
+        replicationFactor: 1,
+        durableCopies: 1,
+      },
+    };
+  }
+
+  #view(nodeConfig: SimNodeConfig, state: NodeState): NodeView {
+    const ring = [...this.#members.values()].sort((a, b) => (a.tokens[0] as Position) - (b.tokens[0] as Position));
+    const selfName = `${nodeConfig.host}:${nodeConfig.port}`;
+    const index = ring.findIndex(({ name }) => name === selfName);
+    const at = (offset: number): { host: string; port: number; key: number } => {
+      const member = ring[(((index + offset) % ring.length) + ring.length) % ring.length] as LayoutMember;
+      const [host, port] = member.name.split(':');
+      return { host: host ?? '', port: Number(port), key: member.tokens[0] ?? 0 };
+    };
+    return {
+      host: nodeConfig.host,
+      port: nodeConfig.port,
+      httpPort: null,
+      adminPort: null,
+      M: KEY_BITS,
+      N: 2 ** KEY_BITS,
+      key: nodeKey(nodeConfig, KEY_BITS),
+      nodeId: id(selfName),
+      protocolMin: 3,
+      protocolMax: 6,
+      clusterId: id('cluster'),
+      incarnation: 1,
+      state,
+      stateDetail: '',
+      epoch: this.#epoch,
+      successor: at(1),
+      predecessor: at(this.#bug === 'wrong pointer' ? -2 : -1),
+      successors: [1, 2, 3, 4].filter((offset) => offset < Math.max(2, ring.length)).map(at),
+      replicationFactor: 3,
+      storage: {
+        totalBytes: 2 ** 40,
+        freeBytes: 2 ** 39,
+        totalInodes: 0,
+        freeInodes: 0,
+        ballastBytes: 0,
+        indexBytes: 0,
+        indexBytesMax: 2 ** 29,
+        level: 'ample',
+        isReadOnly: false,
+        isSlow: false,
+        scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
+        detail: 'ok',
+      },
+      transport: 'plaintext',
+      progress: null,
+      log: '',
+    };
+  }
+}
+
+function sleep(adapters: NodeAdapters, delayMs: number): Promise<void> {
+  return new Promise((resolve) => adapters.clock.after(delayMs, resolve));
+}

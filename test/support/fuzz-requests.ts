@@ -1,0 +1,343 @@
+/** Seeded generator of fuzzed HTTP requests. Most are nearly valid, so that they get past the parser. */
+import { createHash } from 'node:crypto';
+import { MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../src/common/domain/limits.ts';
+import { chance, pick, type SimRandom } from '../simulation/harness/sim-random.ts';
+
+export type Port = 'gateway' | 'admin';
+
+const NAMES = ['a', 'b', 'large', 'dir/a'];
+const UNUSUAL_NAMES = [
+  '',
+  '/',
+  '//',
+  'a//b',
+  'a/',
+  '.',
+  '..',
+  'a/../b',
+  '%2e%2E',
+  '%2F',
+  'a%2fb',
+  '%',
+  '%4',
+  '%zz',
+  '%00',
+  '%ff',
+  '%C3%A4',
+  '\xc3\xa4',
+  '\xe4',
+  '%25',
+  '...',
+  '*',
+  'a;b=c',
+  'a+b',
+  "'",
+  '"',
+  '__proto__',
+  'constructor',
+  '%0d%0aX:%20y',
+  '\\',
+  '|',
+  '{}',
+  '%ED%A0%80',
+  'n'.repeat(MAX_NAME_BYTES),
+  'n'.repeat(MAX_NAME_BYTES + 1),
+  '%6E'.repeat(MAX_NAME_BYTES),
+  '%6E'.repeat(MAX_NAME_BYTES + 1),
+];
+const VALUES = [
+  '',
+  '0',
+  '1',
+  '2',
+  '-1',
+  '1e3',
+  '1001',
+  '9'.repeat(30),
+  'a',
+  'true',
+  'false',
+  'one',
+  'linearizable',
+  '/',
+  '%',
+  '%00',
+  '%ff',
+  '%2F',
+  '%C3%A4',
+  '+',
+  '[]',
+  'null',
+  '{"a":1}',
+  'x'.repeat(2000),
+];
+const PARAMETERS = [
+  'prefix',
+  'delimiter',
+  'limit',
+  'cursor',
+  'consistency',
+  'files',
+  'name',
+  '__proto__',
+  'prefix[]',
+  '',
+];
+/** Paths other than those of single objects. Excludes /v1/node/leave, which would stop the node. */
+export const PATHS: Readonly<Record<Port, readonly string[]>> = {
+  gateway: [
+    '/v1/objects',
+    '/v1/objects',
+    '/v1/objects',
+    '/v1/objects',
+    '/v1/openapi.json',
+    '/v1/users',
+    '/v1/users/:name',
+    '/v1/users/:name/keys',
+    '/v1/keys',
+    '/v1/keys/:name',
+    '/v1/buckets',
+    '/v1/buckets/:name/rights',
+    '/v1/buckets/:name/quota',
+    '/',
+    '/photos',
+    '/photos/a.jpg',
+  ],
+  admin: [
+    '/',
+    '/livez',
+    '/readyz',
+    '/startupz',
+    '/healthz/cluster',
+    '/metrics',
+    '/v1/openapi.json',
+    '/v1/ring',
+    '/v1/ring/lookup',
+    '/v1/ring/capacity',
+    '/v1/ring/preview',
+    '/v1/ring/remove',
+    '/v1/sign-in-link',
+    '/v1/events',
+    '/v1/node',
+    '/v1/node/join',
+    '/v1/ring/recover',
+    '/v1/none',
+    '/%',
+    '/%2e%2e/metrics',
+    '//',
+    '*',
+  ],
+};
+const METHODS: Readonly<Record<Port, readonly string[]>> = {
+  gateway: ['GET', 'GET', 'GET', 'HEAD', 'PUT', 'PUT', 'PUT', 'DELETE', 'POST'],
+  admin: ['GET', 'GET', 'GET', 'HEAD', 'POST', 'POST'],
+};
+const UNUSUAL_METHODS = ['OPTIONS', 'TRACE', 'CONNECT', 'PATCH', 'PROPFIND', 'QUERY', 'PRI', 'get', 'NONE', 'G\0T', ''];
+const UNUSUAL_VERSIONS = ['HTTP/1.0', 'HTTP/1.0', 'HTTP/1.0', 'HTTP/2.0', 'HTTP/0.9', 'http/1.1', 'ICE/1.0', ''];
+const TAGS = [
+  '*',
+  '"a"',
+  'W/"a"',
+  '"a", "b"',
+  '""',
+  'a',
+  '"',
+  ',',
+  '',
+  '"\xff"',
+  '*, *',
+  `"${'a'.repeat(5000)}"`,
+  '"1-0-00000000000000000000000000000000"',
+];
+const DATES = [
+  'Tue, 14 Nov 2023 22:13:20 GMT',
+  'Sat, 14 Nov 2099 22:13:20 GMT',
+  'Tuesday, 14-Nov-23 22:13:20 GMT',
+  'Tue Nov 14 22:13:20 2023',
+  'Tue, 99 Nov 2023 99:99:99 GMT',
+  '0',
+  'now',
+];
+const HEADERS: Readonly<Record<string, readonly string[]>> = {
+  Range: [
+    'bytes=0-0',
+    'bytes=0-',
+    'bytes=-1',
+    'bytes=-0',
+    'bytes=1-0',
+    'bytes=5-',
+    'bytes=0-1,3-4',
+    'bytes=',
+    'bytes=a-b',
+    'items=0-1',
+    `bytes=${'9'.repeat(400)}-`,
+    `bytes=0-${'9'.repeat(400)}`,
+    `bytes=-${'9'.repeat(400)}`,
+    'bytes=131072-262144',
+  ],
+  'If-Match': TAGS,
+  'If-None-Match': TAGS,
+  'If-Range': [...TAGS, ...DATES],
+  'If-Modified-Since': DATES,
+  'If-Unmodified-Since': DATES,
+  'Content-Type': [
+    'text/plain',
+    'text/html; charset=latin1',
+    '',
+    '\xe4\xf6',
+    'a'.repeat(300),
+    'multipart/form-data',
+    'multipart/form-data; boundary=b',
+    'multipart/form-data; boundary="b"',
+  ],
+  'Content-Encoding': ['gzip', 'identity', ''],
+  'Content-Range': ['bytes 0-1/2', ''],
+  'Content-MD5': ['AAAA', 'XrY7u+Ae7tCTyyK7j1rNww==', ''],
+  'Content-Digest': ['sha-256=:AAAA:', 'sha-256=AAAA', 'md5=:AAAA:, sha-512=:AAAA:', '', ','],
+  'Repr-Digest': ['sha-256=:AAAA:', 'unixsum=30637', '"'],
+  'Idempotency-Key': [
+    '1',
+    '1',
+    '"1"',
+    '',
+    'k'.repeat(256),
+    'k'.repeat(257),
+    '\xff',
+    '0198c5a0-0000-7000-8000-000000000000',
+    'ffffffff-ffff-7fff-bfff-ffffffffffff',
+  ],
+  Expect: ['100-continue', '100-CONTINUE', '100-continue, 100-continue', '200-ok', ''],
+  TE: ['trailers'],
+  Trailer: ['If-Match'],
+  'Accept-Encoding': ['gzip', '*;q=0'],
+  Accept: ['', 'text/html', '*/*;q=2'],
+  Connection: ['close', 'keep-alive', 'Upgrade', 'close, keep-alive', 'content-length', '\t'],
+  Upgrade: ['websocket', 'h2c', ''],
+  'Keep-Alive': ['timeout=0', 'max=0'],
+  'Last-Event-ID': ['1', '-', 'x'],
+  Authorization: ['Bearer x', 'Basic eDp5', 'Basic', 'Negotiate \xff', 'Bearer ' + 'x'.repeat(9000)],
+  Origin: ['null', 'http://x', 'http://site.example', ''],
+  'Sec-Fetch-Site': ['none', 'cross-site', 'same-origin', ''],
+  Referer: ['http://x/', '\xff'],
+  'x-dht-meta-a': ['b', '', '\xe4', '\t', 'm'.repeat(2100)],
+  'x-dht-meta-': ['b'],
+  'x-dht-meta-__proto__': ['b'],
+  __proto__: ['b'],
+  constructor: ['b'],
+  'X-Forwarded-For': ['1.2.3.4'],
+  'X-HTTP-Method-Override': ['DELETE'],
+  Host: ['x', 'site.example', ''],
+  'Content-Length': ['0', '3', '-1', '1, 1', '1000000'],
+  'Transfer-Encoding': ['chunked', 'gzip', 'gzip, chunked', 'identity'],
+  ' Folded': ['x'],
+  'Bad Name': ['x'],
+};
+const FORM_PARTS = [
+  'Content-Disposition: form-data; name="f"; filename="a"\r\n\r\nfile',
+  'Content-Disposition: form-data; name="f"; filename="%22%0D%0A\\"\r\nContent-Type: a/b\r\n\r\n',
+  'Content-Disposition: form-data; name="f"; filename="../a"\r\n\r\nx',
+  'Content-Disposition: form-data; name="f"\r\n\r\nfield',
+  "Content-Disposition: form-data; filename*=UTF-8''%ff\r\n\r\nx",
+  'Nonsense\r\n\r\nx',
+  '',
+];
+const JSON_BODIES = [
+  '{}',
+  '{"seeds":["127.0.0.1"]}',
+  '{"seeds":[]}',
+  '{"seeds":["a"]}',
+  '{"seeds":{"length":1}}',
+  '{"acceptDataLoss":"true"}',
+  '{"acceptDataLoss":false}',
+  '[]',
+  'null',
+  '"',
+  '\xff',
+  '['.repeat(60_000),
+];
+
+/** Generates one request, possibly truncated. */
+export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
+  const method = pick(random, chance(random, 0.05) ? UNUSUAL_METHODS : METHODS[port]);
+  const headers: string[] = chance(random, 0.98) ? ['Host: x'] : [];
+  for (let remaining = chance(random, 0.5) ? 0 : 1 + random.below(3); remaining > 0; remaining--) {
+    const name = pick(random, Object.keys(HEADERS));
+    headers.push(`${name}: ${pick(random, HEADERS[name] ?? [])}`);
+  }
+  if (chance(random, 0.01)) headers.push(...Array.from({ length: 2500 }, () => 'a:'));
+  const isForm = port === 'gateway' && method === 'POST';
+  if (isForm) headers.unshift('Content-Type: multipart/form-data; boundary=b');
+  const hasBody = chance(random, ['PUT', 'POST'].includes(method) ? 0.95 : 0.05);
+  const body = !hasBody
+    ? ''
+    : isForm
+      ? drawForm(random)
+      : port === 'admin'
+        ? pick(random, JSON_BODIES)
+        : pick(random, ['', 'x', 'hello', 'hello', 'y'.repeat(5000), 'z'.repeat(MAX_INLINE_BODY_BYTES + 1)]);
+  if (hasBody && chance(random, 0.1))
+    headers.push(`Content-MD5: ${createHash('md5').update(body, 'latin1').digest('base64')}`);
+  const framed = !hasBody ? '' : frameBody(random, body, headers);
+  if (method === 'GET' && chance(random, 0.2)) headers.push(`Range: ${pick(random, HEADERS['Range'] ?? [])}`);
+  const target = chance(random, 0.03)
+    ? pick(random, ['*', 'x:80', 'http://x/v1/objects/a', 'http://', 'a', '', '/', '?', '/v1/objects#a', '/\0'])
+    : `${drawPath(random, port, isForm)}${drawQuery(random)}`;
+  const lineEnd = chance(random, 0.01) ? '\n' : '\r\n';
+  return Buffer.from(
+    [
+      `${method} ${target} ${chance(random, 0.03) ? pick(random, UNUSUAL_VERSIONS) : 'HTTP/1.1'}`,
+      ...headers,
+      '',
+      framed,
+    ].join(lineEnd),
+    'latin1',
+  );
+}
+
+function drawPath(random: SimRandom, port: Port, isForm: boolean): string {
+  return port === 'admin' || chance(random, isForm ? 0.9 : 0.1)
+    ? pick(random, PATHS[port])
+    : `/v1/objects/${pick(random, chance(random, 0.2) ? UNUSUAL_NAMES : NAMES)}`;
+}
+
+function drawQuery(random: SimRandom): string {
+  const parts = Array.from(
+    { length: chance(random, 0.8) ? 0 : 1 + random.below(3) },
+    () => `${pick(random, PARAMETERS)}${pick(random, ['=', '=', '=', '', '=='])}${pick(random, VALUES)}`,
+  );
+  return parts.length === 0 ? '' : `?${parts.join('&')}`;
+}
+
+function drawForm(random: SimRandom): string {
+  const parts = Array.from({ length: random.below(4) }, () => `--b\r\n${pick(random, FORM_PARTS)}\r\n`);
+  return `${parts.join('')}${chance(random, 0.9) ? '--b--\r\n' : ''}`;
+}
+
+/** Encodes the body for the wire and appends the matching framing header to `headers`. */
+function frameBody(random: SimRandom, body: string, headers: string[]): string {
+  const kind = random.below(40);
+  if (kind >= 12) {
+    headers.push(
+      'Content-Length: ' +
+        `${kind === 12 ? body.length + random.below(10) : kind === 13 ? Math.max(0, body.length - 1) : body.length}`,
+    );
+    return body;
+  }
+  headers.push('Transfer-Encoding: chunked');
+  const chunks: string[] = [];
+  for (let offset = 0; offset < body.length;) {
+    const chunk = body.slice(offset, offset + 1 + random.below(kind === 0 ? 20_000 : body.length));
+    chunks.push(`${chunk.length.toString(16)}${chance(random, 0.1) ? ';a="b"' : ''}\r\n${chunk}\r\n`);
+    offset += chunk.length;
+  }
+  if (kind === 1)
+    chunks.splice(
+      random.below(chunks.length + 1),
+      0,
+      pick(random, ['x\r\n', '-1\r\n', 'ffffffffffffffffff\r\n', '5\r\nab\r\n', '\r\n', '0x1\r\na\r\n']),
+    );
+  const end = chance(random, 0.9)
+    ? '0\r\n\r\n'
+    : pick(random, ['0\r\nIf-Match: *\r\n\r\n', '0\r\nbad trailer\r\n\r\n', '000\r\n\r\n', '']);
+  return `${chunks.join('')}${end}`;
+}

@@ -1,0 +1,57 @@
+/** Computes the minimum number of bytes that a membership change must stream to new replicas. */
+import type { NodeId } from '../../src/common/domain/ids.ts';
+import type { Position } from '../../src/common/domain/ring-position.ts';
+import type { RingView } from '../../src/node/status/node-service.ts';
+import { hasher } from '../../src/common/domain/hasher.ts';
+import { buildPreferenceList } from '../../src/cluster/ring/preference-list.ts';
+import { buildTokenRing } from '../../src/cluster/ring/token-ring.ts';
+
+export interface SizedObject {
+  readonly name: string;
+  readonly size: number;
+}
+
+/** Returns the object's replica set after all pending range movements have finished. */
+export function findFinalReplicas(ring: RingView, name: string): NodeId[] {
+  const tokens = buildTokenRing(
+    ring.members
+      .filter((m) => m.state !== 'leaving')
+      .map((m) => ({ nodeId: m.nodeId as NodeId, tokens: m.tokens as Position[], zone: m.zone })),
+  );
+  return buildPreferenceList(tokens, hasher(name, ring.M), ring.replicationFactor);
+}
+
+export function computeMinMovedBytes(before: RingView, after: RingView, objects: readonly SizedObject[]): number {
+  let bytes = 0;
+  for (const { name, size } of objects) {
+    const previousReplicas = new Set(findFinalReplicas(before, name));
+    bytes += size * findFinalReplicas(after, name).filter((id) => !previousReplicas.has(id)).length;
+  }
+  return bytes;
+}
+
+/**
+ * Returns the worst-case minimum when intermediate layouts were not observed. A range movement takes two epochs, so a
+ * larger gap means several movements in an unknown order.
+ */
+export function computeWorstCaseMovedBytes(before: RingView, after: RingView, objects: readonly SizedObject[]): number {
+  const idsBefore = new Set(before.members.map(({ nodeId }) => nodeId));
+  const idsAfter = new Set(after.members.map(({ nodeId }) => nodeId));
+  const changed = [
+    ...before.members.filter(({ nodeId }) => !idsAfter.has(nodeId)),
+    ...after.members.filter(({ nodeId }) => !idsBefore.has(nodeId)),
+  ];
+  if (after.epoch - before.epoch <= 2 || changed.length < 2) return computeMinMovedBytes(before, after, objects);
+  return Math.max(
+    ...changed.map((member) => {
+      const members = idsBefore.has(member.nodeId)
+        ? before.members.filter(({ nodeId }) => nodeId !== member.nodeId)
+        : [...before.members, member];
+      const intermediate = { ...before, members };
+      return (
+        computeMinMovedBytes(before, intermediate, objects) +
+        computeWorstCaseMovedBytes({ ...intermediate, epoch: before.epoch + 2 }, after, objects)
+      );
+    }),
+  );
+}

@@ -1,0 +1,84 @@
+import { expect, test } from '@jest/globals';
+import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
+import { ConcurrencyLimiter } from '../../../src/api/http/concurrency-limiter.ts';
+import type { Clock } from '../../../src/common/ports/clock.ts';
+
+/** A clock that simulates event-loop lag by firing its timers late. */
+class LaggingClock {
+  #nowMs = 0;
+  #timers: { readonly delayMs: number; readonly fn: () => void }[] = [];
+
+  readonly clock = {
+    monotonicNow: () => this.#nowMs as MonotonicMs,
+    after: (delayMs: number, fn: () => void) => void this.#timers.push({ delayMs, fn }),
+  } as unknown as Clock;
+
+  get timerCount(): number {
+    return this.#timers.length;
+  }
+
+  runTimers(lagMs: number, times = 1): void {
+    for (let i = 0; i < times; i++) {
+      const timers = this.#timers;
+      this.#timers = [];
+      this.#nowMs += Math.max(0, ...timers.map(({ delayMs }) => delayMs)) + lagMs;
+      for (const { fn } of timers) fn();
+    }
+  }
+}
+
+function startRequests(
+  limiter: ConcurrencyLimiter,
+  client: string,
+  count: number,
+  startedClients: string[] = [],
+): string[] {
+  for (let i = 0; i < count; i++) {
+    const ready = limiter.begin(client);
+    if (ready === null) startedClients.push(client);
+    else void ready.then(() => startedClients.push(client));
+  }
+  return startedClients;
+}
+
+test('starts every request immediately while there is no lag', () => {
+  const time = new LaggingClock();
+  const limiter = new ConcurrencyLimiter(time.clock);
+  expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
+  time.runTimers(10, 5);
+  expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
+});
+
+test('under lag, queues requests until fewer than 128 are in flight, then dequeues round-robin', async () => {
+  const time = new LaggingClock();
+  const limiter = new ConcurrencyLimiter(time.clock);
+  startRequests(limiter, 'a', 500);
+  time.runTimers(300, 10);
+  const startedClients: string[] = [];
+  startRequests(limiter, 'a', 10, startedClients);
+  startRequests(limiter, 'b', 2, startedClients);
+  for (let i = 0; i < 372; i++) limiter.end();
+  await Promise.resolve();
+  expect(startedClients).toEqual([]);
+  for (let i = 0; i < 5; i++) limiter.end();
+  await Promise.resolve();
+  expect(startedClients).toEqual(['a', 'b', 'a', 'b', 'a']);
+});
+
+test('raises the limit with each sample once the lag ends, and stops sampling when idle', async () => {
+  const time = new LaggingClock();
+  const limiter = new ConcurrencyLimiter(time.clock);
+  startRequests(limiter, 'a', 500);
+  time.runTimers(300, 10);
+  const startedClients = startRequests(limiter, 'a', 100);
+  time.runTimers(0, 48);
+  await Promise.resolve();
+  expect(startedClients).toHaveLength(12);
+  time.runTimers(0, 20);
+  await Promise.resolve();
+  expect(startedClients).toHaveLength(100);
+  for (let i = 0; i < 600; i++) limiter.end();
+  time.runTimers(0);
+  expect(time.timerCount).toBe(0);
+  expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
+});

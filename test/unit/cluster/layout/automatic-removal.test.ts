@@ -1,0 +1,187 @@
+/** Automatic removal of down members, and the safety checks that block it. */
+import { describe, expect, test } from '@jest/globals';
+import { fc } from '../../../support/property-testing.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import {
+  findMembersDueForRemoval,
+  decideRemovals,
+  describeRemovalGuard,
+  type DownMember,
+  type AutoRemovalOptions,
+  type RemovalInput,
+} from '../../../../src/cluster/layout/automatic-removal.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
+import { getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../ring/ring-fixture.ts';
+
+const OPTIONS: AutoRemovalOptions = { outAfterMs: 600_000, minObservedDownMs: 10_000 };
+const LONG_OUTAGE: DownMember = { downForMs: 600_000, observedForMs: 10_000 };
+
+function bootstrapLayout(zones: readonly string[], replicas = 3): Layout {
+  return createInitialLayout({
+    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
+    keyBits: 16,
+    replicas,
+    tokensPerNode: 2,
+    candidatesPerToken: 2,
+    members: zones.map((zone, i) => buildJoiningNode(`n${i}:1`, zone)),
+  });
+}
+
+const createLayout = (count: number, replicas = 3): Layout =>
+  bootstrapLayout(
+    Array.from({ length: count }, () => ''),
+    replicas,
+  );
+const member = (i: number): NodeId => id(`n${i}:1`);
+
+function withDown(
+  members: readonly number[],
+  outage: DownMember = LONG_OUTAGE,
+  alsoNotUp: readonly number[] = [],
+): RemovalInput {
+  return {
+    notUp: new Set([...members, ...alsoNotUp].map(member)),
+    down: new Map(members.map((i) => [member(i), outage])),
+  };
+}
+
+const countDue = (layout: Layout, situation: RemovalInput, options = OPTIONS): number =>
+  findMembersDueForRemoval(layout, situation, options).size;
+const getBlockReason = (layout: Layout, situation: RemovalInput, options = OPTIONS): string => {
+  const [decision] = decideRemovals(layout, situation, options).values();
+  return decision?.kind === 'blocked' ? describeRemovalGuard(decision.reason) : (decision?.kind ?? 'no decision');
+};
+
+describe('automatic removal of a down member', () => {
+  test('is due after outAfterMs of downtime and outWatchMs of local observation', () => {
+    expect(findMembersDueForRemoval(createLayout(4), withDown([1]), OPTIONS)).toEqual(new Set([member(1)]));
+    expect(
+      decideRemovals(createLayout(4), withDown([1], { downForMs: 599_000, observedForMs: 30_000 }), OPTIONS).get(
+        member(1),
+      ),
+    ).toEqual({ kind: 'scheduled', remainingMs: 1_000 });
+    expect(
+      decideRemovals(createLayout(4), withDown([1], { downForMs: 9e9, observedForMs: 1_000 }), OPTIONS).get(member(1)),
+    ).toEqual({
+      kind: 'scheduled',
+      remainingMs: 9_000,
+    });
+  });
+
+  test('is blocked if fewer members are up than the replication factor', () => {
+    expect(getBlockReason(createLayout(3), withDown([1]))).toBe('only 3 members: no spare node can replace it');
+    expect(getBlockReason(createLayout(2), withDown([1]))).toBe('only 2 members: no spare node can replace it');
+    expect(getBlockReason(createLayout(6, 5), withDown([1], LONG_OUTAGE, [2]))).toBe(
+      'only 4 of 6 members are up and 5 are needed to replace it',
+    );
+    expect(countDue(createLayout(6, 5), withDown([1]))).toBe(1);
+  });
+
+  test('is blocked if over a quarter of the members are down, restarting or suspected', () => {
+    expect(countDue(createLayout(8), withDown([1, 2]))).toBe(2);
+    expect(getBlockReason(createLayout(8), withDown([1, 2, 3]))).toContain('3 of 8 members are down');
+    expect(countDue(createLayout(7), withDown([1, 2]))).toBe(0);
+    expect(getBlockReason(createLayout(7), withDown([1], LONG_OUTAGE, [2]))).toContain(
+      'too many for automatic removal',
+    );
+  });
+
+  test('is blocked by a whole-zone outage, unless the zone has only one member', () => {
+    const zones = bootstrapLayout(['a', 'a', 'b', 'b', 'c', 'c', 'd', 'd']);
+    expect(getBlockReason(zones, withDown([0, 1]))).toContain('zone a is entirely down');
+    expect(countDue(zones, withDown([0, 2]))).toBe(2);
+    expect(countDue(bootstrapLayout(['a', 'b', 'b', 'c', 'c']), withDown([0]))).toBe(1);
+    expect(countDue(bootstrapLayout(['a', 'a', 'a', 'a']), withDown([0]))).toBe(1);
+  });
+
+  test('is blocked when disabled', () => {
+    expect(getBlockReason(createLayout(5), withDown([1]), { ...OPTIONS, outAfterMs: null })).toContain('--out-after 0');
+  });
+
+  test('never violates a safety check for any set of down members (property)', () => {
+    const arbitrary = fc.record({
+      zones: fc.array(fc.constantFrom('a', 'b', 'c', 'd'), { minLength: 1, maxLength: 12 }),
+      replicas: fc.integer({ min: 1, max: 5 }),
+      states: fc.array(fc.constantFrom('up', 'suspect', 'down', 'long down'), { minLength: 12, maxLength: 12 }),
+    });
+    fc.assert(
+      fc.property(arbitrary, ({ zones, replicas, states }) => {
+        const layout = bootstrapLayout(zones, replicas);
+        const all = zones.map((_zone, i) => i);
+        const notUp = all.filter((i) => states[i] !== 'up');
+        const isLongOutage = (i: number): boolean => states[i] === 'long down';
+        const removals = findMembersDueForRemoval(
+          layout,
+          {
+            notUp: new Set(notUp.map(member)),
+            down: new Map(
+              notUp
+                .filter((i) => states[i] !== 'suspect')
+                .map((i) => [member(i), isLongOutage(i) ? LONG_OUTAGE : { downForMs: 5_000, observedForMs: 5_000 }]),
+            ),
+          },
+          OPTIONS,
+        );
+        const up = all.length - notUp.length;
+        if (removals.size > 0) {
+          expect(up).toBeGreaterThanOrEqual(replicas);
+          expect(notUp.length).toBeLessThanOrEqual(Math.max(1, Math.floor(all.length / 4)));
+        }
+        for (const i of all.filter((j) => removals.has(member(j)))) {
+          expect(isLongOutage(i)).toBe(true);
+          const zone = all.filter((j) => zones[j] === zones[i]);
+          expect(zone.length === 1 || zone.some((j) => states[j] === 'up')).toBe(true);
+        }
+      }),
+      { numRuns: 500 },
+    );
+  });
+});
+
+describe('the rebalance that removes a member', () => {
+  const layout = createLayout(5);
+  const ids = layout.members.map((m) => m.nodeId);
+  const live = new Set(ids.filter((nodeId) => nodeId !== member(1)));
+  const situation = {
+    joins: [],
+    leaves: new Set<NodeId>(),
+    removals: new Set([member(1)]),
+    live,
+    seen: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
+    caughtUp: new Map(),
+    layoutAgeMs: 0,
+    caughtUpForMs: 0,
+  };
+  const options = { abortAfterMs: 10_000, settleMs: 0 };
+
+  test('marks it lost, reassigns its ranges and drops it from the stable layout', () => {
+    const moving = planNextLayout(layout, situation, options) as Layout;
+    expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('lost');
+    for (const sets of getAllReplicaSets(moving)) {
+      expect(sets.new).not.toContain(member(1));
+      expect(sets.new).toHaveLength(3);
+    }
+    const caughtUp = new Map([...live].map((nodeId) => [nodeId, new Set(moving.ranges.map((arc) => arc.end))]));
+    const seen = new Map([...live].map((nodeId) => [nodeId, moving.epoch]));
+    const stable = planNextLayout(moving, { ...situation, removals: new Set(), caughtUp, seen }, options) as Layout;
+    expect(stable.members.map((m) => m.nodeId)).not.toContain(member(1));
+    expect(stable).toMatchObject({ phase: 'stable', epoch: 3 });
+    expect(stable.voters).toHaveLength(3);
+  });
+
+  test('becomes a replacement if a new node ID joins under the same name', () => {
+    const replacement = buildJoiningNode('n1:1', '', id('heir'));
+    const moving = planNextLayout(
+      layout,
+      { ...situation, joins: [replacement], live: new Set([...live, replacement.nodeId]) },
+      options,
+    ) as Layout;
+    expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('leaving');
+    expect(moving.members.find((m) => m.nodeId === replacement.nodeId)?.tokens).toEqual(
+      layout.members.find((m) => m.nodeId === member(1))?.tokens,
+    );
+  });
+});

@@ -1,0 +1,42 @@
+import { describe, expect, test } from '@jest/globals';
+import type { ClusterId } from '../../../../src/common/domain/ids.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { nodeKey } from '../../../../src/common/domain/hasher.ts';
+import { buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+
+const bootstrapLayout = (names: readonly string[], tokensPerNode = 16) =>
+  createInitialLayout({
+    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
+    keyBits: 16,
+    replicas: 3,
+    tokensPerNode,
+    candidatesPerToken: 8,
+    members: names.map((name) => buildJoiningNode(name)),
+  });
+
+describe('initial layout', () => {
+  test('a single node gets one token range in a stable layout at epoch 1', () => {
+    const layout = bootstrapLayout(['localhost:7400']);
+    expect(layout).toMatchObject({ epoch: 1, phase: 'stable', replicas: 3 });
+    expect(layout.ranges).toHaveLength(1);
+    expect(layout.ranges[0]).toMatchObject({ old: [layout.members[0]?.nodeId], new: [layout.members[0]?.nodeId] });
+    expect(layout.voters).toEqual([layout.members[0]?.nodeId]);
+  });
+
+  test('includes all initial nodes, so the first write is fully replicated', () => {
+    const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
+    expect(layout.members.map((m) => m.state)).toEqual(['member', 'member', 'member', 'member']);
+    expect(layout.voters).toHaveLength(3);
+    for (const arc of layout.ranges) {
+      expect(arc.old).toHaveLength(3);
+      expect(arc.new).toEqual(arc.old);
+    }
+    expect(layout.members.map((m) => m.nodeId)).toEqual(layout.members.map((m) => m.nodeId).sort());
+  });
+
+  test('with one token per node, ranges end at the Chord node keys', () => {
+    const layout = bootstrapLayout(['localhost:1', 'localhost:2', 'localhost:3', 'localhost:4'], 1);
+    const keys = [1, 2, 3, 4].map((port) => nodeKey({ host: 'localhost', port }, 16)).sort((a, b) => a - b);
+    expect(layout.ranges.map((arc) => arc.end)).toEqual(keys);
+  });
+});

@@ -1,0 +1,157 @@
+/** Automatic removal of down members in small clusters, on a virtual clock. */
+import { describe, expect, test } from '@jest/globals';
+import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
+import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+
+const OUT_AFTER_MS = 30_000;
+const options = {
+  ring: { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
+  latencyMs: [0.2, 3],
+  writeMs: [0.5, 5],
+  catchUpMs: [5, 60],
+  outAfterMs: OUT_AFTER_MS,
+} as const;
+const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403', 'localhost:7404'] as const;
+const [a, b, c, d, e] = NAMES;
+
+const join = (seeds: readonly string[]): MembershipEvent => ({
+  kind: 'join',
+  seeds,
+  initialNames: [],
+  whenMember: 'stay',
+  timeoutMs: null,
+});
+
+function createCluster(...names: readonly string[]): MembershipRing {
+  const cluster = new MembershipRing(1, options);
+  names.forEach((name, i) => {
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
+    cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
+  });
+  cluster.run(cluster.nowMs + 5000);
+  return cluster;
+}
+
+const listMembers = (cluster: MembershipRing, name: string): readonly string[] =>
+  (cluster.machine(name).clusterView()?.layout.members ?? []).map((m) => m.name).sort();
+const isRemoved = (cluster: MembershipRing, name: string, target: string): boolean =>
+  !listMembers(cluster, name).includes(target) && cluster.machine(name).clusterView()?.layout.phase === 'stable';
+
+/** Returns the milliseconds until `observer` sees `target` removed, or null on timeout. */
+function measureRemovalMs(cluster: MembershipRing, observer: string, target: string, timeoutMs: number): number | null {
+  const startMs = cluster.nowMs;
+  return cluster.run(startMs + timeoutMs, () => isRemoved(cluster, observer, target)) ? cluster.nowMs - startMs : null;
+}
+
+describe('a member that stays down', () => {
+  test('is removed after the failure detection time plus outAfterMs', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.crash(c);
+    const elapsedMs = measureRemovalMs(cluster, a, c, 60_000) ?? 0;
+    expect(elapsedMs).toBeGreaterThan(OUT_AFTER_MS);
+    expect(elapsedMs).toBeLessThan(OUT_AFTER_MS + 10_000);
+    expect(cluster.run(cluster.nowMs + 2_000, () => cluster.checkPointers([a, b, d]).length === 0)).toBe(true);
+  });
+
+  test('is kept in a three-node cluster, which reports the reason', () => {
+    const cluster = createCluster(a, b, c);
+    const { nodeId } = cluster.node(c).disk;
+    cluster.crash(c);
+    expect(measureRemovalMs(cluster, a, c, 120_000)).toBeNull();
+    expect(cluster.machine(a).downMembers.get(nodeId)).toMatchObject({
+      decision: { kind: 'blocked', reason: { kind: 'no-spare-node', up: 2, members: 3 } },
+    });
+  });
+
+  test('restarts its removal timer each time it returns', () => {
+    const cluster = createCluster(a, b, c, d);
+    for (let outage = 0; outage < 4; outage++) {
+      cluster.crash(c);
+      expect(measureRemovalMs(cluster, a, c, 25_000)).toBeNull();
+      cluster.start(c, join([a]));
+      cluster.run(cluster.nowMs + 3000);
+    }
+    expect(cluster.checkPointers([a, b, c, d])).toEqual([]);
+  });
+
+  test('keeps its downtime across a layout leader restart, but is observed again before removal', () => {
+    const cluster = createCluster(a, b, c, d, e);
+    const victim = NAMES.find(
+      (name) => !cluster.machine(a).clusterView()?.layout.voters.includes(cluster.node(name).disk.nodeId),
+    ) as string;
+    const others = NAMES.filter((name) => name !== victim);
+    cluster.crash(victim);
+    cluster.run(cluster.nowMs + OUT_AFTER_MS + 3_000);
+    for (const name of others) {
+      cluster.crash(name);
+      cluster.start(name, join([a]));
+      cluster.run(cluster.nowMs + 500);
+    }
+    const elapsedMs = measureRemovalMs(cluster, others[0] as string, victim, 60_000) ?? Infinity;
+    expect(elapsedMs).toBeLessThan(OUT_AFTER_MS - 5_000);
+    expect(elapsedMs).toBeGreaterThan(8_000);
+  });
+
+  test('is not removed by the minority side of a partition, or just after the partition heals', () => {
+    const cluster = createCluster(a, b, c, d, e);
+    for (const isolated of [d, e]) for (const other of [a, b, c]) cluster.disconnect(isolated, other);
+    cluster.run(cluster.nowMs + 3 * OUT_AFTER_MS);
+    for (const name of NAMES) expect(listMembers(cluster, name)).toEqual([...NAMES]);
+    cluster.blockedLinks.clear();
+    cluster.run(cluster.nowMs + OUT_AFTER_MS);
+    expect(cluster.checkPointers(NAMES)).toEqual([]);
+    expect(listMembers(cluster, a)).toEqual([...NAMES]);
+  });
+
+  test('gets the restart grace period plus outAfterMs if it announced a restart', () => {
+    const cluster = createCluster(a, b, c, d);
+    cluster.dispatch(c, { kind: 'stopping' });
+    cluster.run(cluster.nowMs + 100);
+    cluster.crash(c);
+    const elapsedMs = measureRemovalMs(cluster, a, c, 200_000) ?? 0;
+    expect(elapsedMs).toBeGreaterThan(60_000 + OUT_AFTER_MS);
+  });
+});
+
+describe('a removed member that returns', () => {
+  test('rejoins automatically with its node ID at a later epoch', () => {
+    const cluster = createCluster(a, b, c, d);
+    const { nodeId } = cluster.node(c).disk;
+    cluster.crash(c);
+    expect(measureRemovalMs(cluster, a, c, 60_000)).not.toBeNull();
+    const removalEpoch = cluster.machine(a).clusterView()?.layout.epoch ?? 0;
+    cluster.start(c, null);
+    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.node(c).disk.nodeId).toBe(nodeId);
+    expect(cluster.node(c).outcome.left).toBe(false);
+    expect(cluster.machine(c).clusterView()?.layout.epoch).toBeGreaterThan(removalEpoch);
+  });
+
+  test('does not mistake its in-progress removal for a voluntary leave', () => {
+    const slow = new MembershipRing(2, { ...options, catchUpMs: [3000, 4000] });
+    [a, b, c, d].forEach((name, i) => {
+      slow.start(name, i === 0 ? { kind: 'bootstrap' } : join([a]));
+      slow.run(slow.nowMs + 20_000, () => slow.node(name).outcome.joined);
+    });
+    slow.run(slow.nowMs + 10_000);
+    slow.crash(c);
+    expect(
+      slow.run(
+        slow.nowMs + 60_000,
+        () =>
+          slow
+            .machine(a)
+            .clusterView()
+            ?.layout.members.some((m) => m.name === c && m.state === 'lost') === true,
+      ),
+    ).toBe(true);
+    slow.start(c, null);
+    expect(
+      slow.run(
+        slow.nowMs + 40_000,
+        () => slow.checkPointers([a, b, c, d]).length === 0 && slow.machine(c).state.kind === 'member',
+      ),
+    ).toBe(true);
+    expect(slow.node(c).outcome.left).toBe(false);
+  });
+});

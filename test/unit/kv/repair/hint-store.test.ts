@@ -1,0 +1,81 @@
+import { describe, expect, test } from '@jest/globals';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { WallMs } from '../../../../src/common/domain/instant.ts';
+import { HintStore, type HintDropReason } from '../../../../src/kv/repair/hint-store.ts';
+import { ballot, keyAt, node } from '../../storage/store-fixture.ts';
+
+const [B, C] = [node(2), node(3)];
+const toWallMs = (ms: number): WallMs => ms as WallMs;
+
+function createStore(entriesMax = 10): { book: HintStore; drops: (readonly [HintDropReason, number])[] } {
+  const drops: (readonly [HintDropReason, number])[] = [];
+  return {
+    book: new HintStore(
+      (reason, count) => {
+        drops.push([reason, count]);
+      },
+      { entriesMax, ageMaxMs: 1_000 },
+    ),
+    drops,
+  };
+}
+
+const listKeys = (store: HintStore, target: NodeId, max = 10): readonly string[] =>
+  (store.peekOldest(target, max)?.entries ?? []).map(({ key }) => key);
+
+describe('hints', () => {
+  test('are stored per node, oldest first, with only the newest ballot of each key', () => {
+    const { book: store } = createStore();
+    store.add(B, keyAt(1), ballot(1), 'write', toWallMs(5));
+    store.add(C, keyAt(9), ballot(1), 'write', toWallMs(3));
+    store.add(B, keyAt(2), ballot(2), 'write', toWallMs(6));
+    store.add(B, keyAt(1), ballot(3), 'write', toWallMs(7));
+    store.add(B, keyAt(1), ballot(2), 'write', toWallMs(8));
+    expect(store.peekOldest(B, 10)).toEqual({
+      cause: 'write',
+      entries: [
+        { key: keyAt(1), accepted: ballot(3) },
+        { key: keyAt(2), accepted: ballot(2) },
+      ],
+    });
+    expect([store.count, store.countForNode(B), store.countForNode(C), store.oldestAt]).toEqual([3, 2, 1, 3]);
+    expect(listKeys(store, B, 1)).toEqual([keyAt(1)]);
+  });
+
+  test('are removed on delivery unless their ballot has since been updated', () => {
+    const { book: store } = createStore();
+    for (const key of [keyAt(1), keyAt(2)]) store.add(B, key, ballot(1), 'write', toWallMs(0));
+    const batch = store.peekOldest(B, 10)?.entries ?? [];
+    store.add(B, keyAt(2), ballot(5), 'write', toWallMs(1));
+    store.markDelivered(B, batch);
+    expect(store.peekOldest(B, 10)?.entries).toEqual([{ key: keyAt(2), accepted: ballot(5) }]);
+    store.markDelivered(B, [{ key: keyAt(2), accepted: ballot(5) }]);
+    expect([store.count, store.nodes(), store.oldestAt]).toEqual([0, [], null]);
+  });
+
+  test('are bounded in number and age, and drops are reported with a reason', () => {
+    const { book: store, drops } = createStore(2);
+    for (const [i, target] of [B, C, B, C].entries())
+      store.add(target, keyAt(i), ballot(1), 'write', toWallMs(i * 600));
+    expect([store.count, drops]).toEqual([
+      2,
+      [
+        ['full', 1],
+        ['full', 1],
+      ],
+    ]);
+    store.add(B, keyAt(0), ballot(2), 'write', toWallMs(2_400));
+    expect(store.peekOldest(B, 1)?.entries[0]?.accepted).toEqual(ballot(2));
+    store.prune((id) => id === B, toWallMs(900));
+    expect(drops.at(-1)).toEqual(['left', 1]);
+    store.prune(() => true, toWallMs(1_001));
+    expect([store.count, drops.at(-1)]).toEqual([0, ['expired', 1]]);
+  });
+
+  test('are batched by cause', () => {
+    const { book: store } = createStore();
+    store.add(B, keyAt(1), ballot(1), 'read', toWallMs(0));
+    store.add(B, keyAt(2), ballot(1), 'write', toWallMs(0));
+    expect(store.peekOldest(B, 10)).toMatchObject({ cause: 'read', entries: [{ key: keyAt(1) }] });
+  });
+});

@@ -1,0 +1,225 @@
+import { describe, expect, test } from '@jest/globals';
+import { toCeilingBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
+import { RangeSync, type RangeSyncOptions, type SyncOutcome } from '../../../../src/kv/repair/range-sync.ts';
+import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
+import { ballot, tombstone } from '../../../support/register-replica.ts';
+import { createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+
+const KEY = 'ab'.repeat(20) as ObjectKey;
+
+interface SyncResult {
+  readonly cluster: ReplicaRing;
+  readonly outcome: SyncOutcome;
+  /** Kinds of the requests sent to the sources, in order. */
+  readonly requests: readonly string[];
+  /** The write-backs that the sync requested. */
+  readonly writeBacks: readonly { readonly name: string; readonly above: Ballot }[];
+}
+
+type Prepare = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
+
+/** Moves replica set abc to acd. After `prepare` seeds the stores, d syncs from a and b, a majority of the old set. */
+const copyToD = (prepare: Prepare, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
+  copyTo(3, [0, 1], prepare, options);
+
+/** Syncs the node at index `self` from the nodes at the `from` indexes. */
+async function copyTo(
+  self: number,
+  from: readonly number[],
+  prepare: Prepare,
+  { pageEntriesMax = 10, recordKeysMax = 4 }: Partial<RangeSyncOptions> = {},
+): Promise<SyncResult> {
+  const cluster = new ReplicaRing(4, (ids) =>
+    createSingleRangeLayout(
+      2,
+      ids,
+      ids.slice(0, 3),
+      ids.filter((_, i) => i !== 1),
+    ),
+  );
+  const requests: string[] = [];
+  await prepare(cluster, requests);
+  const localNode = cluster.node(self);
+  const others = from.map((index) => cluster.node(index));
+  const sources = new Map(
+    others.map(({ id, store, views }) => [
+      id,
+      new SyncSource(
+        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
+        { pageEntriesMax },
+      ),
+    ]),
+  );
+  const writeBacks: { readonly name: string; readonly above: Ballot }[] = [];
+  const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
+    const source = sources.get(target.nodeId);
+    requests.push(request.kind);
+    const reply =
+      request.kind === 'page' ? await source?.page(request as never) : await source?.records(request as never);
+    return { kind: 'reply', from: target.nodeId, reply };
+  };
+  const copy = new RangeSync(
+    {
+      caller: { call: call as unknown as PeerCaller['call'] },
+      store: localNode.store,
+      views: localNode.views,
+      rules: ALL_RULES,
+      downloads: localNode.downloads,
+      writeBack: (name, above) => {
+        writeBacks.push({ name, above });
+        return Promise.resolve(true);
+      },
+      throttle: () => Promise.resolve(),
+      onCopied: () => undefined,
+      onBytes: () => undefined,
+    },
+    { pageEntriesMax, recordKeysMax, callTimeoutMs: 500 },
+    {
+      epoch: 2,
+      isMoving: true,
+      range: { from: 0 as Position, to: 0 as Position },
+      sources: others.map(({ id }) => ({ nodeId: id, advertise: '' })),
+      requiredReplies: others.length,
+    },
+  );
+  return { cluster, outcome: await copy.run(), writeBacks, requests };
+}
+
+test('copies a record at the highest promise', async () => {
+  const { cluster, outcome, writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+    for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
+  });
+  expect([outcome, writeBacks]).toEqual(['done', []]);
+  expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+});
+
+test("writes back a record that is below another source's promise instead of copying it", async () => {
+  const { cluster, outcome, writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+    await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
+    await b?.store.accept(KEY, 'n', ballot(3), tombstone(ballot(3)));
+    await b?.store.promise(KEY, 'n', ballot(6), null);
+  });
+  expect([outcome, writeBacks]).toEqual(['done', [{ name: 'n', above: ballot(6) }]]);
+  expect(cluster.node(3).store.head(KEY)).toBe(null);
+});
+
+test('copies a promise if no source has a record', async () => {
+  const { cluster, outcome, writeBacks } = await copyToD(async ({ nodes: [a] }) => {
+    await a?.store.promise(KEY, 'n', ballot(6), null);
+  });
+  expect([outcome, writeBacks]).toEqual(['done', []]);
+  expect(cluster.node(3).store.head(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
+});
+
+test('updates existing keys and reports a partial sync if the index is full', async () => {
+  const existingKey = 'ff'.repeat(20) as ObjectKey;
+  const { cluster, outcome } = await copyToD(async ({ nodes: [a, b, , d] }) => {
+    for (const node of [a, b])
+      for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+    await d?.store.accept(existingKey, 'n', ballot(3), tombstone(ballot(3)));
+    if (d !== undefined) d.store.isIndexFull = true;
+  });
+  expect(outcome).toBe('partial');
+  expect(cluster.node(3).store.head(KEY)).toBe(null);
+  expect(cluster.node(3).store.head(existingKey)?.accepted).toEqual(ballot(5));
+});
+
+test('batches small records and reads them concurrently on the source', async () => {
+  const keys = Array.from({ length: 100 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
+  let activeReads = 0;
+  let peakReads = 0;
+  const { cluster, outcome, requests } = await copyToD(
+    async ({ nodes: [a, b] }) => {
+      for (const node of [a, b]) {
+        if (node === undefined) continue;
+        for (const key of keys) await node.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+        const load = node.store.load.bind(node.store);
+        node.store.load = async (key, head) => {
+          peakReads = Math.max(peakReads, ++activeReads);
+          await Promise.resolve();
+          activeReads--;
+          return load(key, head);
+        };
+      }
+    },
+    { pageEntriesMax: 100, recordKeysMax: 50 },
+  );
+  expect(outcome).toBe('done');
+  expect(keys.every((key) => cluster.node(3).store.head(key) !== null)).toBe(true);
+  expect(requests).toEqual(['page', 'page', 'records', 'records']);
+  expect(peakReads).toBeGreaterThan(10);
+});
+
+test('fetches the next batch while the previous one is being written', async () => {
+  const keys = Array.from({ length: 8 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
+  const requestsAtWrite: number[] = [];
+  await copyToD(async ({ nodes: [a, b, , d] }, requests) => {
+    for (const node of [a, b])
+      for (const key of keys) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+    if (d === undefined) return;
+    const accept = d.store.accept.bind(d.store);
+    d.store.accept = async (...record) => {
+      for (let ticks = 0; ticks < 100; ticks++) await Promise.resolve();
+      requestsAtWrite.push(requests.filter((kind) => kind === 'records').length);
+      return accept(...record);
+    };
+  });
+  expect(requestsAtWrite[0]).toBe(2);
+});
+
+describe('with a source that may have lost promises in a crash', () => {
+  const CEILING = toCeilingBallot(ballot(8));
+  const accept = (node: RingNode | undefined, hlc: number): Promise<void> | undefined =>
+    node?.store.accept(KEY, 'n', ballot(hlc), tombstone(ballot(hlc)));
+  const simulateCrash = (node: RingNode | undefined): void => {
+    if (node !== undefined) node.store.promiseFloor = CEILING;
+  };
+
+  test.each([['nothing', null] as const, ['an older record', 3] as const])(
+    'writes back above the promise ceiling if that source has %s',
+    async (_title, olderHlc) => {
+      const { writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+        simulateCrash(b);
+        await accept(a, 5);
+        if (olderHlc !== null) await accept(b, olderHlc);
+      });
+      expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
+    },
+  );
+
+  test('copies a record that a majority, including that source, holds', async () => {
+    const { cluster, writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+      simulateCrash(b);
+      for (const node of [a, b]) await accept(node, 5);
+    });
+    expect(writeBacks).toEqual([]);
+    expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+  });
+
+  test('writes back a record that only the local replica holds', async () => {
+    const { writeBacks } = await copyTo(0, [1], async ({ nodes: [a, b] }) => {
+      simulateCrash(b);
+      await accept(a, 5);
+    });
+    expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
+  });
+
+  test('passes the promise ceiling to the new replica', async () => {
+    const { cluster } = await copyToD(({ nodes: [a] }) => {
+      simulateCrash(a);
+      return Promise.resolve();
+    });
+    expect(cluster.node(3).store.watermark(KEY)).toEqual(CEILING);
+  });
+});
+
+test("writes back a local record that is below a source's promise", async () => {
+  const { writeBacks } = await copyTo(0, [1], async ({ nodes: [a, b] }) => {
+    await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
+    await b?.store.promise(KEY, 'n', ballot(6), null);
+  });
+  expect(writeBacks).toEqual([{ name: 'n', above: ballot(6) }]);
+});

@@ -1,0 +1,202 @@
+/** A previous replica deletes a record only after all current replicas acknowledge it within the same layout. */
+import { describe, expect, test } from '@jest/globals';
+import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
+import type { ReceiptsReply } from '../../../../src/rpc/protocol/message.ts';
+import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
+import { ReplicaCleanup } from '../../../../src/kv/repair/replica-cleanup.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { bodyId, liveRecord, tombstone } from '../../storage/store-fixture.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+
+const NAME = 'n';
+const KEY = objectKey(NAME, 48);
+const EPOCH = 5;
+const RETRY_MS = 1_000;
+const BODY = Buffer.from('the body');
+
+type RecordKind = 'object' | 'tombstone';
+
+/** Nodes a, b and c are the current replicas. Node d is a previous replica that still holds one record. */
+class Fixture {
+  readonly cluster = new ReplicaRing(4, (ids) => createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3)));
+  readonly previousReplica = this.cluster.node(3);
+  readonly replicas = this.cluster.nodes.slice(0, 3);
+  readonly ballot: Ballot = { epoch: EPOCH - 1, hlc: 7, nodeId: this.previousReplica.id };
+  readonly cleanup: ReplicaCleanup;
+  /** Called after all acknowledgments have been produced but before they are delivered. */
+  beforeAcks: () => void = () => undefined;
+  replyEpoch = EPOCH;
+  unreachableNode: RingNode | null = null;
+  settleResult: 'chosen' | 'absent' | 'failed' = 'failed';
+  doneCount = 0;
+
+  constructor(kind: RecordKind = 'object') {
+    const { previousReplica, cluster } = this;
+    const call = async (target: { readonly nodeId: never }, request: never): Promise<unknown> => {
+      const replica = cluster.nodes.find(({ id }) => id === target.nodeId);
+      if (replica === undefined || replica === this.unreachableNode) return { kind: 'not-sent', detail: 'unreachable' };
+      const { store, views } = replica;
+      const deps = { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined };
+      const source = new SyncSource(deps, { pageEntriesMax: 9 });
+      const reply = (await source.confirm(request)) as ReceiptsReply;
+      if (replica === this.replicas.at(-1)) this.beforeAcks();
+      return { kind: 'reply', from: replica.id, reply: { ...reply, epoch: this.replyEpoch } };
+    };
+    this.cleanup = new ReplicaCleanup(
+      {
+        caller: { call: call as unknown as PeerCaller['call'] },
+        clock: cluster.clock,
+        log: silentLog,
+        store: previousReplica.store,
+        views: previousReplica.views,
+        rules: ALL_RULES,
+        settle: () => Promise.resolve(this.settleResult),
+        onDone: () => {
+          this.doneCount++;
+        },
+      },
+      { pageEntriesMax: 10, callTimeoutMs: 500, minorityRecordsMax: 5, retryMs: RETRY_MS },
+    );
+    for (const node of cluster.nodes) this.storeRecord(node, kind);
+  }
+
+  storeRecord({ store }: RingNode, kind: RecordKind): void {
+    const { ballot } = this;
+    if (kind === 'object') void store.stage(KEY, bodyId(1), BODY);
+    const record = kind === 'object' ? liveRecord(ballot, bodyId(1), BODY.length) : tombstone(ballot);
+    void store.accept(KEY, NAME, ballot, record);
+  }
+
+  /** Leaves the replica with no value and a raised watermark, as after a tombstone purge. */
+  async purge({ store }: RingNode): Promise<void> {
+    await store.release([{ key: KEY }]);
+    await store.raiseWatermark({ from: 0 as never, to: 0 as never }, this.ballot);
+  }
+
+  async runPass(layout: Layout = this.previousReplica.views.view.layout): Promise<'kept' | 'released'> {
+    this.cleanup.onLayout(layout);
+    await flushMicrotasks();
+    return this.previousReplica.store.head(KEY) === null ? 'released' : 'kept';
+  }
+}
+
+describe('cleanup on a previous replica', () => {
+  test('deletes a record that every current replica holds', async () => {
+    const fixture = new Fixture();
+    expect(await fixture.runPass()).toBe('released');
+    expect([fixture.cleanup.isDone, fixture.doneCount]).toEqual([true, 1]);
+  });
+
+  test('keeps a record if the layout changes after the acknowledgments', async () => {
+    const fixture = new Fixture();
+    const { cluster, previousReplica, cleanup } = fixture;
+    const ids = cluster.nodes.map(({ id }) => id);
+    const next = createSingleRangeLayout(EPOCH + 1, ids, ids.slice(0, 3), ids.slice(1));
+    fixture.beforeAcks = () => {
+      void previousReplica.views.adopt(next);
+      cleanup.onLayout(next);
+    };
+    expect(await fixture.runPass()).toBe('kept');
+    expect(cleanup.isDone).toBe(false);
+  });
+
+  test('keeps a record until a replica that lacks it has received it', async () => {
+    const fixture = new Fixture();
+    const [replica] = fixture.replicas;
+    if (replica === undefined) throw new Error('no replica');
+    await replica.store.release([{ key: KEY }]);
+    expect(await fixture.runPass()).toBe('kept');
+    expect(fixture.cleanup.isDone).toBe(false);
+    expect(fixture.cleanup.progress()).not.toBeNull();
+    fixture.storeRecord(replica, 'object');
+    fixture.cluster.clock.step();
+    await flushMicrotasks();
+    expect(fixture.previousReplica.store.head(KEY)).toBeNull();
+  });
+
+  test('keeps a record while a replica has an older version', async () => {
+    const fixture = new Fixture();
+    const older = { ...fixture.ballot, hlc: fixture.ballot.hlc - 1 };
+    await fixture.replicas[1]?.store.accept(KEY, NAME, older, liveRecord(older, bodyId(1), BODY.length));
+    expect(await fixture.runPass()).toBe('kept');
+  });
+
+  test('keeps a record while a replica is missing its body', async () => {
+    const fixture = new Fixture();
+    fixture.replicas[1]?.store.corruptBody(bodyId(1), null);
+    expect(await fixture.runPass()).toBe('kept');
+  });
+
+  test('keeps a record if the replicas reply from another epoch', async () => {
+    const fixture = new Fixture();
+    fixture.replyEpoch = EPOCH + 1;
+    expect(await fixture.runPass()).toBe('kept');
+  });
+
+  test('keeps a record while a replica does not reply', async () => {
+    const fixture = new Fixture();
+    fixture.unreachableNode = fixture.replicas[1] ?? null;
+    expect(await fixture.runPass()).toBe('kept');
+  });
+
+  test('keeps a record during a rebalance', async () => {
+    const fixture = new Fixture();
+    const ids = fixture.cluster.nodes.map(({ id }) => id);
+    expect(await fixture.runPass(createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3), [...ids.slice(0, 3)]))).toBe(
+      'kept',
+    );
+  });
+
+  test.each<readonly [string, RecordKind, number, 'kept' | 'released']>([
+    ['deletes a tombstone that some replicas have purged', 'tombstone', 2, 'released'],
+    ['deletes an object that all replicas have purged', 'object', 3, 'released'],
+    ['keeps an object that is below the watermark on only some replicas', 'object', 1, 'kept'],
+  ])('%s', async (_, kind, purgedCount, expected) => {
+    const fixture = new Fixture(kind);
+    for (const replica of fixture.replicas.slice(0, purgedCount)) await fixture.purge(replica);
+    expect(await fixture.runPass()).toBe(expected);
+  });
+
+  test('deletes a promise without a record and needs no acknowledgment', async () => {
+    const fixture = new Fixture();
+    await fixture.previousReplica.store.release([{ key: KEY }]);
+    await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);
+    for (const { store } of fixture.replicas) await store.release([{ key: KEY }]);
+    expect(fixture.previousReplica.store.head(KEY)?.accepted).toEqual(ZERO_BALLOT);
+    expect(await fixture.runPass()).toBe('released');
+  });
+});
+
+describe('a record that only a previous replica holds', () => {
+  const createMinorityFixture = async (settleResult: Fixture['settleResult'], missingCount = 3): Promise<Fixture> => {
+    const fixture = new Fixture();
+    fixture.settleResult = settleResult;
+    for (const { store } of fixture.replicas.slice(0, missingCount)) await store.release([{ key: KEY }]);
+    return fixture;
+  };
+
+  test.each([
+    ['absent', 'released'],
+    ['chosen', 'kept'],
+    ['failed', 'kept'],
+  ] as const)('after a write-back with result %s is %s', async (settleResult, expected) => {
+    expect(await (await createMinorityFixture(settleResult)).runPass()).toBe(expected);
+  });
+
+  test('is kept after a forced recovery but does not block cleanup', async () => {
+    const fixture = await createMinorityFixture('absent');
+    const { views } = fixture.previousReplica;
+    const recovery = { epoch: EPOCH, lost: [] } as never;
+    views.view = { ...views.view, layout: { ...views.view.layout, recoveries: [recovery] } };
+    expect(await fixture.runPass()).toBe('kept');
+    expect(fixture.cleanup.isDone).toBe(true);
+  });
+
+  test('is not written back if a majority of the current replicas holds it', async () => {
+    expect(await (await createMinorityFixture('absent', 1)).runPass()).toBe('kept');
+  });
+});

@@ -1,0 +1,35 @@
+import { expect, test } from '@jest/globals';
+import { MAX_OP_HISTORY, type OpResult } from '../../../../src/common/domain/stored-object.ts';
+import { HotKeyHistory } from '../../../../src/kv/replication/hot-key-history.ts';
+import { ballot, opId } from '../../../support/register-replica.ts';
+
+const opsEndingAt = (latest: number): readonly OpResult[] =>
+  Array.from({ length: MAX_OP_HISTORY }, (_, i) => ({
+    opId: opId('a'),
+    version: ballot(latest - MAX_OP_HISTORY + 1 + i),
+    kind: 'replaced',
+  }));
+const write = (history: HotKeyHistory, name: string, from: number, to: number): void => {
+  for (let hlc = from; hlc <= to; hlc++) history.add(name, opsEndingAt(hlc));
+};
+
+test('keeps an extended history for hot keys only', () => {
+  const history = new HotKeyHistory({ perNameMax: 20, totalMax: 100 });
+  write(history, 'busy', 8, 25);
+  history.add('quiet', opsEndingAt(7).slice(1));
+  expect(history.getHistory('busy').map(({ version }) => version.hlc)).toEqual(
+    Array.from({ length: 20 }, (_, i) => i + 6),
+  );
+  expect(history.getHistory('quiet')).toEqual([]);
+});
+
+test('evicts the least recently written keys to stay within its limits', () => {
+  const history = new HotKeyHistory({ perNameMax: 20, totalMax: 60 });
+  write(history, 'a', 8, 200);
+  write(history, 'b', 8, 30);
+  history.add('a', opsEndingAt(201));
+  write(history, 'c', 8, 30);
+  expect(history.getHistory('b')).toEqual([]);
+  expect(history.getHistory('a').at(-1)?.version.hlc).toBe(201);
+  expect(history.getHistory('c')).toHaveLength(20);
+});

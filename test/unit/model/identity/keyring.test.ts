@@ -1,0 +1,57 @@
+import { expect, test } from '@jest/globals';
+import { Documents } from '../../../../src/model/documents/documents.ts';
+import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { Keyring } from '../../../../src/model/identity/keyring.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { toS3Error } from '../../../../src/model/objects/failures.ts';
+import { MemoryObjects } from '../../../support/memory-objects.ts';
+
+const [OLD, NEW] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
+const createKeyring = (registers: MemoryObjects, ...keys: readonly Buffer[]): Keyring =>
+  new Keyring({ documents: new Documents(registers), random: new NodeRandom(), wrappingKeys: () => keys });
+
+test('any node decrypts a secret, but only with the same context and intact ciphertext', async () => {
+  const registers = new MemoryObjects();
+  const ciphertext = await createKeyring(registers, OLD).encrypt('hello', 'key a');
+  expect(Buffer.from(ciphertext, 'base64').toString('latin1')).not.toContain('hello');
+  expect(await createKeyring(registers, OLD).decrypt(ciphertext, 'key a')).toBe('hello');
+  const corruptionError = { code: 'DHT_ERR_DATA_DAMAGED' };
+  await expect(createKeyring(registers, OLD).decrypt(ciphertext, 'key b')).rejects.toMatchObject(corruptionError);
+  const changed = Buffer.from(ciphertext, 'base64');
+  changed[changed.length - 1] = (changed.at(-1) ?? 0) ^ 1;
+  for (const invalid of [changed.toString('base64'), '', 'AAAA'])
+    await expect(createKeyring(registers, OLD).decrypt(invalid, 'key a')).rejects.toMatchObject(corruptionError);
+});
+
+test('decryption fails with a different or missing cluster secret', async () => {
+  const registers = new MemoryObjects();
+  const ciphertext = await createKeyring(registers, OLD).encrypt('hello', 'key a');
+  for (const keyring of [createKeyring(registers, NEW), createKeyring(registers)])
+    await expect(keyring.decrypt(ciphertext, 'key a')).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+});
+
+test('a missing cluster secret names the flag to set and maps to S3 NotImplemented', async () => {
+  const failure = await createKeyring(new MemoryObjects())
+    .encrypt('hello', 'photos/a')
+    .catch((error: unknown) => error);
+  expect(failure).toMatchObject({ message: expect.stringContaining('--cluster-secret-file') as unknown });
+  expect(toS3Error((failure as DhtError).code, '')).toMatchObject({ code: 'NotImplemented', status: 501 });
+});
+
+test('rewraps the master key when the cluster secret is rotated', async () => {
+  const registers = new MemoryObjects();
+  const ciphertext = await createKeyring(registers, OLD).encrypt('hello', 'key a');
+  await createKeyring(registers, NEW, OLD).rewrap();
+  expect(await createKeyring(registers, NEW).decrypt(ciphertext, 'key a')).toBe('hello');
+  await expect(createKeyring(registers, OLD).decrypt(ciphertext, 'key a')).rejects.toMatchObject({
+    code: 'DHT_ERR_SECRET_NEEDED',
+  });
+});
+
+test('nodes that initialize concurrently agree on one master key', async () => {
+  const registers = new MemoryObjects();
+  const keyrings = [1, 2, 3].map(() => createKeyring(registers, OLD));
+  const ciphertext = await Promise.all(keyrings.map((keyring) => keyring.encrypt('hello', 'x')));
+  for (const keyring of keyrings)
+    for (const candidate of ciphertext) expect(await keyring.decrypt(candidate, 'x')).toBe('hello');
+});

@@ -1,0 +1,43 @@
+import { expect, test } from '@jest/globals';
+import { Installation } from '../../../../src/platform/kubernetes/installation.ts';
+import type { ClusterInfo, DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
+import { Simulation } from '../../../simulation/harness/simulation.ts';
+import { RecordingLog } from '../../../support/recording-log.ts';
+
+const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
+
+test('the desired member count follows the latest read, and is null if that read failed', async () => {
+  const sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000, linesMax: 10 });
+  let desired: DesiredNodes = THREE_REPLICAS;
+  const info: ClusterInfo = {
+    desired: () => Promise.resolve(desired),
+    retainedClaims: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+    record: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+    fill: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+  };
+  const installation = new Installation(
+    { info, clock: sim.clock, random: sim.random, log: new RecordingLog() },
+    { podName: 'dht-0', statefulSet: 'dht', leavePolicy: 'auto', reapAfterMs: 600_000 },
+  );
+  const { violations } = await sim.run(async () => {
+    expect(installation.desiredMembers).toBeNull();
+    await installation.readBootstrapCount();
+    expect(installation.desiredMembers).toBe(3);
+    installation.watchOrphans(
+      () => [],
+      () => undefined,
+    );
+    for (const [next, expected] of [
+      [{ ...THREE_REPLICAS, replicas: 5 }, 5],
+      [{ kind: 'unknown', detail: 'no response' }, null],
+      [THREE_REPLICAS, 3],
+      [{ kind: 'gone' }, null],
+    ] as const) {
+      desired = next;
+      await sim.clock.sleep(60_000);
+      expect([next.kind, installation.desiredMembers]).toEqual([next.kind, expected]);
+    }
+    installation.stop();
+  });
+  expect(violations).toEqual([]);
+});

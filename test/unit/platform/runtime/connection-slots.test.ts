@@ -1,0 +1,96 @@
+import { EventEmitter } from 'node:events';
+import type { Socket } from 'node:net';
+import { describe, expect, test } from '@jest/globals';
+import { ConnectionSlots, type ConnectionSlot } from '../../../../src/platform/runtime/connection-slots.ts';
+
+class FakeSocket extends EventEmitter {
+  isDestroyed = false;
+  readonly remoteAddress: string;
+
+  constructor(remoteAddress: string) {
+    super();
+    this.remoteAddress = remoteAddress;
+  }
+
+  destroy(): void {
+    this.isDestroyed = true;
+    this.emit('close');
+  }
+}
+
+interface Connection {
+  readonly socket: FakeSocket;
+  readonly slot: ConnectionSlot | null;
+}
+
+function connect(slots: ConnectionSlots, address: string, isBusy = false): Connection {
+  const socket = new FakeSocket(address);
+  const slot = slots.acquire(socket as unknown as Socket);
+  if (isBusy) slot?.setBusy(true);
+  return { socket, slot };
+}
+
+const connectMany = (slots: ConnectionSlots, address: string, count: number, isBusy = false): Connection[] =>
+  Array.from({ length: count }, () => connect(slots, address, isBusy));
+const findDestroyed = (connections: readonly Connection[]): number[] =>
+  connections.flatMap(({ socket }, i) => (socket.isDestroyed ? [i] : []));
+
+describe('connection slots', () => {
+  test('evicts the longest-idle connection of a client that has used its share', () => {
+    const slots = new ConnectionSlots(8);
+    const first = connectMany(slots, 'a', 6);
+    expect(findDestroyed(first)).toEqual([]);
+    first[0]?.slot?.setBusy(true);
+    first[0]?.slot?.setBusy(false);
+    expect(connect(slots, 'a').slot).not.toBeNull();
+    expect(connect(slots, 'a').slot).not.toBeNull();
+    expect(findDestroyed(first)).toEqual([1, 2]);
+  });
+
+  test('one client cannot take all slots', () => {
+    const slots = new ConnectionSlots(100);
+    const greedy = connectMany(slots, 'a', 500);
+    const other = connect(slots, 'b');
+    expect(other.slot).not.toBeNull();
+    connectMany(slots, 'a', 500);
+    expect(other.socket.isDestroyed).toBe(false);
+    expect(greedy.every(({ slot }) => slot !== null)).toBe(true);
+  });
+
+  test('rejects only the client whose connections are all busy', () => {
+    const slots = new ConnectionSlots(8);
+    connectMany(slots, 'a', 6, true);
+    expect(connect(slots, 'a').slot).toBeNull();
+    expect(connect(slots, 'b').slot).not.toBeNull();
+  });
+
+  test('evicts the longest-idle connection overall when many clients fill the slots', () => {
+    const slots = new ConnectionSlots(8);
+    const connections = Array.from({ length: 8 }, (_, i) => connect(slots, `10.0.0.${i}`, i === 0));
+    expect(connect(slots, 'late').slot).not.toBeNull();
+    expect(findDestroyed(connections)).toEqual([1]);
+  });
+
+  test('counts an authenticated connection toward its user', () => {
+    const slots = new ConnectionSlots(8);
+    const authenticated = connect(slots, 'a');
+    authenticated.slot?.assignTo('alice');
+    connectMany(slots, 'a', 50);
+    expect(authenticated.socket.isDestroyed).toBe(false);
+    expect(authenticated.slot?.client).toBe('alice');
+  });
+
+  test('releases a slot on close in any state', () => {
+    const slots = new ConnectionSlots(4);
+    for (let round = 0; round < 10; round++) {
+      const connections = connectMany(slots, 'a', 3, round % 2 === 0);
+      connections[1]?.slot?.assignTo('alice');
+      for (const { socket, slot } of connections) {
+        expect(slot).not.toBeNull();
+        socket.destroy();
+        slot?.setBusy(true);
+        slot?.assignTo('bob');
+      }
+    }
+  });
+});

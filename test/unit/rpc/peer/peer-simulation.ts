@@ -1,0 +1,157 @@
+/** Test harness that runs real peer clients and servers on a simulated clock and network. */
+import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../../src/common/domain/protocol-versions.ts';
+import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
+import type { LocalNode } from '../../../../src/rpc/peer/local-node.ts';
+import type { RequestHandler } from '../../../../src/rpc/peer/peer-caller.ts';
+import { PeerClient } from '../../../../src/rpc/peer/peer-client.ts';
+import { PeerMeters } from '../../../../src/rpc/peer/peer-meters.ts';
+import type { PeerOptions } from '../../../../src/rpc/peer/peer-options.ts';
+import { PeerServer } from '../../../../src/rpc/peer/peer-server.ts';
+import type { PeerReply, PeerRequest } from '../../../../src/rpc/protocol/message.ts';
+import { HEALTHY_NETWORK, SimNetwork, type NetworkFaults } from '../../../simulation/harness/sim-network.ts';
+import { Simulation } from '../../../simulation/harness/simulation.ts';
+import { RecordingLog } from '../../../support/recording-log.ts';
+import { RecordingMeter } from '../../../support/recording-meter.ts';
+
+export const PEER_OPTIONS: PeerOptions = {
+  dialTimeoutMs: 2000,
+  dialBackoffMinMs: 50,
+  dialBackoffMaxMs: 500,
+  dataConnectionsMax: 8,
+  bodyConnectionsMax: 4,
+  spreadCallsMin: 64,
+  callsPerConnectionMax: 1000,
+  queuedBytesMax: 4 * 1024 * 1024,
+  unresponsiveMs: 3000,
+  stallMs: 10_000,
+  idleMs: 60_000,
+  acceptedConnectionsMax: 100,
+  requestsInFlightMax: 64,
+  bodyRequestsInFlightMax: 8,
+  requestBytesInFlightMax: 8 * 1024 * 1024,
+  sweepIntervalMs: 1000,
+};
+
+export const CLUSTER = 'c'.repeat(32) as ClusterId;
+
+export type FakeHandler = (from: PeerIdentity, request: PeerRequest, deadlineMs: number) => Promise<PeerReply>;
+
+export interface PeerNode {
+  readonly client: PeerClient;
+  readonly server: PeerServer;
+  readonly meter: RecordingMeter;
+  readonly log: RecordingLog;
+  readonly seen: {
+    readonly peer: PeerIdentity;
+    readonly epoch: number;
+    readonly boot: { readonly boot: number; readonly position: number };
+  }[];
+  /** The state that the node presents to its peers. Tests may change it at any time. */
+  readonly self: {
+    identity: PeerIdentity;
+    clusterId: ClusterId | null;
+    epoch: number;
+    versions: VersionSpan;
+    isMember: boolean;
+  };
+  handle: FakeHandler;
+  stop(): Promise<void>;
+}
+
+export interface PeerSimulation {
+  readonly sim: Simulation;
+  readonly network: SimNetwork;
+  sleep(ms: number): Promise<void>;
+  /** Starts a node that listens on `name` (`host:port`). */
+  node(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
+}
+
+export async function runPeerSimulation(
+  seed: number,
+  faults: Partial<NetworkFaults>,
+  main: (simulation: PeerSimulation) => Promise<void>,
+): Promise<string> {
+  const sim = new Simulation({ seed, durationMsMax: 3_600_000, eventsMax: 2_000_000, linesMax: 100 });
+  const network = new SimNetwork(
+    { clock: sim.clock, random: sim.random.fork('network') },
+    { ...HEALTHY_NETWORK, ...faults },
+  );
+  const world: PeerSimulation = {
+    sim,
+    network,
+    sleep: (ms) => sim.clock.sleep(ms),
+    node: (name, idDigit, options = {}) => startNode(sim, network, name, idDigit, { ...PEER_OPTIONS, ...options }),
+  };
+  const result = await sim.run(() => main(world));
+  if (result.violations.length > 0) throw new Error(result.violations.join('\n'));
+  return result.digest;
+}
+
+async function startNode(
+  sim: Simulation,
+  network: SimNetwork,
+  name: string,
+  idDigit: string,
+  options: PeerOptions,
+): Promise<PeerNode> {
+  const self = {
+    identity: { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, incarnation: 1 } as PeerIdentity,
+    clusterId: CLUSTER as ClusterId | null,
+    epoch: 1,
+    versions: PROTOCOL_VERSIONS as VersionSpan,
+    isMember: true,
+  };
+  const seen: PeerNode['seen'] = [];
+  const local: LocalNode = {
+    get versions() {
+      return self.versions;
+    },
+    identity: () => self.identity,
+    clusterId: () => self.clusterId,
+    position: () => ({ boot: self.identity.incarnation, position: 100 }),
+    epoch: () => self.epoch,
+    isMember: () => self.isMember,
+    onPeerSeen: (peer, epoch, boot) => {
+      seen.push({ peer, epoch, boot });
+    },
+  };
+  const meter = new RecordingMeter();
+  const log = new RecordingLog();
+  const meters = new PeerMeters(meter);
+  const handler: RequestHandler = {
+    handle: (async (from: PeerIdentity, request: PeerRequest, deadlineMs: number) =>
+      await node.handle(from, request, deadlineMs)) as RequestHandler['handle'],
+  };
+  const { clock } = sim;
+  const endpoint = network.endpoint(name);
+  const client = new PeerClient(
+    { network: endpoint, clock, random: sim.random.fork(name), local, meters, handler },
+    options,
+  );
+  const server = new PeerServer({ network: endpoint, clock, local, meters, handler, log }, options);
+  const node: PeerNode = {
+    client,
+    server,
+    meter,
+    log,
+    seen,
+    self,
+    handle: (_from, request) =>
+      Promise.resolve(
+        request.kind === 'find-successor'
+          ? {
+              kind: 'find-successor-reply',
+              node: { nodeId: self.identity.nodeId, name, advertise: name },
+              hops: request.hops + 1,
+            }
+          : { kind: 'fault', code: 'DHT_ERR_INTERNAL', detail: request.kind },
+      ),
+    stop: async () => {
+      await Promise.all([client.stop(), server.stop()]);
+    },
+  };
+  const [host, port] = name.split(':');
+  await server.listen(host ?? '', Number(port));
+  return node;
+}

@@ -1,0 +1,154 @@
+import { describe, expect, test } from '@jest/globals';
+import { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { DiskMonitor, type DiskMonitorOptions } from '../../../src/storage/volume/disk-monitor.ts';
+import { testClock, testRandom, type TestClock } from './test-disk.ts';
+
+const OPTIONS: DiskMonitorOptions = {
+  slowMs: 1_000,
+  recoveryMs: 10_000,
+  stuckMs: 10_000,
+  checkIntervalMs: 250,
+  probeMs: 5_000,
+  stallMs: 3_000,
+  stallTimeoutMs: 60_000,
+};
+
+interface Fixture {
+  readonly clock: TestClock;
+  /** Latency of fsyncs. */
+  readonly latency: { minMs: number; maxMs: number };
+  readonly otherLatency: { minMs: number; maxMs: number };
+  readonly watch: DiskMonitor;
+  readonly failures: unknown[];
+  readonly syncs: number[];
+  /** Path reported for each stall, and null for each recovery. */
+  readonly stalls: (string | null)[];
+  advance(ms: number): Promise<void>;
+}
+
+async function createFixture(): Promise<Fixture> {
+  const clock = testClock();
+  const latency = { minMs: 0, maxMs: 0 };
+  const otherLatency = { minMs: 0, maxMs: 0 };
+  const disk = new SimDisk(
+    { clock, random: testRandom('disk') },
+    { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency },
+  );
+  const port = disk.boot();
+  await port.makeDirectory('/data');
+  const failures: unknown[] = [];
+  const syncs: number[] = [];
+  const stalls: (string | null)[] = [];
+  const watch = new DiskMonitor(
+    {
+      disk: port,
+      clock,
+      onSync: (ms) => {
+        syncs.push(ms);
+      },
+      onFailure: (error) => {
+        failures.push(error);
+      },
+      onStall: (stall) => {
+        stalls.push(stall?.path ?? null);
+      },
+    },
+    OPTIONS,
+  );
+  const advance = async (ms: number): Promise<void> => {
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += OPTIONS.checkIntervalMs) {
+      clock.advance(OPTIONS.checkIntervalMs);
+      for (let i = 0; i < 20; i++) await Promise.resolve();
+    }
+  };
+  return { clock, latency, otherLatency, watch, failures, syncs, stalls, advance };
+}
+
+describe('DiskMonitor', () => {
+  test('flags the disk as slow after a slow fsync and clears the flag later', async () => {
+    const { watch, latency, advance, failures, syncs } = await createFixture();
+    const file = await watch.disk.open('/data/file', 'create');
+    await file.sync();
+    expect(watch.isSlow).toBe(false);
+    Object.assign(latency, { minMs: 3_000, maxMs: 3_000 });
+    const syncing = file.sync();
+    await advance(1_500);
+    expect(watch.isSlow).toBe(true);
+    await advance(2_000);
+    await syncing;
+    Object.assign(latency, { minMs: 0, maxMs: 0 });
+    await advance(9_000);
+    expect(watch.isSlow).toBe(true);
+    await advance(2_000);
+    expect(watch.isSlow).toBe(false);
+    expect(failures).toEqual([]);
+    expect(syncs).toEqual([0, 3_000]);
+    await watch.stop();
+  });
+
+  test('fails once when an fsync exceeds the timeout', async () => {
+    const { watch, latency, advance, failures } = await createFixture();
+    const file = await watch.disk.open('/data/file', 'create');
+    Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
+    void file.writeDurably(0, [Buffer.from('x')]);
+    await advance(10_000);
+    expect(failures).toEqual([]);
+    await advance(1_000);
+    expect(failures.map(String)).toEqual(['Error: fsync timed out after 10 s']);
+    await advance(30_000);
+    expect(failures.length).toBe(1);
+  });
+
+  test('does not mistake a process pause for a disk timeout', async () => {
+    const { watch, latency, advance, clock, failures } = await createFixture();
+    const file = await watch.disk.open('/data/file', 'create');
+    Object.assign(latency, { minMs: 32_000, maxMs: 32_000 });
+    void file.sync();
+    const before = clock.monotonicNow;
+    clock.monotonicNow = () => (before() + 25_000) as ReturnType<typeof before>;
+    await advance(500);
+    expect(failures).toEqual([]);
+  });
+
+  test('probes an idle disk', async () => {
+    const { watch, latency, advance, failures, syncs } = await createFixture();
+    watch.enableProbe('/data');
+    await advance(5_500);
+    expect(syncs.length).toBe(1);
+    Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
+    await advance(20_000);
+    expect(failures.length).toBe(1);
+  });
+
+  test('reports a stalled disk and fails after the stall timeout', async () => {
+    const { watch, otherLatency, advance, failures, stalls } = await createFixture();
+    Object.assign(otherLatency, { minMs: 100_000, maxMs: 100_000 });
+    void watch.disk.list('/data/log');
+    await advance(2_000);
+    expect([stalls, watch.stall]).toEqual([[], null]);
+    await advance(2_000);
+    expect(stalls).toEqual(['/data/log']);
+    expect(watch.isSlow).toBe(true);
+    expect(watch.stall?.forMs).toBeGreaterThan(3_000);
+    await advance(50_000);
+    expect(failures).toEqual([]);
+    await advance(10_000);
+    expect(failures.map(String)).toEqual(['Error: disk I/O stalled for 60 s (oldest operation: /data/log)']);
+  });
+
+  test('does not fail while slow operations keep completing', async () => {
+    const { watch, otherLatency, advance, failures, stalls } = await createFixture();
+    const file = await watch.disk.open('/data/file', 'create');
+    Object.assign(otherLatency, { minMs: 2_500, maxMs: 2_500 });
+    const reading = (async () => {
+      for (let i = 0; i < 100; i++) await file.read(0, 1);
+    })();
+    await advance(260_000);
+    await reading;
+    Object.assign(otherLatency, { minMs: 5_000, maxMs: 5_000 });
+    const late = file.read(0, 1);
+    await advance(6_000);
+    await late;
+    expect([failures, stalls, watch.stall]).toEqual([[], ['/data/file', null], null]);
+  });
+});

@@ -1,0 +1,528 @@
+import { describe, expect, test } from '@jest/globals';
+import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import type { ClusterId } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import { MAX_INLINE_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
+import type { Position } from '../../../src/common/domain/ring-position.ts';
+import { readIdentity, writeIdentity } from '../../../src/storage/volume/identity-file.ts';
+import { MAX_LOG_BATCH_BYTES } from '../../../src/storage/log/log-format.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import {
+  tokenRange,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  keyAt,
+  liveRecord,
+  node,
+  mustOpenStore,
+  openStore,
+  tombstone,
+} from './store-fixture.ts';
+import { testClock, testRandom, testSimDisk } from './test-disk.ts';
+
+const key = keyAt(0x123456789abc, 7);
+const body = Buffer.from('the body of an object');
+
+async function put(store: LocalStore, targetKey = key, n = 1, bytes = body): Promise<void> {
+  await store.promise(targetKey, `name ${n}`, ballot(n), { bodyId: bodyId(n), bytes });
+  await store.accept(targetKey, `name ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), bytes.length));
+}
+
+function makeLayout(epoch: number): Layout {
+  const member = {
+    nodeId: node(1),
+    name: 'a:1',
+    advertise: 'a:1',
+    tokens: [5 as Position],
+    zone: '',
+    weight: 1,
+    state: 'member' as const,
+  };
+  return {
+    clusterId: node(9) as string as ClusterId,
+    epoch,
+    keyBits: 48,
+    replicas: 3,
+    tokensPerNode: 1,
+    candidatesPerToken: 1,
+    members: [member],
+    voters: [node(1)],
+    phase: 'stable',
+    ranges: [{ end: 5 as Position, old: [node(1)], new: [node(1)], since: new Map([[node(1), epoch]]) }],
+    recoveries: [],
+  };
+}
+
+/** Closes the store cleanly and reopens it on the same disk. */
+async function restart(store: LocalStore, disk: ReturnType<typeof testSimDisk>): Promise<LocalStore> {
+  await store.close();
+  return mustOpenStore(disk.boot());
+}
+
+describe('registers', () => {
+  test('an unknown key has no head', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    expect(store.head(key)).toBeNull();
+    expect(store.watermark(key)).toEqual(ZERO_BALLOT);
+  });
+
+  test('a change is visible before it is durable', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    const done = store.promise(key, 'n', ballot(5), { bodyId: bodyId(1), bytes: body });
+    expect(store.head(key)).toMatchObject({ promised: ballot(5), accepted: ZERO_BALLOT, kind: 'none', bodyId: null });
+    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(store.durablePosition()).toBe(0);
+    await done;
+    expect(store.durablePosition()).toBeGreaterThan(0);
+  });
+
+  test('an accepted record is readable before and after a restart', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    await put(store);
+    for (const isRestarted of [false, true]) {
+      if (isRestarted) store = await restart(store, disk);
+      const head = store.head(key);
+      expect(head).toMatchObject({
+        promised: ballot(1),
+        accepted: ballot(1),
+        kind: 'object',
+        bodyId: bodyId(1),
+        size: body.length,
+      });
+      expect(head === null ? null : await store.load(key, head)).toEqual({
+        name: 'name 1',
+        record: liveRecord(ballot(1), bodyId(1), body.length),
+      });
+      expect(await store.readBody(key, bodyId(1), 4, 4)).toEqual({ bytes: Buffer.from('body'), size: body.length });
+      expect(await store.readBody(key, bodyId(1), 0, 1000)).toEqual({ bytes: body, size: body.length });
+      expect(store.totals()).toMatchObject({ registers: 1, objects: 1, bodyBytes: body.length });
+    }
+  });
+
+  test('reads from disk when caching is disabled', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot(), { recordCacheBytes: 0, bodyCacheBytes: 0 });
+    await put(store);
+    const head = store.head(key);
+    expect(head === null ? null : (await store.load(key, head))?.name).toBe('name 1');
+    expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
+  });
+
+  test('stores an empty body', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot(), { bodyCacheBytes: 0 });
+    await put(store, key, 1, Buffer.alloc(0));
+    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    expect(await store.readBody(key, bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
+  });
+
+  test('a tombstone replaces an object and drops its body', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    await put(store);
+    await store.promise(key, 'name 1', ballot(2), null);
+    await store.accept(key, 'name 1', ballot(2), tombstone(ballot(2)));
+    store = await restart(store, disk);
+    expect(store.head(key)).toMatchObject({ kind: 'tombstone', accepted: ballot(2), bodyId: null, size: 0 });
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
+    expect(store.totals()).toMatchObject({ registers: 1, objects: 0, bodyBytes: 0 });
+  });
+
+  test('accepting a record again at a higher ballot keeps its body', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    await put(store);
+    await store.accept(key, 'name 1', ballot(8), liveRecord(ballot(1), bodyId(1), body.length));
+    store = await restart(store, disk);
+    expect(store.head(key)).toMatchObject({ accepted: ballot(8) });
+    expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
+  });
+
+  test('a record accepted without its body has no body until it is staged', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    await store.accept(key, 'n', ballot(1), liveRecord(ballot(1), bodyId(1), body.length));
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
+    await store.stage(key, bodyId(1), body);
+    expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
+  });
+
+  test('the promised ballot never decreases', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    await store.promise(key, 'n', ballot(5), null);
+    await store.promise(key, 'n', ballot(3), null);
+    expect(store.head(key)?.promised).toEqual(ballot(5));
+  });
+
+  test('staged bodies survive a restart and expire after their TTL', async () => {
+    const disk = testSimDisk('1');
+    const clock = testClock();
+    let store = await mustOpenStore(disk.boot());
+    await store.stage(key, bodyId(1), body);
+    await store.close();
+    store = await mustOpenStore(disk.boot(), {}, { clock });
+    clock.advance(STAGING_TTL_MS - 1);
+    expect(store.hasBody(key, bodyId(1))).toBe(true);
+    clock.advance(1);
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
+  });
+
+  test('evicts the oldest staged bodies above the limit', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot(), { stagedBodiesMax: 2 });
+    for (const n of [1, 2, 3]) await store.stage(key, bodyId(n), body);
+    expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
+  });
+
+  test('settled waits only for changes to its own key', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    const order: string[] = [];
+    const done = store.promise(key, 'n', ballot(1), null).then(() => order.push('durable'));
+    const settled = store.settled(key).then(() => order.push('settled'));
+    await store.settled(keyAt(1));
+    order.push('other');
+    await Promise.all([done, settled, store.flushed()]);
+    expect(order).toEqual(['other', 'durable', 'settled']);
+  });
+
+  test('rejects an unencodable change without side effects', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    const first = store.promise(key, 'n', ballot(1), null);
+    await expect(store.promise(key, 'x'.repeat(2000), ballot(2), null)).rejects.toThrow(RangeError);
+    await expect(store.promise(key, 'n', ballot(2, 2 ** 40), null)).rejects.toThrow(RangeError);
+    await expect(store.stage(key, 'no hex' as never, body)).rejects.toThrow(RangeError);
+    await first;
+    store = await restart(store, disk);
+    expect(store.head(key)?.promised).toEqual(ballot(1));
+  });
+
+  test('rejects bodies above the batch limit as overload, without side effects', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    const bytes = Buffer.alloc(MAX_INLINE_BODY_BYTES);
+    const count = MAX_LOG_BATCH_BYTES / MAX_INLINE_BODY_BYTES + 10;
+    const outcomes = await Promise.allSettled(
+      Array.from({ length: count }, (_, i) =>
+        store.promise(keyAt(i + 1), 'n', ballot(1), { bodyId: bodyId(i + 1), bytes }),
+      ),
+    );
+    const rejected = outcomes.flatMap((outcome, i) =>
+      outcome.status === 'rejected' ? [{ i, reason: outcome.reason as unknown }] : [],
+    );
+    expect(rejected.length).toBeGreaterThan(9);
+    expect(rejected.length).toBeLessThan(20);
+    for (const { reason } of rejected) expect(reason).toMatchObject({ name: 'DhtError', code: 'DHT_ERR_OVERLOADED' });
+    await store.promise(keyAt(5000), 'n', ballot(1), { bodyId: bodyId(5000), bytes });
+    store = await restart(store, disk);
+    for (const { i } of rejected) expect(store.head(keyAt(i + 1))).toBe(null);
+    expect(store.head(keyAt(5000))?.promised).toEqual(ballot(1));
+  });
+
+  test("purges only matching tombstones and durably raises their buckets' watermarks", async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    for (const [i, record] of [tombstone(ballot(1)), tombstone(ballot(2)), tombstone(ballot(3))].entries()) {
+      await store.accept(keyAt(i * 2 ** 32), `n${i}`, record.version, record);
+    }
+    await store.promise(keyAt(2 ** 32), 'n1', ballot(9), null);
+    await put(store, keyAt(3 * 2 ** 32), 4);
+    expect(store.totals()).toMatchObject({ registers: 4, objects: 1, tombstones: 3 });
+    const purgedCount = await store.purgeTombstones([
+      { key: keyAt(0), ballot: ballot(1) },
+      { key: keyAt(2 ** 32), ballot: ballot(2) },
+      { key: keyAt(2 * 2 ** 32), ballot: ballot(2) },
+      { key: keyAt(3 * 2 ** 32), ballot: ballot(4) },
+      { key: keyAt(4 * 2 ** 32), ballot: ballot(5) },
+    ]);
+    expect(purgedCount).toBe(1);
+    for (const _ of [1, 2]) {
+      expect([0, 1, 2, 3].map((i) => store.head(keyAt(i * 2 ** 32))?.kind)).toEqual([
+        undefined,
+        'tombstone',
+        'tombstone',
+        'object',
+      ]);
+      expect([
+        store.watermark(keyAt(0)),
+        store.watermark(keyAt(7)),
+        store.watermark(keyAt(2 ** 32)),
+        store.watermark(keyAt(4 * 2 ** 32)),
+      ]).toEqual([ballot(1), ballot(1), ZERO_BALLOT, ZERO_BALLOT]);
+      expect(store.totals()).toMatchObject({ registers: 3, objects: 1, tombstones: 2 });
+      expect(store.scanNames('n0', null, 1).entries).toEqual([]);
+      store = await restart(store, disk);
+    }
+  });
+
+  test('scans tombstones in pages', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    for (const i of [0, 1, 2, 3, 4, 5]) {
+      if (i % 3 === 1) await store.accept(keyAt(i), `n${i}`, ballot(i), tombstone(ballot(i)));
+      else await put(store, keyAt(i), i + 1);
+    }
+    const first = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), null, 4);
+    expect(first).toEqual({ entries: [{ key: keyAt(1), accepted: ballot(1), version: ballot(1) }], next: keyAt(3) });
+    const second = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), first.next, 4);
+    expect(second).toEqual({ entries: [{ key: keyAt(4), accepted: ballot(4), version: ballot(4) }], next: null });
+  });
+
+  test('cleanup drops a register only if its accepted ballot is unchanged', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    await put(store, keyAt(1), 1);
+    await put(store, keyAt(2), 2);
+    await store.release([
+      { key: keyAt(1), accepted: ballot(1) },
+      { key: keyAt(2), accepted: ballot(1) },
+    ]);
+    store = await restart(store, disk);
+    expect(store.head(keyAt(1))).toBeNull();
+    expect(store.head(keyAt(2))).not.toBeNull();
+  });
+});
+
+describe('token ranges', () => {
+  const positions = [0, 1, 0x0000ffffffff, 0x000100000000, 0x800000000000, 0xffffffffffff];
+
+  test('scans clockwise in pages and wraps around 0', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    for (const position of positions) await store.promise(keyAt(position), 'n', ballot(1), null);
+    const scanPositions = (from: number, to: number, limit: number): number[] => {
+      const found: number[] = [];
+      for (let after = null as ReturnType<typeof keyAt> | null, isLast = false; !isLast;) {
+        const page = store.scan(tokenRange(from, to), after, limit);
+        found.push(...page.entries.map((entry) => parseInt(entry.key.slice(0, 12), 16)));
+        after = page.entries.at(-1)?.key ?? after;
+        isLast = page.isLast;
+      }
+      return found;
+    };
+    for (const limit of [1, 2, 100]) {
+      expect(scanPositions(0, 0x000100000000, limit)).toEqual([1, 0x0000ffffffff, 0x000100000000]);
+      expect(scanPositions(0x000100000000, 1, limit)).toEqual([0x800000000000, 0xffffffffffff, 0, 1]);
+      expect(scanPositions(1, 1, limit)).toEqual([
+        0x0000ffffffff, 0x000100000000, 0x800000000000, 0xffffffffffff, 0, 1,
+      ]);
+      expect(scanPositions(0xffffffffffff, 0xffffffffffff, limit)).toEqual(positions);
+      expect(scanPositions(2, 3, limit)).toEqual([]);
+    }
+  });
+
+  test('scans keys at the same position in hash order', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot(), { keyBits: 8 });
+    const keys = Array.from({ length: 50 }, (_, i) => keyAt(200, (i * 7919) % 1000, 8));
+    for (const scannedKey of keys) await store.promise(scannedKey, 'n', ballot(1), null);
+    expect(store.scan(tokenRange(199, 200), null, 100).entries.map((entry) => entry.key)).toEqual(keys.toSorted());
+    expect(store.scan(tokenRange(200, 199), null, 100).entries).toEqual([]);
+  });
+
+  test('a watermark applies to every bucket that its range overlaps', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    await store.raiseWatermark(tokenRange(0x0001ffffffff, 0x000300000000), ballot(9));
+    await store.raiseWatermark(tokenRange(0x0001ffffffff, 0x000300000000), ballot(4));
+    store = await restart(store, disk);
+    const watermarks = [0x0001, 0x0002, 0x0003, 0x0004].map((bucket) => store.watermark(keyAt(bucket * 2 ** 32)).hlc);
+    expect(watermarks).toEqual([0, 9, 9, 0]);
+    expect(store.getRangeWatermark(tokenRange(0x0003ffffffff, 0x0001ffffffff))).toEqual(ZERO_BALLOT);
+    expect(store.getRangeWatermark(tokenRange(0x000300000000, 0x000300000001))).toEqual(ballot(9));
+  });
+
+  test('adopting a layout drops discarded registers and watermarks but keeps their bodies as a cache', async () => {
+    const disk = testSimDisk('1');
+    let store = await mustOpenStore(disk.boot());
+    const inside = keyAt(0x0002_0000_0005);
+    const outside = keyAt(0x0003_8000_0000);
+    await put(store, inside, 1);
+    await put(store, outside, 2);
+    await store.raiseWatermark(tokenRange(0, 0), ballot(7));
+    await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
+    await store.adoptLayout(makeLayout(1), [
+      tokenRange(0x0001ffffffff, 0x00020fffffff),
+      tokenRange(0x00020fffffff, 0x00037fffffff),
+    ]);
+    store = await restart(store, disk);
+    expect(store.head(inside)).toBeNull();
+    expect(store.head(outside)).not.toBeNull();
+    expect([0x0001, 0x0002, 0x0003].map((bucket) => store.watermark(keyAt(bucket * 2 ** 32)).hlc)).toEqual([7, 0, 7]);
+    expect((await store.readBody(inside, bodyId(1), 0, 100))?.bytes).toEqual(body);
+    expect(store.layout()).toEqual(makeLayout(1));
+    expect(store.slot()).toEqual({ promised: ZERO_BALLOT, accepted: null });
+  });
+});
+
+describe('node state', () => {
+  test('survives a restart, which increments the boot number', async () => {
+    const disk = testSimDisk('1');
+    const before = await mustOpenStore(disk.boot());
+    await before.savePromisedBootstrapNode(node(4));
+    await before.adoptLayout(makeLayout(1), []);
+    await before.saveSlot({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeLayout(2) } });
+    before.recordPeerPosition(node(2), 3, 1000);
+    before.recordPeerPosition(node(2), 2, 9000);
+    await before.saveCaughtUpRanges(1, new Set([5 as Position]));
+    await before.saveCaughtUpRanges(0, new Set([6 as Position]));
+    const store = await restart(before, disk);
+    expect(store.promisedBootstrapNode()).toBe(node(4));
+    expect(store.layout()).toEqual(makeLayout(1));
+    expect(store.slot()).toEqual({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeLayout(2) } });
+    expect(store.getPeerPosition(node(2))).toEqual({ boot: 3, position: 1000 });
+    expect(store.caughtUpRanges()).toEqual(new Set([5]));
+    expect(store.nodeId).toBe(before.nodeId);
+    expect([before.incarnation, store.incarnation]).toEqual([1, 2]);
+    expect(store.recoveredPosition).toBe(before.durablePosition());
+  });
+
+  test('abandonLayout clears the layout only for a matching cluster ID', async () => {
+    const store = await mustOpenStore(testSimDisk('1').boot());
+    await store.adoptLayout(makeLayout(1), []);
+    await store.abandonLayout(node(8) as string as ClusterId);
+    expect(store.layout()).not.toBeNull();
+    await store.abandonLayout(makeLayout(1).clusterId);
+    expect(store.layout()).toBeNull();
+  });
+});
+
+describe('opening a store', () => {
+  test('rejects a directory that is in use or has a different node name or M', async () => {
+    const disk = testSimDisk('1');
+    const port = disk.boot();
+    const store = await mustOpenStore(port);
+    expect(await openStore(port)).toEqual({ kind: 'in-use' });
+    await store.close();
+    expect(await openStore(port, { name: 'other:1' })).toEqual({
+      kind: 'foreign',
+      name: '127.0.0.1:7001',
+      keyBits: 48,
+    });
+    expect(await openStore(port, { keyBits: 16 })).toEqual({ kind: 'foreign', name: '127.0.0.1:7001', keyBits: 48 });
+    expect((await openStore(port)).kind).toBe('opened');
+  });
+
+  test('a wiped disk gets a new node ID', async () => {
+    const disk = testSimDisk('1');
+    const store = await mustOpenStore(disk.boot());
+    await store.close();
+    disk.wipe();
+    expect((await mustOpenStore(disk.boot(), {}, { random: testRandom('other') })).nodeId).not.toBe(store.nodeId);
+  });
+
+  test('fails if the identity is missing but the log exists', async () => {
+    const disk = testSimDisk('1');
+    const store = await mustOpenStore(disk.boot());
+    await put(store);
+    await store.close();
+    const port = disk.boot();
+    await port.remove(`${DIRECTORY}/node.json`);
+    expect(await openStore(port)).toMatchObject({ kind: 'damaged', file: `${DIRECTORY}/node.json` });
+  });
+
+  test.each(['immediately', 'after another restart'])(
+    'fails if the log is missing but the identity exists: %s',
+    async (when) => {
+      const disk = testSimDisk('1');
+      let store = await mustOpenStore(disk.boot());
+      await put(store);
+      await store.close();
+      if (when === 'after another restart') {
+        store = await mustOpenStore(disk.boot());
+        await store.close();
+      }
+      const port = disk.boot();
+      for (const path of [...disk.snapshot().keys()].filter((path) => path.startsWith(`${DIRECTORY}/log/`)))
+        await port.remove(path);
+      await port.syncDirectory(`${DIRECTORY}/log`);
+      expect(await openStore(port)).toMatchObject({ kind: 'damaged', file: `${DIRECTORY}/log`, nodeId: store.nodeId });
+    },
+  );
+
+  test('opens an identity from an older release without hasLog, and sets it', async () => {
+    const disk = testSimDisk('1');
+    const store = await mustOpenStore(disk.boot());
+    await put(store);
+    await store.close();
+    const port = disk.boot();
+    const found = await readIdentity(port, DIRECTORY);
+    if (found.kind !== 'identity') throw new Error(found.kind);
+    expect(found.identity.hasLog).toBe(true);
+    await writeIdentity(port, DIRECTORY, { ...found.identity, hasLog: false });
+    const reopened = await mustOpenStore(disk.boot());
+    expect(reopened.head(key)?.kind).toBe('object');
+    await reopened.close();
+    expect(await readIdentity(disk.boot(), DIRECTORY)).toMatchObject({
+      identity: { hasLog: true, nodeId: store.nodeId },
+    });
+  });
+
+  test.each([false, true])(
+    'each empty disk gets a distinct node ID unless R16 is disabled (disabled: %j)',
+    async (isRuleDisabled) => {
+      const ids = [1, 2].map(async (disk) => {
+        const store = await mustOpenStore(
+          testSimDisk('1').boot(),
+          { keepsIdWithoutDisk: isRuleDisabled },
+          { random: testRandom(`${disk}`) },
+        );
+        await store.close();
+        return store.nodeId;
+      });
+      expect(new Set(await Promise.all(ids)).size).toBe(isRuleDisabled ? 1 : 2);
+    },
+  );
+
+  test('reopens a store that was closed before its first write', async () => {
+    const disk = testSimDisk('1');
+    const store = await mustOpenStore(disk.boot());
+    await store.close();
+    const reopened = await mustOpenStore(disk.boot());
+    expect(reopened.nodeId).toBe(store.nodeId);
+    await put(reopened);
+    await reopened.close();
+    expect((await openStore(disk.boot())).kind).toBe('opened');
+  });
+
+  test('reports a missing segment as corruption', async () => {
+    const disk = testSimDisk('1');
+    const store = await mustOpenStore(disk.boot(), { segmentBytes: 200 });
+    for (const n of [1, 2, 3]) await put(store, keyAt(n), n);
+    await store.close();
+    const port = disk.boot();
+    await port.remove(`${DIRECTORY}/log/000002.seg`);
+    expect(await openStore(port)).toMatchObject({ kind: 'damaged', detail: 'segment 2 is missing' });
+  });
+
+  test('rejects a directory in a newer format', async () => {
+    const disk = testSimDisk('1');
+    const port = disk.boot();
+    await (await mustOpenStore(port)).close();
+    const file = await port.open(`${DIRECTORY}/node.json`, 'update');
+    await file.write(0, [Buffer.from('{"format":3}\n')]);
+    await file.truncate(13);
+    await file.close();
+    expect(await openStore(port)).toEqual({ kind: 'newer', version: 3 });
+  });
+});
+
+describe('disk failure', () => {
+  test.each(['EIO', 'EROFS'])(
+    'a failed log write (%s) is reported once and rejects all pending and later changes',
+    async (code) => {
+      const failures: unknown[] = [];
+      const disk = testSimDisk('1');
+      const store = await mustOpenStore(disk.boot(), {}, { onFailure: (error) => failures.push(error) });
+      await put(store);
+      disk.failNext(code === 'EIO' ? 'sync' : 'write', code, 0, '.seg');
+      const position = store.durablePosition();
+      const first = store.promise(key, 'n', ballot(2), null);
+      const second = store.promise(keyAt(1), 'n', ballot(2), null);
+      await expect(first).rejects.toThrow('failed to persist a write');
+      await expect(second).rejects.toThrow('failed to persist a write');
+      await expect(store.promise(keyAt(2), 'n', ballot(2), null)).rejects.toThrow('failed to persist a write');
+      await expect(store.settled(key)).rejects.toThrow('failed to persist a write');
+      await expect(store.flushed()).rejects.toThrow('failed to persist a write');
+      expect(failures).toMatchObject([{ code }]);
+      expect(store.durablePosition()).toBe(position);
+      expect(store.head(keyAt(2))).toBeNull();
+    },
+  );
+});

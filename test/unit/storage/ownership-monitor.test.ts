@@ -1,0 +1,52 @@
+/** Two processes share a data directory without a working lock, as on a network volume. */
+import { beforeEach, expect, test } from '@jest/globals';
+import type { Disk } from '../../../src/common/ports/disk.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { ballot, keyAt, mustOpenStore } from './store-fixture.ts';
+import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+
+const CHECK_INTERVAL_MS = 5_000;
+let disk: Disk;
+let clock: TestClock;
+let failures: unknown[];
+
+beforeEach(() => {
+  disk = testSimDisk('owner').boot();
+  disk.lock = () => Promise.resolve({ release: () => Promise.resolve() });
+  clock = testClock();
+  failures = [];
+});
+
+const start = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
+  mustOpenStore(disk, options, { clock, onFailure: (error) => void failures.push(error) });
+const waitForCheck = async (): Promise<void> => {
+  clock.advance(CHECK_INTERVAL_MS);
+  await new Promise((resolve) => {
+    setTimeout(resolve, 20);
+  });
+};
+const IN_USE_ERROR = { code: 'DHT_ERR_DATA_DIR_IN_USE' };
+
+test('the first process fails when a second one starts, and the second keeps running', async () => {
+  const first = await start();
+  await waitForCheck();
+  expect(failures).toEqual([]);
+  const second = await start();
+  await waitForCheck();
+  expect(failures).toMatchObject([IN_USE_ERROR]);
+  await waitForCheck();
+  expect(failures).toHaveLength(1);
+  await second.close();
+  await first.close();
+});
+
+test('a process creates no segment after another has taken over the directory', async () => {
+  const first = await start({ segmentBytes: 200 });
+  await first.promise(keyAt(1), 'a', ballot(1), null);
+  await start();
+  const writes = [2, 3, 4, 5].map(async (n) => {
+    for (let hlc = 1; hlc < 5; hlc++) await first.promise(keyAt(n), 'a', ballot(hlc), null);
+  });
+  await expect(Promise.all(writes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED', cause: IN_USE_ERROR });
+  expect(failures).toMatchObject([IN_USE_ERROR]);
+});

@@ -1,0 +1,151 @@
+/**
+ * Running out of file descriptors or memory at any operation must not be treated as a disk failure or lose acknowledged
+ * changes.
+ */
+import { createHash } from 'node:crypto';
+import { expect, test } from '@jest/globals';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
+import { DiskMonitor } from '../../../src/storage/volume/disk-monitor.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
+import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+
+const EXHAUSTION_CODE = 'DHT_ERR_OVERLOADED';
+const CHUNK = 1024;
+const OPTIONS: Partial<LocalStoreOptions> = {
+  segmentBytes: 4096,
+  recordCacheBytes: 0,
+  bodyCacheBytes: 0,
+  maintenance: { checkpointBytes: 8192, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK, lagBytesMax: 4096 },
+};
+const OPERATIONS: readonly SimDiskOperation[] = [
+  'open',
+  'read',
+  'write',
+  'sync',
+  'sync-directory',
+  'rename',
+  'remove',
+  'make-directory',
+  'list',
+  'space',
+];
+
+const tick = (): Promise<void> =>
+  new Promise((resolve) => {
+    setImmediate(resolve);
+  });
+
+/** Advances the clock until `work` settles, so that the store's retries run. */
+async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
+  const state = { isOver: false };
+  const settled = work.finally(() => {
+    state.isOver = true;
+  });
+  settled.catch(() => undefined);
+  for (let i = 0; i < 1000 && !state.isOver; i++) {
+    clock.advance(10);
+    await tick();
+  }
+  return settled;
+}
+
+const smallBody = (n: number): Buffer => Buffer.alloc(300, n);
+const largeBody = (n: number): Buffer => Buffer.alloc(3 * CHUNK, n);
+
+async function putSmall(store: LocalStore, n: number): Promise<void> {
+  await store.promise(keyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: smallBody(n) });
+  await store.accept(keyAt(n), `small ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), 300));
+}
+
+async function putLarge(store: LocalStore, n: number): Promise<void> {
+  const writer = await store.openBody(keyAt(n), bodyId(n), 'sha256');
+  if (typeof writer === 'string') throw new Error(writer);
+  try {
+    for (let offset = 0; offset < 3 * CHUNK; offset += CHUNK)
+      await writer.append(largeBody(n).subarray(offset, offset + CHUNK));
+    await writer.finish({ size: 3 * CHUNK, sha256: createHash('sha256').update(largeBody(n)).digest('hex') });
+  } catch (error) {
+    await writer.abort('drop');
+    throw error;
+  }
+  const record = liveRecord(ballot(n), bodyId(n), 3 * CHUNK);
+  await store.accept(keyAt(n), `large ${n}`, ballot(n), { ...record, body: { ...record.body, where: 'file' } });
+}
+
+test.each(OPERATIONS)(
+  'resource exhaustion at any %s is not fatal and loses no acknowledged change',
+  async (operation) => {
+    for (const skip of [0, 1, 2, 4, 7]) {
+      const clock = testClock();
+      const disk = testSimDisk(`${operation} ${skip}`);
+      const failures: unknown[] = [];
+      const store = await mustOpenStore(disk.boot(), OPTIONS, { clock, onFailure: (error) => failures.push(error) });
+      const stored = new Map<number, Buffer>();
+      for (let n = 1; n <= 20; n++) {
+        if (n === 5) for (const extraSkip of [0, 0, 0]) disk.failNext(operation, EXHAUSTION_CODE, skip + extraSkip);
+        const isLarge = n % 5 === 0;
+        const isStored = await runWithClock(clock, isLarge ? putLarge(store, n) : putSmall(store, n)).then(
+          () => true,
+          (error: unknown) => {
+            expect(error).toMatchObject({ code: EXHAUSTION_CODE });
+            return false;
+          },
+        );
+        // The log retries until it succeeds, but a large body may be rejected.
+        if (!isLarge) expect(isStored).toBe(true);
+        if (isStored) stored.set(n, isLarge ? largeBody(n) : smallBody(n));
+      }
+      await runWithClock(clock, store.close());
+      disk.clearFaults();
+      expect(failures).toEqual([]);
+      expect(stored.size).toBeGreaterThanOrEqual(16 + 1);
+      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+      for (const [n, body] of stored)
+        expect((await reopened.readBody(keyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
+      await reopened.close();
+    }
+  },
+);
+
+test('resource exhaustion during an idle probe is not a disk failure', async () => {
+  const clock = testClock();
+  const disk = testSimDisk('probe');
+  const port = disk.boot();
+  await port.makeDirectory('/data');
+  const failures: unknown[] = [];
+  const monitor = new DiskMonitor(
+    {
+      disk: port,
+      clock,
+      onSync: () => undefined,
+      onFailure: (error) => failures.push(error),
+      onStall: () => undefined,
+    },
+    {
+      slowMs: 1_000,
+      recoveryMs: 10_000,
+      stuckMs: 10_000,
+      checkIntervalMs: 250,
+      probeMs: 5_000,
+      stallMs: 3_000,
+      stallTimeoutMs: 60_000,
+    },
+  );
+  monitor.enableProbe('/data');
+  disk.failNext('open', EXHAUSTION_CODE);
+  for (let i = 0; i < 100; i++) {
+    clock.advance(250);
+    await tick();
+  }
+  expect(disk.faultCount()).toBe(1);
+  expect(failures).toEqual([]);
+  disk.failNext('sync', 'EIO');
+  for (let i = 0; i < 30; i++) {
+    clock.advance(250);
+    await tick();
+  }
+  expect(failures).toHaveLength(1);
+});
