@@ -35,7 +35,7 @@ export async function auditReads(
   random: SimRandom,
 ): Promise<void> {
   const { target, history } = deps;
-  const auditDeps = { ...deps, answered: () => undefined };
+  const auditDeps = { ...deps, onOutcome: () => undefined };
   await forEachConcurrently(
     keys.flatMap((key) => nodes.map((node) => ({ key, node }))),
     async ({ key, node }) => {

@@ -40,7 +40,7 @@ function createLayout(change: Partial<Layout> = {}): Layout {
     members,
     voters: ids,
     phase: 'stable',
-    arcs: [{ end: 0 as Position, old: ids, new: ids, since: new Map() }],
+    ranges: [{ end: 0 as Position, old: ids, new: ids, since: new Map() }],
     lost: [],
     recoveries: [],
     ...change,

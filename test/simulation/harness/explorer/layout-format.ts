@@ -6,7 +6,7 @@ export function serializeLayout(layout: Layout): string {
     ...range,
     since: [...range.since].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
   }));
-  return JSON.stringify({ ...layout, arcs: ranges });
+  return JSON.stringify({ ...layout, ranges });
 }
 
 /** Formats a layout for traces, e.g. `layout 2 moving (A B C D*; voters A B C)`. `*` is joining and `-` is leaving. */

@@ -14,7 +14,7 @@ beforeEach(() => {
 });
 
 describe('argument forms', () => {
-  const run = (line: string): Promise<number> => runCommandLine(line.split(' '), adapters.deps(), OPTIONS);
+  const run = (line: string): Promise<number> => runCommandLine(line.split(' '), adapters.createDeps(), OPTIONS);
 
   test.each([
     ['user --role see --create-buckets add bob --role=run', { roles: ['see', 'run'], mayCreateBuckets: true }],
@@ -22,7 +22,7 @@ describe('argument forms', () => {
     ['bucket --size 1MB quota photos --objects 2', { bytes: 1_000_000, objects: 2 }],
   ])('accepts options before the subcommand: %s', async (line, body) => {
     const response = { user: 'bob', accessKey: 'id', secretKey: 'secret', bytes: 1, objects: 2, used: null };
-    adapters.answer = () => jsonResponse(200, response);
+    adapters.handler = () => jsonResponse(200, response);
     expect(await run(line)).toBe(EXIT.OK);
     expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject(body);
   });
@@ -33,13 +33,13 @@ describe('argument forms', () => {
     ['--help put', /^Usage: dht put/],
   ])('accepts %s', async (line, output) => {
     expect(await run(line)).toBe(EXIT.OK);
-    expect(adapters.printed).toMatch(output);
+    expect(adapters.stdout).toMatch(output);
   });
 
   test('omits the value of an unknown option from the error', async () => {
     expect(await run("ls --json --tokn=it's-hunter2")).toBe(EXIT.USAGE);
-    expect(adapters.noted).toContain("'--tokn'");
-    expect(adapters.noted + adapters.printed).not.toContain('hunter2');
+    expect(adapters.stderr).toContain("'--tokn'");
+    expect(adapters.stderr + adapters.stdout).not.toContain('hunter2');
   });
 });
 
@@ -54,7 +54,7 @@ describe('retrying an upload from stdin', () => {
   const rejection = { status: 503, headers: new Map(), body: Buffer.from(JSON.stringify(problem)) };
 
   function putStdin(upload: (request: HttpUpload) => Promise<HttpResponse>): Promise<number> {
-    const deps = adapters.deps();
+    const deps = adapters.createDeps();
     const http = Object.assign(deps.http, { upload });
     return runCommandLine(['put', '-', '--name', 'a'], { ...deps, http }, OPTIONS);
   }
@@ -92,7 +92,7 @@ describe('retrying an upload from stdin', () => {
       await source.next();
       return rejection;
     });
-    expect(adapters.noted).toMatch(/DHT_ERR_NOT_READY.*cannot rewind stdin/);
+    expect(adapters.stderr).toMatch(/DHT_ERR_NOT_READY.*cannot rewind stdin/);
     expect(exitCode).toBe(EXIT.UNAVAILABLE);
   });
 });
