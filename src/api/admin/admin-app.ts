@@ -110,7 +110,7 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   router.route('/v1/ring').all(viewer).get(getRing).all(getOnly);
   router.route('/v1/ring/capacity').all(viewer).get(getCapacity).all(getOnly);
   router.route('/v1/ring/preview').all(requireRole('run', deps)).get(getPreview).all(getOnly);
-  // Object keys, sizes and digests are not cluster status. Only administrators can access those of every bucket.
+  // Requires the admin role, because it exposes the keys, sizes and digests of objects in any bucket.
   router.route('/v1/ring/lookup').all(requireRole('own', deps)).get(getPlacement).all(getOnly);
   router
     .route('/v1/events')
@@ -127,7 +127,7 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
       const { limit, cursor = null } = validateQuery(filesPageQuery, req);
       // The full page is built only after authorization.
       let page = await node.files(cursor, 1);
-      // Authenticating an administrator requires a readable cluster. A node outside one has no object keys to protect.
+      // Skip the role check for an empty node, which exposes no keys and may have no cluster to authenticate against.
       if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
         const decision = await access.checkRole(req, 'own', requestId);
         getAudit(req)?.recordDecision(decision.kind === 'allowed');

@@ -21,7 +21,7 @@ export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<Health
 export function createHealthChecks({
   clock,
   node,
-  waitReason: waitsFor,
+  waitReason,
   startupDelayReason,
   drainReason,
 }: HealthDeps): HealthChecks {
@@ -30,10 +30,10 @@ export function createHealthChecks({
   const createNodeCheck = (read: (node: NodeService) => HealthView, isOkWhileWaiting: boolean) => (): HealthView => {
     const service = node();
     if (service !== null) return read(service);
-    const waitReason = waitsFor();
-    return waitReason === null
+    const reason = waitReason();
+    return reason === null
       ? { isOk: false, reason: withDelayReason('the node is starting') }
-      : { isOk: isOkWhileWaiting, reason: waitReason };
+      : { isOk: isOkWhileWaiting, reason };
   };
   return new Map<string, () => HealthView | Promise<HealthView>>([
     // Always passes: a restart would not fix any condition that could be detected here.

@@ -73,7 +73,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     clock,
     random,
     documents,
-    key: (id) => access.findKey(id),
+    findKey: (id) => access.findKey(id),
     isOpen: () => access.isOpen,
     throttle: access.throttle,
   });
@@ -105,6 +105,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     headers = {},
   ): Promise<void> => {
     attachUser(req, key);
+    // `mayRun` is the public field name for operator access.
     const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
     const user = key && { name: key.user.name, roles: key.user.roles, mayCreateBuckets: key.user.mayCreateBuckets };
     const session: SessionJson = { isOpen: access.isOpen, user, mayRun };
@@ -113,7 +114,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   /** Marks the request as authenticated by the key's user. */
   const attachUser = (req: IncomingMessage, key: ResolvedAccessKey | null): void => {
     if (key !== null) access.markAuthenticated(req, key.user, async () => (await sessions.recheck(req))?.user);
-    auditKey(req, key);
+    recordKeyInAudit(req, key);
     if (options.isExposed) access.markExposed(req);
   };
   app.get('/session', async (req, res) => sendSession(req, res, await sessions.authenticate(req), requestIds.next()));
@@ -138,7 +139,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     // The browser drops the cookie even if the revocation fails.
     res.setHeader('set-cookie', sessions.createCookie(null, req));
     getAudit(req)?.set({ operation: 'ConsoleSignOut' });
-    auditKey(req, await sessions.revoke(req));
+    recordKeyInAudit(req, await sessions.revoke(req));
     getAudit(req)?.finish({ requestId, status: 200 });
     await sendSession(req, res, null, requestId);
     deleteExpiredSessions();
@@ -155,7 +156,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   app.post('/links', async (req, res) => {
     getAudit(req)?.set({ operation: 'CreateShareLink' });
     const key = await sessions.authenticate(req);
-    auditKey(req, key);
+    recordKeyInAudit(req, key);
     if (key === null && !access.isOpen) throw new DhtError('DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.');
     const body = validate(shareLinkBody, await readJsonBody(req, res));
     const object = parseSharedObject(body.path);
@@ -213,7 +214,7 @@ function toS3Target(url: string): string {
   return `/${bucket}/${encodeKeyPath(key)}${query === '' ? '' : `?${query}`}`;
 }
 
-function auditKey(req: IncomingMessage, key: ResolvedAccessKey | null): void {
+function recordKeyInAudit(req: IncomingMessage, key: ResolvedAccessKey | null): void {
   if (key !== null) getAudit(req)?.set({ user: key.user.name, accessKeyId: key.id });
 }
 

@@ -25,7 +25,7 @@ export interface SessionsDeps {
   readonly random: Random;
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
-  readonly key: (id: string) => Promise<ResolvedAccessKey | null>;
+  readonly findKey: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Whether authentication is disabled. Cookies are then ignored, so an invalid one is not a denial. */
   readonly isOpen: () => boolean;
   readonly throttle?: SignInThrottle | undefined;
@@ -70,10 +70,10 @@ export class Sessions {
 
   /** Like `authenticate`, for a request in flight. Leaves its audit entry unchanged. */
   recheck(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
-    return this.#findSessionKey(req, this.#deps.key);
+    return this.#findSessionKey(req, this.#deps.findKey);
   }
 
-  async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['key']): Promise<ResolvedAccessKey | null> {
+  async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['findKey']): Promise<ResolvedAccessKey | null> {
     const verified = await this.#verifyCookie(req, findKey);
     if (verified === null) return null;
     const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + verified.key.id);
@@ -86,7 +86,7 @@ export class Sessions {
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS
    */
   async verifyCredentials(req: IncomingMessage, id: string, secret: string): Promise<ResolvedAccessKey | null> {
-    const key = await findAndAuditKey(req, id, this.#deps.key);
+    const key = await findAndAuditKey(req, id, this.#deps.findKey);
     const isValid = key !== null && isSameToken(secret, key.secret);
     await this.#throttle(req, { mechanism: 'console', keyId: key?.id ?? '', isValid });
     return isValid ? key : null;
@@ -133,7 +133,7 @@ export class Sessions {
   createCookie(key: ResolvedAccessKey | null, req: IncomingMessage): string {
     const { headers } = req;
     const value = key === null ? '' : this.#createCookieValue(key);
-    // The header may be untrusted, because it can only restrict the cookie.
+    // X-Forwarded-Proto need not come from a trusted proxy, because it can only restrict the cookie.
     const isSecure = getRemoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
     const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${key === null ? 0 : SESSION_SECONDS}`;
     return `${getCookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
@@ -146,7 +146,7 @@ export class Sessions {
   }
 
   #findAndAuditKey(req: IncomingMessage, id: string): Promise<ResolvedAccessKey | null> {
-    return this.#deps.isOpen() ? this.#deps.key(id) : findAndAuditKey(req, id, this.#deps.key);
+    return this.#deps.isOpen() ? this.#deps.findKey(id) : findAndAuditKey(req, id, this.#deps.findKey);
   }
 
   #auditInvalidCookie(req: IncomingMessage): void {
@@ -165,7 +165,7 @@ export class Sessions {
 
   async #verifyCookie(
     req: IncomingMessage,
-    findKey: SessionsDeps['key'],
+    findKey: SessionsDeps['findKey'],
   ): Promise<{ key: ResolvedAccessKey; session: Session } | null> {
     const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(getCookieValue(req.headers)) ?? [];
     const session = { id, expiresMs: Number(expires) };
@@ -175,7 +175,7 @@ export class Sessions {
     const key = await findKey(Buffer.from(keyId, 'base64url').toString());
     if (key === null) return null;
     const isValid = isSameToken(signature, sign(key, session));
-    // A forged cookie tests a guess at the secret just as a sign-in does.
+    // Throttled like a sign-in, because forged cookies could be used to brute-force the secret.
     await this.#throttle(req, { mechanism: 'cookie', keyId: key.id, isValid });
     return isValid ? { key, session } : null;
   }

@@ -19,7 +19,7 @@ export interface SignInLinksDeps {
 
 export class SignInLinks {
   readonly #deps: SignInLinksDeps;
-  readonly #links = new Map<string, { readonly accessKey: string; readonly madeAt: MonotonicMs }>();
+  readonly #links = new Map<string, { readonly accessKey: string; readonly createdAt: MonotonicMs }>();
 
   constructor(deps: SignInLinksDeps) {
     this.#deps = deps;
@@ -30,7 +30,7 @@ export class SignInLinks {
     const [oldest] = this.#links.keys();
     if (oldest !== undefined && this.#links.size >= MAX_LINKS) this.#links.delete(oldest);
     const token = this.#deps.random.hex(TOKEN_BYTES);
-    this.#links.set(hash('sha256', token), { accessKey, madeAt: this.#deps.clock.monotonicNow() });
+    this.#links.set(hash('sha256', token), { accessKey, createdAt: this.#deps.clock.monotonicNow() });
     return `/#/sign-in/${token}`;
   }
 
@@ -39,7 +39,7 @@ export class SignInLinks {
     const id = hash('sha256', token);
     const link = this.#links.get(id);
     this.#links.delete(id);
-    if (link === undefined || elapsedMs(link.madeAt, this.#deps.clock.monotonicNow()) > LINK_TTL_MS) return null;
+    if (link === undefined || elapsedMs(link.createdAt, this.#deps.clock.monotonicNow()) > LINK_TTL_MS) return null;
     return link.accessKey;
   }
 }

@@ -24,10 +24,10 @@ import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 
 /** Total across the listings being built. An entry typically takes 2 KiB, and at most 25 KiB. */
 const MAX_LISTED_ENTRIES = 8000;
-/** Per kind of bulk operation. Each request takes a few MiB, however small its body is. */
+/** Limit per kind of bulk operation. Each request uses a few MiB regardless of its body size. */
 const MAX_BULK_WRITES = 32;
 /** The fraction of each limit above that one user may hold, since such requests can run for minutes. */
-const CLIENT_SHARE = 3 / 4;
+const MAX_USER_SHARE = 3 / 4;
 
 export interface AdmissionDeps {
   readonly clock: Clock;
@@ -73,7 +73,7 @@ export class Admission {
     this.#limiter = new ConcurrencyLimiter(clock);
     const metrics = new GatewayMetrics(deps.meter, () => this.#requests.usedCount);
     const createSemaphore = (capacity: number): FairSemaphore =>
-      new FairSemaphore(clock, capacity, capacity * CLIENT_SHARE);
+      new FairSemaphore(clock, capacity, capacity * MAX_USER_SHARE);
     const listedEntries = createSemaphore(MAX_LISTED_ENTRIES);
     const bulkWrites = {
       keys: createSemaphore(MAX_BULK_WRITES),
@@ -119,7 +119,7 @@ export class Admission {
       const ready = this.#limiter.begin(client);
       if (ready === null || (await exchange.waitFor(ready))) await handler.serve(exchange, identity);
     } finally {
-      exchange.releaseHeld();
+      exchange.runDeferredReleases();
       this.#limiter.end();
       release();
     }

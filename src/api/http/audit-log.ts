@@ -65,7 +65,7 @@ const NON_DENIAL_ERRORS: readonly string[] = ['QuotaExceeded', 'InvalidObjectSta
 /** Longer than any valid key or object name. */
 const MAX_TEXT_LENGTH = 1100;
 const MAX_PARAMETERS = 20;
-/** Too short for a signature, which a malformed query could turn into a parameter name. */
+/** The length limit keeps signatures out of the log, since a malformed query can turn one into a parameter name. */
 const PARAMETER_NAME = /^[\w-]{1,39}$/;
 /** JSON allows these unescaped, but terminals interpret them and some tools split lines at them. */
 const UNSAFE_CHARACTERS = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
@@ -88,7 +88,7 @@ export class AuditLog {
     this.includesReads = includesReads;
   }
 
-  /** Returns the request's audit, and starts one if there is none. Call it before the socket can have closed. */
+  /** Returns the request's audit, starting one if needed. Call it while the socket is still open. */
   begin(req: IncomingMessage): RequestAudit {
     const audit = audits.get(req) ?? new RequestAudit(this, req);
     audits.set(req, audit);
@@ -135,18 +135,18 @@ export class RequestAudit {
     this.#fields = { ...this.#fields, ...fields };
   }
 
-  /** Makes any error response a denial, including that of a throttled attempt. */
+  /** Causes any error response, including throttling, to be logged as a denial. */
   recordAuthenticationFailure(): void {
     this.#hasFailedAuthentication = true;
   }
 
-  /** Makes the entry a denial whatever the status: `/session` responds to an invalid cookie with 200 and no user. */
+  /** Logs the request as a denial regardless of status, because `/session` returns 200 for an invalid cookie. */
   recordInvalidSession(): void {
     this.#hasFailedAuthentication = true;
     this.#hasInvalidSession = true;
   }
 
-  /** Makes the entry a denial: the node closes the connection because access was revoked during the request. */
+  /** Logs the request as a denial because access was revoked while it was in flight. */
   recordRevocation(): void {
     this.#isRevoked = true;
   }

@@ -207,7 +207,7 @@ export class Authenticator {
     const credential = parseAuthorizationToken(req);
     const user = credential === null ? null : await this.#authenticateToken(req, credential);
     if (user !== null) {
-      const detail = credential?.isSentByBrowsers === true ? checkCrossSite(req, this.#options.hosts) : null;
+      const detail = credential?.isBasicAuth === true ? checkCrossSite(req, this.#options.hosts) : null;
       return detail === null ? createIdentity(user) : rejectCrossSite(detail);
     }
     if (!this.#options.isOpen())
@@ -303,9 +303,9 @@ export class Authenticator {
     const fileTokenName = findTokenName(secret, gatewayTokens());
     if (fileTokenName !== null && (at < 0 || fileTokenName === id))
       return { user: createTokenUser(fileTokenName), keyId: at < 0 ? '' : id };
-    const result = id === '' ? null : await findKey(id);
-    if (result === null) return { user: null, keyId: '' };
-    return { user: isSameToken(secret, result.secret) ? result.user : null, keyId: id };
+    const key = id === '' ? null : await findKey(id);
+    if (key === null) return { user: null, keyId: '' };
+    return { user: isSameToken(secret, key.secret) ? key.user : null, keyId: id };
   }
 }
 

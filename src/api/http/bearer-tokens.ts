@@ -82,17 +82,17 @@ export interface PresentedToken {
   /** The Basic user name, or null for a bearer token. */
   readonly name: string | null;
   /** True for Basic credentials, which a browser attaches to every request regardless of the originating page. */
-  readonly isSentByBrowsers: boolean;
+  readonly isBasicAuth: boolean;
 }
 
 /** Extracts a bearer token or Basic password from the Authorization header. Returns null if there is neither. */
 export function parseAuthorizationToken({ headers: { authorization } }: IncomingMessage): PresentedToken | null {
   if (authorization === undefined) return null;
   const bearer = BEARER.exec(authorization)?.[1];
-  if (bearer !== undefined) return { token: bearer, name: null, isSentByBrowsers: false };
+  if (bearer !== undefined) return { token: bearer, name: null, isBasicAuth: false };
   const [, name = '', password] =
     /^([^:]*):(.+)$/.exec(Buffer.from(BASIC.exec(authorization)?.[1] ?? '', 'base64').toString()) ?? [];
-  return password === undefined ? null : { token: password, name, isSentByBrowsers: true };
+  return password === undefined ? null : { token: password, name, isBasicAuth: true };
 }
 
 /** Returns the user that a token name represents. */

@@ -42,12 +42,12 @@ export function getContentLength(req: IncomingMessage): number | null {
   return text === undefined ? null : Number(text);
 }
 
-/** Buffers a body of up to `bytesMax` bytes, first sending "100 Continue" if needed. Never rejects. */
-export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax: number): Promise<BodyOutcome> {
+/** Buffers a body of up to `maxBytes` bytes, first sending "100 Continue" if needed. Never rejects. */
+export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes: number): Promise<BodyOutcome> {
   sendContinue(req, res);
   // The server emits no stream events for a request without a body.
   if (!hasRequestBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
-  const hasArrived = req.complete && !req.destroyed && req.readableLength <= bytesMax;
+  const hasArrived = req.complete && !req.destroyed && req.readableLength <= maxBytes;
   if (hasArrived)
     return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });
   return new Promise((resolve) => {
@@ -55,7 +55,7 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, bytesMax:
     let byteCount = 0;
     const onData = (chunk: Buffer): void => {
       byteCount += chunk.length;
-      if (byteCount > bytesMax) settle({ kind: 'too-large' });
+      if (byteCount > maxBytes) settle({ kind: 'too-large' });
       else queue.push(chunk);
     };
     const onEnd = (): void => {

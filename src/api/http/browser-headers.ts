@@ -18,7 +18,7 @@ export const BROWSER_HEADERS = {
 export const BROWSER_HEADER_LIST: readonly string[] = Object.entries(BROWSER_HEADERS).flat();
 
 /** For public objects and presigned URLs. Other sites may embed these, but they remain sandboxed. */
-export const PUBLISHED_HEADER_LIST: readonly string[] = [
+export const EMBEDDABLE_HEADER_LIST: readonly string[] = [
   'content-security-policy',
   'sandbox',
   'cross-origin-resource-policy',

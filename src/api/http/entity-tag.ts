@@ -14,7 +14,8 @@ export type EntityTags =
       readonly hasWeak: boolean;
     };
 
-export const IF_MATCH_INVALID = 'If-Match must be "*" or a list of quoted entity tags, as returned in the ETag header.';
+export const INVALID_IF_MATCH_MESSAGE =
+  'If-Match must be "*" or a list of quoted entity tags, as returned in the ETag header.';
 
 export function formatEntityTag(version: Ballot): string {
   return `"${formatBallot(version)}"`;

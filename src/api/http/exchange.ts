@@ -34,7 +34,7 @@ export interface ExchangeDeps {
 
 /** How long a half-closed client is assumed to be waiting for its response. Far longer than a write takes. */
 const HALF_CLOSED_MS = 5_000;
-/** Even a listing of one entry may read a page to check whether a common prefix has only delete markers. */
+/** Minimum weight of a listing. Checking whether a common prefix has only delete markers can read a whole page. */
 const MIN_LISTING_ENTRIES = 100;
 
 /** Optional problem fields and response headers. */
@@ -131,7 +131,7 @@ export class Exchange implements EvictableRequest {
   /**
    * Runs `list` once the node has memory for its entries.
    *
-   * @param entryCount - How many entries `list` holds at most.
+   * @param entryCount - The maximum number of entries that `list` holds.
    * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited, DHT_ERR_FORBIDDEN if its access was
    * revoked meanwhile.
    */
@@ -151,9 +151,9 @@ export class Exchange implements EvictableRequest {
   }
 
   /**
-   * Rechecks the request's access at most every two seconds. A client can keep one queued or running for minutes.
+   * Rechecks access, at most every two seconds, because a request can stay queued or running for minutes.
    *
-   * @throws DhtError DHT_ERR_FORBIDDEN if it has been revoked, or the error of a failed lookup.
+   * @throws DhtError DHT_ERR_FORBIDDEN if access has been revoked, or the error of a failed lookup.
    */
   async recheckAccess(): Promise<void> {
     const now = this.#deps.clock.monotonicNow();
@@ -173,12 +173,12 @@ export class Exchange implements EvictableRequest {
   }
 
   /** Defers `release` until the handler has returned, which can be long after the client has disconnected. */
-  holdUntilHandled(release: () => void): void {
+  deferRelease(release: () => void): void {
     this.#releases.push(release);
   }
 
-  /** Called when the handler has returned. */
-  releaseHeld(): void {
+  /** Runs the deferred releases. Called when the handler has returned. */
+  runDeferredReleases(): void {
     for (const release of this.#releases.splice(0)) release();
   }
 

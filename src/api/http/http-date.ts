@@ -16,14 +16,14 @@ const TWO_DIGIT_YEAR_PIVOT = 69;
 const DAY_MS = 86_400_000;
 const TWO_DIGITS = Array.from({ length: 60 }, (_, number) => String(number).padStart(2, '0'));
 /** Caches the date part, because `toUTCString` costs as much as all other response headers combined. */
-let lastDay = { number: NaN, text: '' };
+let lastDay = { epochDay: NaN, text: '' };
 
 /** Formats Unix milliseconds as an IMF-fixdate. */
 export function formatHttpDate(ms: number): string {
-  const number = Math.floor(ms / DAY_MS);
-  if (number !== lastDay.number)
-    lastDay = { number, text: new Date(ms).toUTCString().slice(0, -'00:00:00 GMT'.length) };
-  const seconds = Math.floor((ms - number * DAY_MS) / 1000);
+  const epochDay = Math.floor(ms / DAY_MS);
+  if (epochDay !== lastDay.epochDay)
+    lastDay = { epochDay, text: new Date(ms).toUTCString().slice(0, -'00:00:00 GMT'.length) };
+  const seconds = Math.floor((ms - epochDay * DAY_MS) / 1000);
   const digits = (unitSeconds: number): string => TWO_DIGITS[Math.floor(seconds / unitSeconds) % 60] ?? '';
   return `${lastDay.text}${digits(3600)}:${digits(60)}:${digits(1)} GMT`;
 }

@@ -27,11 +27,11 @@ export interface EvictableRequest {
 
 interface Slot {
   /** The key in the SlotMap. */
-  number: number;
+  id: number;
   readonly request: EvictableRequest;
   readonly client: string;
   /** The request's progress at the previous scan. */
-  before: { readonly at: MonotonicMs; readonly bytes: number; readonly isAwaited: boolean };
+  lastSample: { readonly at: MonotonicMs; readonly bytes: number; readonly isBlockedOnClient: boolean };
 }
 
 export class RequestSlots {
@@ -54,8 +54,8 @@ export class RequestSlots {
   /** Returns a function that releases the slot, or null if none is available to the client. */
   acquire(request: EvictableRequest, client: string): (() => void) | null {
     if (!this.#shares.canAcquire(client) && !this.#evictSlowest()) return null;
-    const slot: Slot = { number: 0, request, client, before: sampleProgress(request, this.#clock.monotonicNow()) };
-    slot.number = this.#slots.add(slot);
+    const slot: Slot = { id: 0, request, client, lastSample: sampleProgress(request, this.#clock.monotonicNow()) };
+    slot.id = this.#slots.add(slot);
     this.#shares.acquire(client);
     return () => {
       this.#release(slot);
@@ -63,7 +63,7 @@ export class RequestSlots {
   }
 
   #release(slot: Slot): void {
-    if (this.#slots.delete(slot.number)) this.#shares.release(slot.client);
+    if (this.#slots.delete(slot.id)) this.#shares.release(slot.client);
   }
 
   #evictSlowest(): boolean {
@@ -78,7 +78,7 @@ export class RequestSlots {
       slowest !== undefined;
       slowest = this.#evictionCandidates.pop()
     ) {
-      if (this.#slots.get(slowest.number) === undefined || !slowest.request.isBlockedOnClient()) continue;
+      if (this.#slots.get(slowest.id) === undefined || !slowest.request.isBlockedOnClient()) continue;
       this.#release(slowest);
       slowest.request.evict();
       return true;
@@ -88,20 +88,21 @@ export class RequestSlots {
 
   #scan(now: MonotonicMs): void {
     this.#scannedAt = now;
-    const candidates: { readonly taken: Slot; readonly rate: number }[] = [];
+    const candidates: { readonly slot: Slot; readonly rate: number }[] = [];
     for (const slot of this.#slots.values()) {
-      const { before, request } = slot;
-      const ms = Math.min(elapsedMs(before.at, now), elapsedMs(request.startedAt ?? now, now));
+      const { lastSample, request } = slot;
+      const ms = Math.min(elapsedMs(lastSample.at, now), elapsedMs(request.startedAt ?? now, now));
       if (ms < MEASUREMENT_WINDOW_MS) continue;
-      const state = sampleProgress(request, now);
-      slot.before = state;
-      const rate = ((state.bytes - before.bytes) * 1000) / ms;
-      if (before.isAwaited && state.isAwaited && rate < SLOW_BYTES_PER_SECOND) candidates.push({ taken: slot, rate });
+      const sample = sampleProgress(request, now);
+      slot.lastSample = sample;
+      const rate = ((sample.bytes - lastSample.bytes) * 1000) / ms;
+      if (lastSample.isBlockedOnClient && sample.isBlockedOnClient && rate < SLOW_BYTES_PER_SECOND)
+        candidates.push({ slot, rate });
     }
-    this.#evictionCandidates = candidates.sort((a, b) => b.rate - a.rate).map(({ taken: slot }) => slot);
+    this.#evictionCandidates = candidates.sort((a, b) => b.rate - a.rate).map(({ slot }) => slot);
   }
 }
 
-function sampleProgress(request: EvictableRequest, at: MonotonicMs): Slot['before'] {
-  return { at, bytes: request.transferredBytes(), isAwaited: request.isBlockedOnClient() };
+function sampleProgress(request: EvictableRequest, at: MonotonicMs): Slot['lastSample'] {
+  return { at, bytes: request.transferredBytes(), isBlockedOnClient: request.isBlockedOnClient() };
 }

@@ -1,10 +1,10 @@
 /**
  * Bounds the memory of responses that are being built or have not been read yet. A client can hold one on each of its
- * connections, and a listing has up to 6 MB.
+ * connections, and a listing can reach 6 MB.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 
-/** Three quarters of this hold one inline object for each request that a client may have in flight by default. */
+/** Sized so that one client's share fits an inline object per in-flight request at the default request limit. */
 const MAX_TOTAL_BYTES = 128 * 2 ** 20;
 /**
  * As in pacing/fair-shares.ts, a client may hold this multiple of the free memory, so some always remains for others.

@@ -16,11 +16,11 @@ import type { Counter, Meter } from '../../common/ports/meter.ts';
 import { getRemoteClient } from './remote-client.ts';
 
 const LIMITS = {
-  console: { burst: 10, intervalMs: 5_000, delayMsMax: 0 },
-  cookie: { burst: 20, intervalMs: 1_000, delayMsMax: 2_000 },
-  token: { burst: 20, intervalMs: 1_000, delayMsMax: 2_000 },
+  console: { burst: 10, intervalMs: 5_000, maxDelayMs: 0 },
+  cookie: { burst: 20, intervalMs: 1_000, maxDelayMs: 2_000 },
+  token: { burst: 20, intervalMs: 1_000, maxDelayMs: 2_000 },
   // Higher, because a proxy that rewrites some requests causes mismatches even with the correct secret.
-  signature: { burst: 100, intervalMs: 200, delayMsMax: 2_000 },
+  signature: { burst: 100, intervalMs: 200, maxDelayMs: 2_000 },
 } as const;
 const MAX_BUCKETS = 10_000;
 
@@ -76,12 +76,12 @@ export class SignInThrottle {
     const exemption = `${bucket} ${user}`;
     if (isValid && this.#exemptions.get(req.socket) === exemption) return;
     if (!isValid) this.#exemptions.delete(req.socket);
-    const { burst, intervalMs, delayMsMax } = LIMITS[mechanism];
+    const { burst, intervalMs, maxDelayMs } = LIMITS[mechanism];
     const now = this.#clock.monotonicNow();
     const fullAt = Math.max(this.#fullAt.get(bucket) ?? now, now);
     const delayMs = fullAt - now - (burst - 1) * intervalMs;
     if (delayMs > 0) this.#throttled.add(1, { mechanism });
-    if (delayMs > delayMsMax)
+    if (delayMs > maxDelayMs)
       throw new DhtError('DHT_ERR_TOO_MANY_ATTEMPTS', 'Too many failed sign-ins from this address. Try again shortly.');
     if (!isValid) {
       // Rejected attempts are not counted: /metrics needs no credentials and would reveal a correct one.

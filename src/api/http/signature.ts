@@ -84,7 +84,7 @@ export function maybeSigned({ headers, url = '' }: Pick<IncomingMessage, 'header
  * Parses the signature of a request.
  *
  * @returns Null if the request is unsigned.
- * @throws S3Error if the request is invalid whatever the secret is: malformed, expired, or with unsigned inputs.
+ * @throws S3Error if the request is invalid regardless of the secret: malformed, expired, or with unsigned inputs.
  */
 export function parseSignature(request: SignedRequest, nowMs: number): Signature | null {
   const { authorization = '' } = request.headers;
@@ -218,7 +218,7 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => {
       const key = deriveSigningKey(secret, scope);
-      for (const canonical of canonicalRequests(request, parameters, fields))
+      for (const canonical of generateCanonicalRequests(request, parameters, fields))
         if (constantTimeEqual(signV4(key, canonical, timestamp, scopeText), signature))
           return createPayload(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
       return null;
@@ -230,7 +230,7 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
  * Yields the canonical requests that clients compute for this request, the most common first. Some sign the target as
  * they send it and others as RFC 3986 encodes it; some collapse tabs as well as spaces.
  */
-function* canonicalRequests(
+function* generateCanonicalRequests(
   { method, path, headers }: SignedRequest,
   parameters: readonly Parameter[],
   { signedHeaders, payloadHash }: V4Fields,
@@ -243,9 +243,9 @@ function* canonicalRequests(
   const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
   const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);
   const targets = [
-    () => `${path}\n${canonicalQuery(parameters, (text) => text)}`,
+    () => `${path}\n${buildCanonicalQuery(parameters, (text) => text)}`,
     () => {
-      const query = canonicalQuery(parameters, (text) => normalizeEncoding(text.replaceAll('+', '%20')));
+      const query = buildCanonicalQuery(parameters, (text) => normalizeEncoding(text.replaceAll('+', '%20')));
       return `${path.split('/').map(normalizeEncoding).join('/')}\n${query}`;
     },
   ];
@@ -255,7 +255,7 @@ function* canonicalRequests(
   }
 }
 
-function canonicalQuery(parameters: readonly Parameter[], encode: (text: string) => string): string {
+function buildCanonicalQuery(parameters: readonly Parameter[], encode: (text: string) => string): string {
   return parameters
     .map(({ rawName, rawValue }) => [encode(rawName), encode(rawValue)] as const)
     .sort(([a, x], [b, y]) => (a < b ? -1 : a > b ? 1 : x < y ? -1 : x > y ? 1 : 0))
@@ -272,14 +272,14 @@ function normalizeEncoding(encoded: string): string {
   });
 }
 
-/** Otherwise the holder of a presigned URL could add a copy source or an ACL. */
+/** Prevents the holder of a presigned URL from adding headers such as a copy source or an ACL. */
 function rejectUnsignedHeaders(
   { headers, path, hostBucket }: SignedRequest,
   signedHeaders: ReadonlySet<string>,
   queryHeaders: IncomingHttpHeaders,
 ): void {
   const mustBeSigned = hostBucket === '' && isApiPath(path) ? /^x-(?:amz|dht)-/ : /^x-amz-/;
-  // These two are part of the string to sign in their own right.
+  // The signature covers these two even if SignedHeaders omits them.
   const isImplicit = (name: string): boolean => name === 'x-amz-content-sha256' || name === 'x-amz-date';
   const extraHeaders = Object.keys(headers).filter(
     (name) => mustBeSigned.test(name) && !isImplicit(name) && headers[name] !== queryHeaders[name],
@@ -439,7 +439,7 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
     .map((name) => `${name}:${getHeader(headers, name) ?? ''}\n`);
   const standardLines = [method, getHeader(headers, 'content-md5') ?? '', headers['content-type'] ?? '', fields.date];
   const head = `${standardLines.join('\n')}\n${amzHeaders.join('')}`;
-  const subresources = canonicalSubresources(parameters);
+  const subresources = buildCanonicalSubresources(parameters);
   // Some clients sign "/bucket/" but send "/bucket".
   const paths = hostBucket !== '' ? [`/${hostBucket}${path}`] : path.includes('/', 1) ? [path] : [path, `${path}/`];
   const sha256 = getHeader(headers, 'x-amz-content-sha256') ?? '';
@@ -460,7 +460,7 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
   };
 }
 
-function canonicalSubresources(parameters: readonly Parameter[]): string {
+function buildCanonicalSubresources(parameters: readonly Parameter[]): string {
   const subresources = parameters
     .filter(({ name }) => V2_SUBRESOURCES.has(name))
     .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));

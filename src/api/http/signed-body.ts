@@ -20,12 +20,12 @@ export function expectPayload(req: IncomingMessage, payload: Payload): void {
 export async function collectSignedBody(
   req: IncomingMessage,
   res: ServerResponse,
-  bytesMax: number,
+  maxBytes: number,
 ): Promise<BodyOutcome> {
   const payload = payloads.get(req);
   if (payload?.kind === 'chunked')
     throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Only S3 supports aws-chunked bodies.');
-  const body = await collectBody(req, res, bytesMax);
+  const body = await collectBody(req, res, maxBytes);
   if (body.kind === 'body' && payload?.kind === 'hashed' && hash('sha256', body.bytes, 'hex') !== payload.sha256)
     throw new DhtError('DHT_ERR_REQUEST_INVALID', 'The body does not match x-amz-content-sha256.');
   return body;

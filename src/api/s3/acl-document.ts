@@ -177,18 +177,18 @@ export function checkBucketAcl(request: S3Request, { access, owner }: Bucket, ac
 }
 
 /** Serializes an AccessControlPolicy. A null `acl` grants FULL_CONTROL to the owner only. */
-export function aclDocument(owner: string, acl: Acl | null): XmlNode {
+export function buildAclDocument(owner: string, acl: Acl | null): XmlNode {
   const ownerOnly: Acl = [{ grantee: { user: owner }, permission: 'FULL_CONTROL' }];
   const isGroup = ({ grantee }: AclGrant): boolean => 'group' in grantee;
   const sorted = (acl ?? ownerOnly).toSorted((a, b) => Number(isGroup(b)) - Number(isGroup(a)));
   const grants = sorted.map(({ grantee, permission }): XmlNode => [
     'Grant',
-    [granteeNode(grantee), ['Permission', permission]],
+    [buildGranteeNode(grantee), ['Permission', permission]],
   ]);
-  return ['AccessControlPolicy', [ownerNode(owner), ['AccessControlList', grants]]];
+  return ['AccessControlPolicy', [buildOwnerNode(owner), ['AccessControlList', grants]]];
 }
 
-export function ownerNode(owner: string, name = 'Owner'): XmlNode {
+export function buildOwnerNode(owner: string, name = 'Owner'): XmlNode {
   return [
     name,
     [
@@ -198,7 +198,7 @@ export function ownerNode(owner: string, name = 'Owner'): XmlNode {
   ];
 }
 
-function granteeNode(grantee: Grantee): XmlNode {
+function buildGranteeNode(grantee: Grantee): XmlNode {
   const type = 'user' in grantee ? 'CanonicalUser' : 'Group';
   const content: XmlContent =
     'user' in grantee

@@ -12,12 +12,12 @@ import type { Bucket } from '../../model/objects/bucket.ts';
 import { getAcl, type AccessQuery } from '../../model/objects/authorizer.ts';
 import type { Upload } from '../../model/objects/multipart-uploads.ts';
 import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
-import { s3ConditionValues, type S3Request } from './s3-request.ts';
+import { createS3ConditionValues, type S3Request } from './s3-request.ts';
 import { encodeTagQuery, TAGS_HEADER } from './tag-document.ts';
 
 /** Condition keys that describe the new object. For a multipart upload, CreateMultipartUpload sets them. */
 const NEW_OBJECT_KEYS = /^s3:(?:RequestObjectTag|object-lock-|x-amz-(?:acl|grant-|server-side-|storage-|website-))/;
-/** The headers behind those keys. The SSE-C key is not among them and must never be stored. */
+/** The headers that supply those keys. The SSE-C key is not among them and must never be stored. */
 const NEW_OBJECT_HEADERS =
   /^x-amz-(?:tagging$|object-lock-|acl$|grant-|storage-|website-|server-side-encryption(?!-customer-key))/;
 
@@ -44,7 +44,7 @@ export async function authorizeOperation(
 ): Promise<Authorization> {
   const key = request.key === '' ? null : request.key;
   const versionId = request.query.get('versionId') ?? null;
-  const options = bucket.access.policy === null ? {} : await conditionOptions(request, operation);
+  const options = bucket.access.policy === null ? {} : await resolveConditionOptions(request, operation);
   const authorize = (requiredAction: Action): Promise<Authorization> =>
     request.authorize(
       versionId === null ? requiredAction : toVersionedAction(requiredAction),
@@ -59,18 +59,18 @@ export async function authorizeOperation(
   return authz.objectSnapshot === undefined ? readAuthz : authz;
 }
 
-async function conditionOptions(request: S3Request, operation: string): Promise<Partial<AccessQuery>> {
+async function resolveConditionOptions(request: S3Request, operation: string): Promise<Partial<AccessQuery>> {
   if (!UPLOAD_OPERATIONS.includes(operation)) return deferKeys(request, DEFERRED_KEYS.get(operation));
   const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
   // Nothing can be written without an upload: the handler reports NoSuchUpload or repeats an earlier result.
   if (upload === null) return deferKeys(request, NEW_OBJECT_KEYS);
-  return uploadConditions(request, upload);
+  return buildUploadConditionOptions(request, upload);
 }
 
-function uploadConditions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<AccessQuery> {
+function buildUploadConditionOptions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<AccessQuery> {
   if (conditionHeaders === undefined) return {};
   const createRequest = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
-  const createdValues = s3ConditionValues(createRequest, () => begunMs);
+  const createdValues = createS3ConditionValues(createRequest, () => begunMs);
   return { conditionValues: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.conditionValues(key)) };
 }
 
@@ -107,7 +107,7 @@ export async function authorizeNewObject(
     action: Action,
     mode: NonNullable<AccessQuery['mode']> = 'upload-option',
   ): Promise<Authorization> => request.authorize(action, bucket, key, null, { mode });
-  const owner = newObjectOwner(request, authz, bucket);
+  const owner = resolveNewObjectOwner(request, authz, bucket);
   const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
   // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
   if (acl !== null)
@@ -130,7 +130,7 @@ export async function authorizeNewObject(
  * @throws S3Error AccessDenied.
  */
 export async function authorizeCompletion(request: S3Request, bucket: Bucket, upload: Upload): Promise<void> {
-  const options = { ...uploadConditions(request, upload), mode: 'upload-option' } as const;
+  const options = { ...buildUploadConditionOptions(request, upload), mode: 'upload-option' } as const;
   const authorize = (action: Action): Promise<Authorization> =>
     request.authorize(action, bucket, request.key, null, options);
   const acl = bucket.access.hasAcls ? getAcl(upload) : null;
@@ -146,7 +146,7 @@ export async function authorizeCompletion(request: S3Request, bucket: Bucket, up
  * A user who writes under a grant acts for the bucket owner, like an IAM user for its account, and keeps nothing when
  * the grant is revoked. A writer admitted by the bucket's ACL or policy is like another account and owns its objects.
  */
-function newObjectOwner(request: S3Request, { source }: Authorization, { owner, ownership }: Bucket): string {
+function resolveNewObjectOwner(request: S3Request, { source }: Authorization, { owner, ownership }: Bucket): string {
   if (ownership === 'BucketOwnerEnforced') return owner;
   if (ownership === 'BucketOwnerPreferred' && request.header('x-amz-acl') === 'bucket-owner-full-control') return owner;
   return source === 'acl' || source === 'policy' ? request.user : owner;

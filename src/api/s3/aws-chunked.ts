@@ -63,9 +63,9 @@ export class AwsChunkedDecoder {
       }
       const end = bytes.indexOf(LINE_FEED, at);
       const line = this.#partialLine + bytes.toString('latin1', at, end < 0 ? bytes.length : end);
-      if (line.length > MAX_LINE_BYTES) throw malformedChunk('line too long');
+      if (line.length > MAX_LINE_BYTES) throw malformedChunkError('line too long');
       if (this.#state === 'complete' && line !== '' && line !== '\r')
-        throw malformedChunk('data after the final chunk');
+        throw malformedChunkError('data after the final chunk');
       this.#partialLine = end < 0 ? line : '';
       if (end < 0) break;
       at = end + 1;
@@ -79,12 +79,12 @@ export class AwsChunkedDecoder {
   #parseLine(line: string): void {
     if (this.#state === 'header') return this.#parseChunkHeader(line);
     if (this.#state === 'data-end') {
-      if (line !== '') throw malformedChunk('chunk longer than its declared size');
+      if (line !== '') throw malformedChunkError('chunk longer than its declared size');
       this.#verifyChunk();
       this.#state = 'header';
       return;
     }
-    if (++this.#trailerLineCount > MAX_TRAILER_LINES) throw malformedChunk('too many lines after the final chunk');
+    if (++this.#trailerLineCount > MAX_TRAILER_LINES) throw malformedChunkError('too many lines after the final chunk');
     if (this.#state === 'complete') return;
     if (line !== '') return this.#parseTrailer(line);
     // minio-go ends its checksum trailer with LF CRLF, which looks like a blank line before the trailer signature.
@@ -96,7 +96,7 @@ export class AwsChunkedDecoder {
 
   #parseChunkHeader(line: string): void {
     const [, size, signature = ''] = CHUNK_HEADER.exec(line) ?? [];
-    if (size === undefined) throw malformedChunk('invalid chunk header');
+    if (size === undefined) throw malformedChunkError('invalid chunk header');
     this.#bytesLeft = parseInt(size, 16);
     this.#chunkSignature = signature;
     this.#digest = this.#chain === null ? null : createHash('sha256');
@@ -106,9 +106,9 @@ export class AwsChunkedDecoder {
 
   #parseTrailer(line: string): void {
     const at = line.indexOf(':');
-    if (at < 0) throw malformedChunk('invalid trailer');
+    if (at < 0) throw malformedChunkError('invalid trailer');
     const name = trimHeaderValue(line.slice(0, at)).toLowerCase();
-    if (this.trailers.has(name)) throw malformedChunk('repeated trailer');
+    if (this.trailers.has(name)) throw malformedChunkError('repeated trailer');
     this.trailers.set(name, trimHeaderValue(line.slice(at + 1)));
   }
 
@@ -135,6 +135,6 @@ export class AwsChunkedDecoder {
   }
 }
 
-function malformedChunk(detail: string): S3Error {
+function malformedChunkError(detail: string): S3Error {
   return new S3Error('IncompleteBody', `Invalid aws-chunked encoding: ${detail}.`);
 }

@@ -61,7 +61,9 @@ export const createDeleteHandler =
     updateConfiguration(request, bucket, () => settings, 204);
 
 /** The returned change throws MaxMessageLengthExceeded if it grows the settings beyond their limit. */
-export function withinSizeLimit(settings: Partial<BucketSettings>): (bucket: Bucket) => Partial<BucketSettings> {
+export function createSizeLimitedChange(
+  settings: Partial<BucketSettings>,
+): (bucket: Bucket) => Partial<BucketSettings> {
   const measure = ({ lifecycle, cors, tags }: BucketSettings): number =>
     Buffer.byteLength(JSON.stringify([lifecycle, cors, tags]));
   return (bucket) => {

@@ -34,7 +34,7 @@ const ALL_ALGORITHMS = [...CHECKSUM_ALGORITHMS, ...UNSUPPORTED_ALGORITHMS];
 /** AWS SDKs send the first; POST forms and minio-go send the second. */
 const ALGORITHM_HEADERS = ['x-amz-sdk-checksum-algorithm', 'x-amz-checksum-algorithm'];
 
-export function checksumHeaderName(algorithm: string): string {
+export function toChecksumHeaderName(algorithm: string): string {
   return PREFIX + algorithm.toLowerCase();
 }
 
@@ -69,10 +69,10 @@ export function parseChecksumType(request: HeaderSource): ChecksumType | null {
 /** Returns the single x-amz-checksum-ALGORITHM header with its value unvalidated, or null if there is none. */
 export function parseChecksumHeader(request: HeaderSource): ChecksumValue | null {
   const checksums = ALL_ALGORITHMS.flatMap((name) => {
-    const value = request.header(checksumHeaderName(name));
+    const value = request.header(toChecksumHeaderName(name));
     return value === null ? [] : [{ algorithm: requireAlgorithm(name), value }];
   });
-  if (checksums.length > 1) throw multipleChecksums();
+  if (checksums.length > 1) throw multipleChecksumsError();
   return checksums[0] ?? null;
 }
 
@@ -80,7 +80,7 @@ export function parseChecksumHeader(request: HeaderSource): ChecksumValue | null
 export function parseChecksumTrailer(request: HeaderSource): ExpectedChecksum | null {
   const name = request.header('x-amz-trailer')?.toLowerCase() ?? '';
   if (name === '') return null;
-  if (name.includes(',')) throw multipleChecksums();
+  if (name.includes(',')) throw multipleChecksumsError();
   if (!name.startsWith(PREFIX)) throw new S3Error('InvalidRequest', 'x-amz-trailer must name a checksum header.');
   return { algorithm: requireAlgorithm(name.slice(PREFIX.length)), value: null, isTrailing: true };
 }
@@ -97,7 +97,7 @@ export function parseExpectedChecksum(
 ): ExpectedChecksum | null {
   const header = parseChecksumHeader(request);
   const trailer = parseChecksumTrailer(request);
-  if (header !== null && trailer !== null && header.algorithm !== trailer.algorithm) throw multipleChecksums();
+  if (header !== null && trailer !== null && header.algorithm !== trailer.algorithm) throw multipleChecksumsError();
   const declaredAlgorithms = ALGORITHM_HEADERS.flatMap((name) => parseAlgorithm(request.header(name)) ?? []);
   const algorithm = header?.algorithm ?? trailer?.algorithm ?? declaredAlgorithms[0] ?? uploadAlgorithm;
   if (algorithm === null) return null;
@@ -107,15 +107,15 @@ export function parseExpectedChecksum(
   if (uploadAlgorithm !== null && algorithm !== uploadAlgorithm)
     throw new S3Error('InvalidRequest', `The multipart upload uses ${uploadAlgorithm} checksums, not ${algorithm}.`);
   if (header !== null && !isChecksum(algorithm, header.value))
-    throw new S3Error('BadDigest', `Value for ${checksumHeaderName(algorithm)} header is invalid.`);
+    throw new S3Error('BadDigest', `Value for ${toChecksumHeaderName(algorithm)} header is invalid.`);
   return { algorithm, value: header?.value ?? null, isTrailing: trailer !== null };
 }
 
-function multipleChecksums(): S3Error {
+function multipleChecksumsError(): S3Error {
   return new S3Error('InvalidRequest', 'Expecting a single x-amz-checksum- header or trailer.');
 }
 
-export function checksumNodes(text: string | null | undefined): readonly XmlNode[] {
+export function buildChecksumNodes(text: string | null | undefined): readonly XmlNode[] {
   const checksum = parseChecksum(text ?? null);
   return checksum === null
     ? []

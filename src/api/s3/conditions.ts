@@ -47,6 +47,7 @@ export function parsePrecondition(request: S3Request): Precondition | null {
  * Builds the condition of a write. For If-Match, a missing object is reported as NoSuchKey, not PreconditionFailed.
  *
  * @param inherited - The precondition with which the multipart upload was created.
+ * @returns `isMatchWanted`, a stored field name, is true for If-Match.
  * @throws S3Error InvalidRequest if the request has a different one, or as `parsePrecondition` does.
  */
 export function parseWriteCondition(
@@ -55,13 +56,13 @@ export function parseWriteCondition(
 ): { readonly condition: WriteCondition; readonly isMatchWanted: boolean } {
   const precondition = parsePrecondition(request) ?? inherited;
   if (precondition === null) return { condition: NONE, isMatchWanted: false };
-  const { etags, isMatchWanted: isIfMatch } = precondition;
-  if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isIfMatch))
+  const { etags, isMatchWanted } = precondition;
+  if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isMatchWanted))
     throw new S3Error('InvalidRequest', 'The precondition differs from that of CreateMultipartUpload.');
-  return { condition: etagCondition(etags, isIfMatch), isMatchWanted: isIfMatch };
+  return { condition: createEtagCondition(etags, isMatchWanted), isMatchWanted };
 }
 
-export function etagCondition(header: string, mustMatch: boolean): WriteCondition {
+export function createEtagCondition(header: string, mustMatch: boolean): WriteCondition {
   const tags = parseEtags(header);
   if (tags.includes('*')) return { kind: mustMatch ? 'present' : 'absent' };
   return {

@@ -27,7 +27,7 @@ export interface CopySource {
 }
 
 /**
- * Parses x-amz-copy-source, `[/]BUCKET/KEY[?versionId=ID]`. `name` is the bucket's.
+ * Parses x-amz-copy-source, `[/]BUCKET/KEY[?versionId=ID]`. `name` is the bucket name.
  *
  * @throws S3Error if it is malformed.
  */
@@ -48,7 +48,7 @@ export function parseCopySource(header: string): { name: string; key: string; ve
  * @throws S3Error UnexpectedContent, InvalidRequest, or as `S3Request.body` does for a chunked body.
  */
 export async function rejectCopyPayload(request: S3Request): Promise<void> {
-  // The copy operations do not declare these headers, so `request.header` lacks them.
+  // The copy operations do not declare these headers, so `request.header` omits them.
   const { headers } = request.req;
   if (parseChecksumHeader({ header: (name) => headers[name]?.toString() ?? null }) !== null)
     throw new S3Error('InvalidRequest', 'A copy request cannot have a checksum value. Use x-amz-checksum-algorithm.');
@@ -76,7 +76,7 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   const readOptions = {
     consistency: 'linearizable',
     wantBody: true,
-    customerKey: parseCustomerKey(request, 'copy source'),
+    customerKey: parseCustomerKey(request, 'copy-source'),
   } as const;
   const found = await request.store.objects.get(authz, readOptions, versionId);
   if (found.kind === 'unavailable') throw toS3Error(found.code, found.detail);
@@ -93,7 +93,7 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   return { found, bucket, key, versionId };
 }
 
-export function sourceVersionHeader({ bucket, found }: CopySource): string[] {
+export function buildSourceVersionHeader({ bucket, found }: CopySource): string[] {
   return bucket.versioning === 'off' ? [] : ['x-amz-copy-source-version-id', getVersionId(found.record)];
 }
 
@@ -105,7 +105,7 @@ type CopiedBody =
         readonly source: ReturnType<FoundObject['open']>;
         readonly expectedSize: number;
         readonly verify: () => null;
-        readonly metaOfBody: () => Meta;
+        readonly deriveMeta: () => Meta;
       };
     };
 
@@ -125,7 +125,7 @@ export async function storeCopy(
   };
   let etag = '';
   let checksum: string | null = null;
-  const metaOfBody = (): Meta => {
+  const deriveMeta = (): Meta => {
     etag = md5.digest('hex');
     if (algorithm !== null && hasher !== null)
       checksum = encodeChecksum({ algorithm, type: 'FULL_OBJECT', value: hasher.digest().toString('base64') });
@@ -135,7 +135,7 @@ export async function storeCopy(
   if (range.length <= MAX_INLINE_BODY_BYTES) {
     const bytes = await readAllBytes(reader);
     update(bytes);
-    const write = { ...headers, meta: [...headers.meta, ...metaOfBody()] };
+    const write = { ...headers, meta: [...headers.meta, ...deriveMeta()] };
     return { outcome: await store({ kind: 'bytes', bytes, write }), etag, checksum };
   }
   const source: typeof reader = {
@@ -147,7 +147,7 @@ export async function storeCopy(
     free: (chunk) => reader.free?.(chunk),
     cancel: () => reader.cancel(),
   };
-  const write = { ...headers, source, expectedSize: range.length, verify: () => null, metaOfBody };
+  const write = { ...headers, source, expectedSize: range.length, verify: () => null, deriveMeta };
   // A rejected write leaves the reader open, and its read-ahead would count against the node's budget permanently.
   const outcome = await store({ kind: 'stream', write }).finally(() => reader.cancel());
   return { outcome, etag, checksum };

@@ -44,7 +44,7 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
   });
 }
 
-export function corsDocument(rules: readonly CorsRule[]): XmlNode {
+export function buildCorsDocument(rules: readonly CorsRule[]): XmlNode {
   const toNodes = (name: string, texts: readonly string[]): readonly XmlNode[] =>
     texts.map((text): XmlNode => [name, text]);
   return [
@@ -72,7 +72,7 @@ export function applyCorsHeaders(request: Pick<S3Request, 'header' | 'exchange' 
   const rule = bucket.cors.find((candidate) => matchesOrigin(candidate, origin) && candidate.methods.includes(method));
   if (rule === undefined) return;
   const { res } = request.exchange;
-  for (const [name, value] of corsHeaders(rule, origin)) res.setHeader(name, value);
+  for (const [name, value] of buildCorsHeaders(rule, origin)) res.setHeader(name, value);
 }
 
 /** AWS's message, including its typo, because client test suites match it. */
@@ -108,12 +108,12 @@ export function handlePreflight(request: S3Request, bucket: Bucket): void {
     throw new S3Error('AccessForbidden', PREFLIGHT_DENIED, {
       details: { Method: method, ResourceType: 'BUCKET' },
     });
-  const headers = corsHeaders(rule, origin).flat();
+  const headers = buildCorsHeaders(rule, origin).flat();
   if (requestedHeaders.length > 0) headers.push('access-control-allow-headers', requestedHeaders.join(', '));
   request.respond(200, headers);
 }
 
-function corsHeaders(rule: CorsRule, origin: string): [string, string][] {
+function buildCorsHeaders(rule: CorsRule, origin: string): [string, string][] {
   const allowsAnyOrigin = rule.origins.includes('*');
   const headers: [string, string][] = [
     ['access-control-allow-origin', allowsAnyOrigin ? '*' : origin],

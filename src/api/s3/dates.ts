@@ -1,5 +1,5 @@
 const ISO_8601 = /^(\d{4}-\d\d-\d\d)(?:T(\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?)(Z|[+-]\d\d:?\d\d)?)?$/i;
-/** An offset can move a timestamp past this, and clients could not parse it in a response. */
+/** A UTC offset can push a timestamp into the year 10000, which clients cannot parse in a response. */
 const FOUR_DIGIT_YEARS_END_MS = Date.UTC(10_000, 0);
 
 /** Formats milliseconds since 1970 as in S3's XML documents: 2026-12-31T23:59:59.000Z. */

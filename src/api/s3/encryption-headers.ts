@@ -37,7 +37,7 @@ export function parseKmsKeyId(text: string): string {
  *
  * @throws S3Error InvalidArgument or InvalidEncryptionAlgorithmError.
  */
-export function parseCustomerKey(request: S3Request, target: 'object' | 'copy source' = 'object'): CustomerKey | null {
+export function parseCustomerKey(request: S3Request, target: 'object' | 'copy-source' = 'object'): CustomerKey | null {
   const prefix = target === 'object' ? SSE_C_PREFIX : COPY_SOURCE_SSE_C_PREFIX;
   const algorithm = request.header(`${prefix}-algorithm`);
   const encodedKey = request.header(`${prefix}-key`);
@@ -69,7 +69,7 @@ export function parseCustomerKey(request: S3Request, target: 'object' | 'copy so
  *
  * @throws S3Error InvalidArgument or NotImplemented.
  */
-export async function newObjectCipher(
+export async function createObjectCipher(
   request: S3Request,
   authz: Authorization,
   bucket: Bucket,
@@ -114,15 +114,15 @@ export function rejectSseOnRead(request: S3Request): void {
     throw new S3Error('InvalidArgument', `The ${SSE_HEADER} header is not valid for read requests.`);
 }
 
-export function encryptionHeaders(record: Pick<LiveRecord, 'meta'>): string[] {
-  return toHeaders(getEncryption(record));
+export function buildEncryptionHeaders(record: Pick<LiveRecord, 'meta'>): string[] {
+  return buildHeaders(getEncryption(record));
 }
 
-export function cipherHeaders(cipher: BodyCipher | null): string[] {
-  return toHeaders(cipher?.encryption ?? null);
+export function buildCipherHeaders(cipher: BodyCipher | null): string[] {
+  return buildHeaders(cipher?.encryption ?? null);
 }
 
-function toHeaders(encryption: Encryption | null): string[] {
+function buildHeaders(encryption: Encryption | null): string[] {
   if (encryption === null) return [];
   const { customerMd5, keyName = null } = encryption;
   if (customerMd5 !== null) return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, customerMd5];

@@ -4,7 +4,7 @@ import type { Bucket } from '../../model/objects/bucket.ts';
 import { parseChecksum } from '../../model/objects/checksums.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import { ownerNode } from './acl-document.ts';
+import { buildOwnerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';
 import type { XmlNode } from './xml.ts';
@@ -51,7 +51,7 @@ function escapeCharacter(character: string): string {
 }
 
 /** Builds the response elements that all object listings share. */
-export function pageNodes(
+export function buildPageNodes(
   bucket: Bucket,
   { delimiter, limit, encode, isEncoded }: ListingRequest,
   { next, commonPrefixes }: { readonly next: object | null; readonly commonPrefixes: readonly string[] },
@@ -70,7 +70,7 @@ export function pageNodes(
   ];
 }
 
-export function objectNodes(record: LiveRecord): readonly XmlNode[] {
+export function buildObjectNodes(record: LiveRecord): readonly XmlNode[] {
   const checksum = parseChecksum(getAttribute(record, 'checksum'));
   return [
     ['LastModified', formatIsoDate(modifiedMs(record))],
@@ -82,6 +82,6 @@ export function objectNodes(record: LiveRecord): readonly XmlNode[] {
   ];
 }
 
-export function objectOwnerNode(record: LiveRecord, bucket: Bucket): XmlNode {
-  return ownerNode(getObjectOwner(record, bucket));
+export function buildObjectOwnerNode(record: LiveRecord, bucket: Bucket): XmlNode {
+  return buildOwnerNode(getObjectOwner(record, bucket));
 }

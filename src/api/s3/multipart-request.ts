@@ -15,7 +15,7 @@ export function resolvePartCipher(
   return request.store.objects.resolveCipher(authz, upload, key);
 }
 
-export function lacksCustomerKey(request: S3Request, upload: Pick<Upload, 'meta'>): boolean {
+export function isCustomerKeyMissing(request: S3Request, upload: Pick<Upload, 'meta'>): boolean {
   return (getEncryption(upload)?.customerMd5 ?? null) !== null && parseCustomerKey(request) === null;
 }
 

@@ -27,9 +27,9 @@ import { getVersionId } from '../../model/objects/versions.ts';
 import { HEADER_VALUE } from '../http/header-values.ts';
 import { formatHttpDate } from '../http/http-date.ts';
 import { authorizeNewObject, isAllowedOnRecord } from './authorization.ts';
-import { checksumHeaderName } from './checksum-headers.ts';
+import { toChecksumHeaderName } from './checksum-headers.ts';
 import { parseIsoDate } from './dates.ts';
-import { encryptionHeaders } from './encryption-headers.ts';
+import { buildEncryptionHeaders } from './encryption-headers.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from './tag-document.ts';
 
@@ -146,7 +146,7 @@ function parseLockHeaders(request: S3Request, bucket: Bucket): Attributes {
   if (hold !== null && hold !== 'ON' && hold !== 'OFF')
     throw new S3Error('InvalidArgument', 'Legal Hold must be either of "ON" or "OFF"');
   return {
-    ...(mode === null || until === null ? {} : retentionAttributes(mode, until, request.exchange.wallNow())),
+    ...(mode === null || until === null ? {} : toRetentionAttributes(mode, until, request.exchange.wallNow())),
     'legal-hold': hold,
   };
 }
@@ -156,7 +156,7 @@ function parseLockHeaders(request: S3Request, bucket: Bucket): Attributes {
  *
  * @throws S3Error InvalidArgument.
  */
-export function retentionAttributes(mode: string, until: string, nowMs: number): Attributes {
+export function toRetentionAttributes(mode: string, until: string, nowMs: number): Attributes {
   if (mode !== 'GOVERNANCE' && mode !== 'COMPLIANCE')
     throw new S3Error('InvalidArgument', 'Unknown wormMode directive.');
   const untilMs = parseIsoDate(until);
@@ -176,8 +176,8 @@ const OVERRIDES: readonly (readonly [parameter: string, header: string, attribut
 ];
 
 /** Returns the response headers of GetObject and HeadObject, except Content-Length. */
-export function objectResponseHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
-  const headers = validatorHeaders(record);
+export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
+  const headers = buildValidatorHeaders(record);
   for (const [parameter, header, attribute] of OVERRIDES) {
     const stored = attribute === null ? record.contentType : getAttribute(record, attribute);
     const requested = request.query.get(parameter);
@@ -208,27 +208,27 @@ export function objectResponseHeaders(request: S3Request, bucket: Bucket, record
   if (legalHold !== null && isAllowed('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', legalHold);
   // Expiration rules apply to the current version only.
   if (!request.query.has('versionId'))
-    headers.push(...expirationHeader(request, bucket, record, getObjectSize(record), modifiedMs(record)));
-  return [...headers, ...encryptionHeaders(record)];
+    headers.push(...buildExpirationHeader(request, bucket, record, getObjectSize(record), modifiedMs(record)));
+  return [...headers, ...buildEncryptionHeaders(record)];
 }
 
 /** The headers that a cache updates from a 304 response. Source: [RFC 9110] "304 Not Modified". */
-export function notModifiedHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
-  const headers = objectResponseHeaders(request, bucket, record);
+export function buildNotModifiedHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
+  const headers = buildObjectResponseHeaders(request, bucket, record);
   return headers.filter((_, i) =>
     /^(?:etag|last-modified|cache-control|expires|x-amz-version-id)$/.test(headers[i - (i % 2)] ?? ''),
   );
 }
 
-function validatorHeaders(record: LiveRecord): string[] {
+function buildValidatorHeaders(record: LiveRecord): string[] {
   return ['etag', `"${getEtag(record)}"`, 'last-modified', formatHttpDate(modifiedMs(record))];
 }
 
 /** Returns the checksum headers if the request has x-amz-checksum-mode: ENABLED. */
-export function checksumHeaders(request: S3Request, text: string | null): string[] {
+export function buildChecksumHeaders(request: S3Request, text: string | null): string[] {
   const checksum = parseChecksum(text);
   if (checksum === null || request.header('x-amz-checksum-mode')?.toUpperCase() !== 'ENABLED') return [];
-  return [checksumHeaderName(checksum.algorithm), checksum.value, 'x-amz-checksum-type', checksum.type];
+  return [toChecksumHeaderName(checksum.algorithm), checksum.value, 'x-amz-checksum-type', checksum.type];
 }
 
 /**
@@ -237,7 +237,7 @@ export function checksumHeaders(request: S3Request, text: string | null): string
  * @param size - Bytes.
  * @param writtenMs - Milliseconds since 1970. Defaults to now, for an object that this request wrote.
  */
-export function expirationHeader(
+export function buildExpirationHeader(
   { store, key, exchange }: S3Request,
   { lifecycle }: Bucket,
   object: Pick<LiveRecord, 'meta'>,
@@ -256,7 +256,7 @@ export function expirationHeader(
 }
 
 /** Returns the x-amz-abort-* headers if a lifecycle rule will abort the multipart upload. */
-export function abortHeaders({ store }: S3Request, { lifecycle }: Bucket, upload: LifecycleUpload): string[] {
+export function buildAbortHeaders({ store }: S3Request, { lifecycle }: Bucket, upload: LifecycleUpload): string[] {
   const abort = findUploadAbort(lifecycle, upload, store.lifecycle.dayMs);
   if (abort === null || abort.atMs >= HTTP_DATE_END_MS) return [];
   return [
@@ -268,6 +268,6 @@ export function abortHeaders({ store }: S3Request, { lifecycle }: Bucket, upload
 }
 
 /** Returns the x-amz-version-id header, or no header if there is no version ID. */
-export function versionHeader(versionId: string | null | undefined): string[] {
+export function buildVersionHeader(versionId: string | null | undefined): string[] {
   return versionId === null || versionId === undefined ? [] : ['x-amz-version-id', versionId];
 }

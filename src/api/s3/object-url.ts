@@ -8,7 +8,7 @@ import { decodeText, type S3Request } from './s3-request.ts';
  *
  * @param request - Addresses the object or its bucket.
  */
-export function objectUrl(request: S3Request, key: string): string {
+export function buildObjectUrl(request: S3Request, key: string): string {
   const { req, bucket } = request;
   const isVirtualHosted = decodeText(parseRequestTarget(req.url ?? '').path) === `/${request.key}`;
   const origin = `${getRemoteClient(req).scheme}://${getRequestHost(req)}`;

@@ -5,7 +5,7 @@ import { toS3Error } from '../../model/objects/failures.ts';
 import type { FoundObject } from '../../model/objects/objects.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { isVersionId, getVersionId } from '../../model/objects/versions.ts';
-import { versionHeader } from './object-headers.ts';
+import { buildVersionHeader } from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 import { parseXml, type XmlElement } from './xml.ts';
@@ -70,7 +70,7 @@ export async function updateAttributes(
     await findVersion(request, authz);
     throw notFoundError(request, null, versionId);
   }
-  request.respond(status, versionHeader(bucket.versioning === 'off' ? null : getVersionId(record)));
+  request.respond(status, buildVersionHeader(bucket.versioning === 'off' ? null : getVersionId(record)));
 }
 
 export async function readSubresource(request: S3Request, root: XmlDocumentName): Promise<XmlElement> {

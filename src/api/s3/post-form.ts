@@ -21,7 +21,7 @@ const MAX_FIELDS = 1000;
 /** Everything that is read before the file starts, including part headers and one socket read of the file itself. */
 const MAX_PRE_DATA_BYTES = 512 * 1024;
 const FILENAME = '${filename}';
-/** Repeated values are joined with commas, which has a meaning only for these. */
+/** Repeated values are joined with commas, which is meaningful only for these fields. */
 const REPEATABLE = /^x-(?:amz-meta|amz-grant|ignore)-/;
 
 /**
@@ -31,27 +31,27 @@ const REPEATABLE = /^x-(?:amz-meta|amz-grant|ignore)-/;
 export async function readPostForm(
   headers: IncomingHttpHeaders,
   body: BodySource,
-  fileBytesMax: number,
+  maxFileBytes: number,
 ): Promise<PostForm> {
-  let unreadAllowance = MAX_PRE_DATA_BYTES;
+  let remainingBytes = MAX_PRE_DATA_BYTES;
   const next = async (): Promise<Buffer | null> => {
-    if (unreadAllowance < 0) throw tooLarge();
+    if (remainingBytes < 0) throw tooLargeError();
     const chunk = await body.next();
-    unreadAllowance -= chunk?.length ?? 0;
+    remainingBytes -= chunk?.length ?? 0;
     return chunk;
   };
-  const form = FormReader.create(headers, { next }, fileBytesMax);
+  const form = FormReader.create(headers, { next }, maxFileBytes);
   if (form === null) throw new S3Error('MalformedPOSTRequest', 'The body must be multipart/form-data.');
   const fields = new Map<string, string>();
   let byteCount = 0;
   for (let count = 0, part = await form.next(); part !== null; count++, part = await form.next()) {
     const name = part.headers.field.toLowerCase();
     if (name === 'file') {
-      unreadAllowance = Infinity;
+      remainingBytes = Infinity;
       return { fields: expandFilename(fields, part.headers.fileName ?? ''), file: part };
     }
     byteCount += name.length;
-    if (count >= MAX_FIELDS || byteCount > MAX_FIELD_BYTES) throw tooLarge();
+    if (count >= MAX_FIELDS || byteCount > MAX_FIELD_BYTES) throw tooLargeError();
     addField(fields, name, await readText(part, MAX_FIELD_BYTES - byteCount));
     byteCount += part.byteCount;
   }
@@ -60,10 +60,10 @@ export async function readPostForm(
   });
 }
 
-async function readText(part: FormPart, bytesMax: number): Promise<string> {
+async function readText(part: FormPart, maxBytes: number): Promise<string> {
   const chunks: Buffer[] = [];
   for (let chunk = await part.next(); chunk !== null; chunk = await part.next()) {
-    if (part.byteCount > bytesMax) throw tooLarge();
+    if (part.byteCount > maxBytes) throw tooLargeError();
     chunks.push(chunk);
   }
   const bytes = Buffer.concat(chunks);
@@ -77,7 +77,7 @@ function addField(fields: Map<string, string>, name: string, value: string): voi
   const previous = fields.get(name);
   if (previous === undefined) fields.set(name, value);
   else if (REPEATABLE.test(name)) fields.set(name, `${previous},${value}`);
-  else if (previous !== value) throw conflictingField(name);
+  else if (previous !== value) throw conflictingFieldError(name);
 }
 
 function expandFilename(fields: ReadonlyMap<string, string>, path: string): ReadonlyMap<string, string> {
@@ -88,18 +88,18 @@ function expandFilename(fields: ReadonlyMap<string, string>, path: string): Read
       const literals = value.split(FILENAME);
       // Checked before joining, because the result is the product of two lengths that the client chooses.
       addedLength += (literals.length - 1) * filename.length;
-      if (addedLength > MAX_FIELD_BYTES) throw tooLarge();
+      if (addedLength > MAX_FIELD_BYTES) throw tooLargeError();
       return [name, literals.join(filename)];
     }),
   );
 }
 
-export function conflictingField(name: string): S3Error {
+export function conflictingFieldError(name: string): S3Error {
   return new S3Error('InvalidArgument', 'The form has conflicting values for one field.', {
     details: { ArgumentName: name },
   });
 }
 
-function tooLarge(): S3Error {
+function tooLargeError(): S3Error {
   return new S3Error('MaxPostPreDataLengthExceededError', 'The form fields that precede the file are too large.');
 }

@@ -88,7 +88,7 @@ export function checkPostPolicy(
 }
 
 /** Returns the allowed file size in bytes: the intersection of all content-length-range conditions. */
-export function lengthRange({ conditions }: PostPolicy): { readonly min: number; readonly max: number } {
+export function getLengthRange({ conditions }: PostPolicy): { readonly min: number; readonly max: number } {
   let range = { min: 0, max: Infinity };
   for (const condition of conditions)
     if (condition.kind === 'length')

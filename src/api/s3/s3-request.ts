@@ -169,7 +169,7 @@ export class S3Request {
 
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
-    this.#s3Values ??= s3ConditionValues(this, () => this.exchange.wallNow());
+    this.#s3Values ??= createS3ConditionValues(this, () => this.exchange.wallNow());
     return createConditionValues(this.exchange, this.#s3Values)(name);
   };
 
@@ -187,8 +187,8 @@ export class S3Request {
    *
    * @param checksum - Overridden by CompleteMultipartUpload, whose checksum header describes the object.
    */
-  readBody(bytesMax: number, checksum = parseExpectedChecksum(this, null)): Promise<Buffer> {
-    return readDocument(this, bytesMax, checksum);
+  readBody(maxBytes: number, checksum = parseExpectedChecksum(this, null)): Promise<Buffer> {
+    return readDocument(this, maxBytes, checksum);
   }
 
   /**
@@ -198,7 +198,11 @@ export class S3Request {
    */
   respond(status: number, headers: readonly string[] = [], body: Buffer | null = null): void {
     const length =
-      body === null ? (status === 204 || status === 304 ? [] : ['content-length', '0']) : contentLengthHeader(body);
+      body === null
+        ? status === 204 || status === 304
+          ? []
+          : ['content-length', '0']
+        : buildContentLengthHeader(body);
     this.exchange.respond(status, [...this.commonHeaders(), ...length, ...headers], body);
     if (!this.req.complete && hasRequestBody(this.req)) discardBody(this.req);
   }
@@ -235,17 +239,20 @@ export function invalidArgument(input: string, value: string, message: string): 
  *
  * @param nowMs - Returns the time from which the remaining retention is measured.
  */
-export function s3ConditionValues(request: Pick<S3Request, 'header' | 'query'>, nowMs: () => number): ConditionValues {
+export function createS3ConditionValues(
+  request: Pick<S3Request, 'header' | 'query'>,
+  nowMs: () => number,
+): ConditionValues {
   // Parsed once: a policy can test hundreds of tag keys, and the header can have thousands of entries.
   let tags: Query | undefined;
   return (key) => {
-    if (key !== REQUEST_TAG_KEYS && !key.startsWith(REQUEST_TAG)) return inputValues(request, key, nowMs());
+    if (key !== REQUEST_TAG_KEYS && !key.startsWith(REQUEST_TAG)) return getInputValues(request, key, nowMs());
     tags ??= parseQuery(request.header('x-amz-tagging') ?? '');
     return key === REQUEST_TAG_KEYS ? [...tags.keys()] : toValueList(tags.get(key.slice(REQUEST_TAG.length)));
   };
 }
 
-function inputValues(
+function getInputValues(
   { header, query }: Pick<S3Request, 'header' | 'query'>,
   key: string,
   nowMs: number,
@@ -277,7 +284,7 @@ export function accessDenied(): S3Error {
   return new S3Error('AccessDenied', 'Access Denied');
 }
 
-function contentLengthHeader(body: Buffer): readonly string[] {
+function buildContentLengthHeader(body: Buffer): readonly string[] {
   return ['content-length', String(body.length)];
 }
 
@@ -295,13 +302,13 @@ export function parseAddress(path: string, hostBucket: string): Address {
   return { bucket: bucket === '' ? null : bucket, key: key === '' ? null : parseKey(decodeText(key)) };
 }
 
-export function parseKey(key: string, bytesMax = MAX_OBJECT_KEY_BYTES): string {
+export function parseKey(key: string, maxBytes = MAX_OBJECT_KEY_BYTES): string {
   // NUL separates the key from the version in stored names, so it could alias another object's versions.
   if (key.includes('\0')) throw new S3Error('InvalidArgument', 'An object key must not contain NUL.');
   const byteCount = Buffer.byteLength(key);
-  if (byteCount > bytesMax)
+  if (byteCount > maxBytes)
     throw new S3Error('KeyTooLongError', 'Your key is too long.', {
-      details: { Size: String(byteCount), MaxSizeAllowed: String(bytesMax) },
+      details: { Size: String(byteCount), MaxSizeAllowed: String(maxBytes) },
     });
   return key;
 }

@@ -79,7 +79,7 @@ export class S3Routes {
     if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
     const address = parseAddress(path, hostBucket);
     const rawRequest = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
-    // A presigned URL can carry headers in its query, which the first description lacks.
+    // A presigned URL can carry headers in its query, so the audit fields are recomputed.
     exchange.audit?.set(
       describeS3Request(
         exchange.req.method ?? '',

@@ -33,8 +33,8 @@ export function parseTags(parent: XmlElement): Tags {
 }
 
 /** @throws S3Error InvalidTag. */
-export function checkTags(tags: Tags, countMax = MAX_OBJECT_TAGS): void {
-  if (tags.length > countMax) throw new S3Error('InvalidTag', `At most ${countMax} tags are allowed.`);
+export function checkTags(tags: Tags, maxCount = MAX_OBJECT_TAGS): void {
+  if (tags.length > maxCount) throw new S3Error('InvalidTag', `At most ${maxCount} tags are allowed.`);
   if (new Set(tags.map(([name]) => name)).size < tags.length)
     throw new S3Error('InvalidTag', 'Cannot provide multiple Tags with the same key');
   for (const [name, value] of tags) {
@@ -45,7 +45,7 @@ export function checkTags(tags: Tags, countMax = MAX_OBJECT_TAGS): void {
   }
 }
 
-export function taggingDocument(tags: Tags): XmlNode {
+export function buildTaggingDocument(tags: Tags): XmlNode {
   const set = tags
     .toSorted(([a], [b]) => compareNames(a, b))
     .map(([name, value]): XmlNode => [

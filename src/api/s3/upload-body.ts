@@ -17,7 +17,7 @@ import type { Exchange } from '../http/exchange.ts';
 import { RequestBody } from '../v1/objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import {
-  checksumHeaderName,
+  toChecksumHeaderName,
   parseExpectedChecksum,
   type ExpectedChecksum,
   type HeaderSource,
@@ -60,19 +60,19 @@ export class UploadBody implements BodySource {
   readonly size: number | null;
 
   /**
-   * @param bytesMax - Limit on the decoded length.
+   * @param maxBytes - Limit on the decoded length.
    * @param expected - The checksum to compute and verify.
    * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
    */
-  constructor(request: BodyRequest, bytesMax: number, expected = parseExpectedChecksum(request, null)) {
+  constructor(request: BodyRequest, maxBytes: number, expected = parseExpectedChecksum(request, null)) {
     this.#request = request;
     const { exchange, identity, req } = request;
     const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
     this.#decoder = isAwsChunked(request) ? new AwsChunkedDecoder(chain) : null;
-    this.size = decodedLength(request);
-    if (this.size !== null && this.size > bytesMax)
+    this.size = getDecodedLength(request);
+    if (this.size !== null && this.size > maxBytes)
       throw new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size.', {
-        details: { ProposedSize: String(this.size), MaxSizeAllowed: String(bytesMax) },
+        details: { ProposedSize: String(this.size), MaxSizeAllowed: String(maxBytes) },
       });
     if (expected?.isTrailing === true && this.#decoder === null)
       throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
@@ -81,7 +81,7 @@ export class UploadBody implements BodySource {
     this.#checksum = expected === null ? null : startChecksum(expected.algorithm);
     this.#raw = new RequestBody(req, exchange.res, {
       // Allows for aws-chunked framing.
-      bytesMax: 2 * bytesMax,
+      maxBytes: 2 * maxBytes,
       onBytes: (bytes) => exchange.recordReceived(bytes.length),
     });
   }
@@ -89,16 +89,16 @@ export class UploadBody implements BodySource {
   /** Like the constructor, for object data. @throws S3Error MissingContentLength */
   static forObject(
     request: BodyRequest,
-    bytesMax: number,
+    maxBytes: number,
     expected = parseExpectedChecksum(request, null),
   ): UploadBody {
-    const body = new UploadBody(request, bytesMax, expected);
+    const body = new UploadBody(request, maxBytes, expected);
     if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
       throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
     return body;
   }
 
-  /** The error that failed the body, or null if there has been none so far. */
+  /** The read or verification error, or null if none has occurred yet. */
   get error(): S3Error | null {
     if (this.#error !== null) return this.#error;
     return this.#raw.failure === null ? null : new S3Error('IncompleteBody', 'The request body was truncated.');
@@ -134,7 +134,7 @@ export class UploadBody implements BodySource {
       const raw = await this.#raw.next();
       if (raw === null) return null;
       const chunks = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
-      // Consumers limit the decoded bytes that they hold, and framing can be a hundred times as large as those.
+      // Consumers account only for decoded bytes, but the backing buffer can be 100 times larger due to framing.
       const isMostlyFraming = 2 * chunks.reduce((sum, { length }) => sum + length, 0) < raw.length;
       const backing = { raw, count: chunks.length };
       for (const decoded of chunks) {
@@ -211,7 +211,7 @@ export class UploadBody implements BodySource {
 
   #verifyChecksum(): S3Error | null {
     const expected = this.#expected;
-    const declared = expected?.isTrailing === true ? checksumHeaderName(expected.algorithm) : null;
+    const declared = expected?.isTrailing === true ? toChecksumHeaderName(expected.algorithm) : null;
     const trailers = this.#decoder?.trailers ?? new Map<string, string>();
     if ([...trailers.keys()].some((name) => name !== declared))
       return new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
@@ -229,23 +229,23 @@ export class UploadBody implements BodySource {
  * Reads and verifies a body that is held in memory, such as an XML document. It counts against the user's limit until
  * the handler returns, because the handler retains it, and so does any string that was parsed from it.
  *
- * @param bytesMax - Limit on the decoded length.
+ * @param maxBytes - Limit on the decoded length.
  * @throws S3Error MaxMessageLengthExceeded, SlowDown, IncompleteBody, or any verification error.
  */
 export async function readDocument(
   request: BodyRequest,
-  bytesMax: number,
+  maxBytes: number,
   expected: ExpectedChecksum | null,
 ): Promise<Buffer> {
-  const tooLong = (): S3Error => new S3Error('MaxMessageLengthExceeded', `The body is longer than ${bytesMax} bytes.`);
-  if ((decodedLength(request) ?? 0) > bytesMax) throw tooLong();
-  const body = new UploadBody(request, bytesMax, expected);
+  const tooLong = (): S3Error => new S3Error('MaxMessageLengthExceeded', `The body is longer than ${maxBytes} bytes.`);
+  if ((getDecodedLength(request) ?? 0) > maxBytes) throw tooLong();
+  const body = new UploadBody(request, maxBytes, expected);
   const chunks: Buffer[] = [];
   const user = getCanonicalId(request.identity.principal);
   let length = 0;
-  request.exchange.holdUntilHandled(() => addBufferedBytes(user, -length));
+  request.exchange.deferRelease(() => addBufferedBytes(user, -length));
   try {
-    for (let chunk = await body.next(); chunk !== null && length <= bytesMax; chunk = await body.next()) {
+    for (let chunk = await body.next(); chunk !== null && length <= maxBytes; chunk = await body.next()) {
       chunks.push(chunk);
       length += chunk.length;
       checkBufferedBytes(addBufferedBytes(user, chunk.length), length);
@@ -255,7 +255,7 @@ export async function readDocument(
   } finally {
     body.release();
   }
-  if (length > bytesMax) throw tooLong();
+  if (length > maxBytes) throw tooLong();
   const bytes = Buffer.concat(chunks);
   body.verify(() => hash('sha256', bytes, 'hex'));
   if (body.error !== null) throw body.error;
@@ -318,7 +318,7 @@ function isAwsChunked({ identity: { payload }, header }: BodyRequest): boolean {
 }
 
 /** Returns the length of the decoded body in bytes, or null if the request does not declare it. */
-function decodedLength(request: BodyRequest): number | null {
+function getDecodedLength(request: BodyRequest): number | null {
   const plainLength = isAwsChunked(request) ? null : getContentLength(request.req);
   const text = request.header('x-amz-decoded-content-length');
   if (text === null) return plainLength;

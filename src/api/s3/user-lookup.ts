@@ -19,11 +19,11 @@ export async function findUser({ service }: S3Request, nameOrId: string): Promis
  * @throws S3Error MalformedPolicy if a principal does not exist, or if a Deny names an administrator.
  */
 export async function resolvePrincipals(request: S3Request, policy: Policy, bucket: Bucket): Promise<PrincipalIds> {
-  const denied = namedPrincipals(policy.filter(({ isDeny }) => isDeny));
+  const denied = listNamedPrincipals(policy.filter(({ isDeny }) => isDeny));
   const bound = new Map(bucket.policyPrincipalIds);
-  const current = namedPrincipals(bucket.access.policy ?? []);
+  const current = listNamedPrincipals(bucket.access.policy ?? []);
   const ids: [string, string][] = [];
-  for (const name of namedPrincipals(policy)) {
+  for (const name of listNamedPrincipals(policy)) {
     const user = await findUser(request, name);
     if (user === null && !bound.has(name) && !current.has(name))
       throw new S3Error('MalformedPolicy', `Invalid principal in policy: user "${name}" does not exist.`);
@@ -35,6 +35,6 @@ export async function resolvePrincipals(request: S3Request, policy: Policy, buck
   return ids;
 }
 
-function namedPrincipals(policy: Policy): ReadonlySet<string> {
+function listNamedPrincipals(policy: Policy): ReadonlySet<string> {
   return new Set(policy.flatMap(({ principals }) => principals).filter((name) => name !== '*'));
 }

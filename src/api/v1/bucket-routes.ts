@@ -90,9 +90,9 @@ async function authenticate({ access, requestIds, clock }: BucketRoutesDeps, req
 /** @throws DhtError DHT_ERR_FORBIDDEN, or DHT_ERR_NOT_FOUND if the action is allowed but the bucket does not exist. */
 async function authorize({ store, caller, name, req }: BucketRequest, action: Action): Promise<Bucket> {
   const bucket = await store.buckets.findUncached(name);
-  const permit = await store.authorizer.authorize({ ...caller, action }, bucket, null);
-  getAudit(req)?.recordDecision(permit !== null, action);
-  if (permit === null)
+  const authz = await store.authorizer.authorize({ ...caller, action }, bucket, null);
+  getAudit(req)?.recordDecision(authz !== null, action);
+  if (authz === null)
     throw new DhtError(
       'DHT_ERR_FORBIDDEN',
       `Access denied: requires ${requiredPermission(action)} permission on the bucket.`,
@@ -116,6 +116,7 @@ async function listBuckets(
   const summarize = (bucket: Bucket): BucketSummaryJson => ({
     name: bucket.name,
     created: new Date(bucket.createdMs).toISOString(),
+    // Public field names for the allowed actions and the listable prefixes.
     may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
     folders: findListablePrefixes(store, caller, bucket),
   });

@@ -68,7 +68,7 @@ const SCOPES: ReadonlyMap<string, Scope> = new Map([
 const SPELLINGS = new Map([...SCOPES.keys()].map((key) => [key.toLowerCase(), key]));
 
 /** Returns the canonical spelling of a key, or null if it is unsupported. Only a tag key is case-sensitive. */
-export function canonicalKey(key: string): string | null {
+export function canonicalizeConditionKey(key: string): string | null {
   const name = stripTagKey(key);
   const spelling = SPELLINGS.get(name.toLowerCase());
   return spelling === undefined || (name.endsWith('/') && name === key) ? null : spelling + key.slice(name.length);

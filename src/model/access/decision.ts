@@ -42,11 +42,11 @@ export interface BucketAccess {
 export interface ObjectAccess {
   readonly owner: string | null;
   readonly acl: Acl;
-  /** The owner wrote it through the bucket's ACL or policy. Releases up to 0.2 did not record this. */
+  /** The object's owner wrote it under the bucket's ACL or policy. Releases up to 0.2 did not record this. */
   readonly isWriterOwned: boolean;
 }
 
-/** What allowed an action. `implied`: see the mode `unless-denied`. */
+/** The source of an authorization. `implied` applies to requests in the `unless-denied` mode. */
 export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' | 'implied';
 
 export interface AccessRequest {
@@ -128,7 +128,7 @@ const POLICY_ACTIONS: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPo
 
 const LISTINGS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
 
-/** What WRITE in a bucket ACL includes for the object being uploaded. */
+/** Actions on the object being uploaded that WRITE in a bucket ACL also allows. */
 const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTagging'];
 
 /** Evaluates an access request. Performs no I/O. */
@@ -187,7 +187,7 @@ function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
   return aclAllows(acl, principal, objectPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
 }
 
-/** Whether the bucket's policy or ACL admits some upload of this key by the principal. */
+/** Whether the bucket's policy or ACL allows the principal to upload this key under some conditions. */
 function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): boolean {
   const conditionValues: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.conditionValues(key));
   const upload = { ...request, action: 's3:PutObject', conditionValues, isProvisional: true } as const;

@@ -2,7 +2,7 @@
  * One condition of a policy statement: an operator, a key and values.
  * Source: [IAM] "IAM JSON policy elements: Condition operators", "Single-valued vs. multivalued context keys".
  */
-import { canonicalKey } from './condition-keys.ts';
+import { canonicalizeConditionKey } from './condition-keys.ts';
 import { createRangeMatcher, parseIp, parseRange } from './ip-range.ts';
 import { matchesWildcard, parsePattern, type Budget, type Pattern, type Variable } from './wildcard.ts';
 
@@ -53,13 +53,15 @@ export function parseCondition(
   const [, set, base = '', ifExists] = OPERATOR.exec(name) ?? [];
   const isNegated = NEGATED.test(base);
   const operator = isNegated ? base.replace('Not', '') : base;
-  const key = canonicalKey(rawKey);
+  const key = canonicalizeConditionKey(rawKey);
   // The request's copy source is normalized to "bucket/key".
   const values = key === 's3:x-amz-copy-source' ? rawValues.map((value) => value.replace(/^\//, '')) : rawValues;
   const isString = STRING_OPERATOR.test(operator);
   const syntax = { hasWildcards: !operator.startsWith('StringEquals'), hasVariables };
   const patterns = isString ? parseAll(values, (value) => parsePattern(value, syntax)) : [];
-  const matchesAny = isString ? patterns && stringMatcher(operator, patterns) : typedMatcher(operator, values);
+  const matchesAny = isString
+    ? patterns && createStringMatcher(operator, patterns)
+    : createTypedMatcher(operator, values);
   if (matchesAny === undefined || (operator === 'Null' && name !== 'Null'))
     return `Unsupported condition operator "${name}".`;
   if (key === null) return `Unsupported condition key "${rawKey}".`;
@@ -84,7 +86,7 @@ export function isConditionMet(condition: Condition, actual: readonly string[], 
   return setOperator === 'ForAllValues' ? actual.every(holds) : actual.some(holds);
 }
 
-function stringMatcher(operator: string, patterns: readonly Pattern[]): Matcher {
+function createStringMatcher(operator: string, patterns: readonly Pattern[]): Matcher {
   if (operator !== 'StringEqualsIgnoreCase')
     return (actual, { budget, resolve }) =>
       patterns.some((pattern) => matchesWildcard(pattern, actual, budget, resolve));
@@ -104,7 +106,7 @@ function stringMatcher(operator: string, patterns: readonly Pattern[]): Matcher 
 }
 
 /** Returns null if a value is invalid for the operator, and undefined if the operator is unknown. */
-function typedMatcher(operator: string, values: readonly string[]): Matcher | null | undefined {
+function createTypedMatcher(operator: string, values: readonly string[]): Matcher | null | undefined {
   if (operator === 'Bool' || operator === 'Null')
     return createMatcher(values, parseBoolean, parseBoolean, (expected) => (actual) => expected.includes(actual));
   if (operator === 'IpAddress') return createMatcher(values, parseRange, parseIp, createRangeMatcher);

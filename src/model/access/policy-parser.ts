@@ -4,7 +4,7 @@
  * Source: [IAM] "IAM JSON policy element reference".
  */
 import { KNOWN_ACTIONS, getResourceType } from './actions.ts';
-import { appliesTo, canonicalKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
+import { appliesTo, canonicalizeConditionKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
 import { parseCondition, type Condition } from './policy-condition.ts';
 import { canExtend, matchesWildcard, parsePattern, listVariables, type Pattern } from './wildcard.ts';
 
@@ -36,7 +36,7 @@ interface Context {
 
 type JsonObject = Readonly<Record<string, unknown>>;
 
-class InvalidPolicy extends Error {}
+class InvalidPolicyError extends Error {}
 
 const VERSIONS: readonly unknown[] = [undefined, '2008-10-17', '2012-10-17'];
 const POLICY_ELEMENTS = ['Version', 'Id', 'Statement'];
@@ -54,14 +54,14 @@ const USER_ARN = /^arn:aws:iam::([^:]*):user\/([\w.@-]+)$/;
 const ACCOUNT_ARN = /^arn:aws:iam::[\w-]+:root$/;
 const USER_ID = /^[\w.@~-]+$/;
 const WILDCARDS_ONLY = { hasWildcards: true, hasVariables: false };
-const EVERYTHING: Pattern = [[], []];
+const MATCH_ALL: Pattern = [[], []];
 
 const DENY_ALL: Statement = {
   isDeny: true,
   principals: ['*'],
-  actions: [EVERYTHING],
+  actions: [MATCH_ALL],
   isNotAction: false,
-  resources: [EVERYTHING],
+  resources: [MATCH_ALL],
   isNotResource: false,
   conditions: [],
 };
@@ -75,7 +75,7 @@ export function parsePolicy(text: string, bucket: string): Policy | string {
   try {
     return parseDocument(text, bucket, false);
   } catch (error) {
-    if (error instanceof InvalidPolicy) return error.message;
+    if (error instanceof InvalidPolicyError) return error.message;
     throw error;
   }
 }
@@ -92,7 +92,7 @@ export function parseStoredPolicy(text: string, bucket: string, principalIds: Pr
       principals: statement.principals.map((name) => (statement.isDeny ? name : (ids.get(name) ?? name))),
     }));
   } catch (error) {
-    if (error instanceof InvalidPolicy) return [DENY_ALL];
+    if (error instanceof InvalidPolicyError) return [DENY_ALL];
     throw error;
   }
 }
@@ -149,9 +149,9 @@ function parseStatement(value: unknown, context: Context): Statement | null {
   const statement: Statement = {
     isDeny,
     principals,
-    actions: actions.map(actionPattern),
+    actions: actions.map(parseActionPattern),
     isNotAction,
-    resources: isNotResource || validPatterns.length === patterns.length ? validPatterns : [EVERYTHING],
+    resources: isNotResource || validPatterns.length === patterns.length ? validPatterns : [MATCH_ALL],
     isNotResource,
     conditions: conditions.filter((parsed) => typeof parsed !== 'string'),
   };
@@ -183,7 +183,7 @@ function parseNegatable(elements: JsonObject, name: string): readonly [values: r
   return [values, isNegated];
 }
 
-function actionPattern(action: string): Pattern {
+function parseActionPattern(action: string): Pattern {
   const pattern = /^(?:s3:[a-z*?]+|\*)$/i.test(action) ? parsePattern(action.toLowerCase(), WILDCARDS_ONLY) : null;
   return pattern ?? fail(`Unknown action "${action}".`);
 }
@@ -193,7 +193,7 @@ function parseResource(resource: string, { bucket, isStored, hasVariables }: Con
   if (pattern === null) return `Malformed policy variable in "${resource}".`;
   if (!isStored && !isBucket(pattern, bucket) && !isObjectIn(pattern, bucket))
     return `Resource "${resource}" is not in the bucket.`;
-  return variableError([pattern]) ?? pattern;
+  return findVariableError([pattern]) ?? pattern;
 }
 
 function parseConditions(value: unknown, { isStored, hasVariables }: Context): readonly (Condition | string)[] {
@@ -202,19 +202,19 @@ function parseConditions(value: unknown, { isStored, hasVariables }: Context): r
     if (entries.length === 0 && !isStored) fail(`Condition ${name} has no keys.`);
     return entries.map(([key, values]) => {
       const condition = parseCondition(name, key, toStrings(values) ?? [], hasVariables);
-      return typeof condition === 'string' ? condition : (variableError(condition.patterns) ?? condition);
+      return typeof condition === 'string' ? condition : (findVariableError(condition.patterns) ?? condition);
     });
   });
 }
 
-function variableError(patterns: readonly Pattern[]): string | null {
+function findVariableError(patterns: readonly Pattern[]): string | null {
   const unsupported = patterns
     .flatMap(listVariables)
-    .find(({ key }) => canonicalKey(key) === null || canonicalKey(key) === REQUEST_TAG_KEYS);
+    .find(({ key }) => canonicalizeConditionKey(key) === null || canonicalizeConditionKey(key) === REQUEST_TAG_KEYS);
   return unsupported === undefined ? null : `Unsupported policy variable "${unsupported.key}".`;
 }
 
-/** Rejects unknown actions, condition keys that no action has, and a Deny that can never apply. */
+/** Rejects unknown actions, condition keys that apply to none of the actions, and a Deny that can never apply. */
 function checkApplicability(statement: Statement, rawValues: readonly string[], bucket: string): void {
   const { isDeny, isNotAction, resources, isNotResource, conditions } = statement;
   const hasResourceFor = {
@@ -229,7 +229,7 @@ function checkApplicability(statement: Statement, rawValues: readonly string[], 
   };
   const namedActions = new Set<string>();
   for (const text of new Set(rawValues)) {
-    const pattern = actionPattern(text);
+    const pattern = parseActionPattern(text);
     const actions = KNOWN_ACTIONS.filter((action) => matchesWildcard(pattern, action.toLowerCase()));
     if (actions.length === 0) fail(`Unknown action "${text}".`);
     if (isDeny && !isNotAction && !actions.some(hasResource))
@@ -256,7 +256,7 @@ function isEveryObjectIn(pattern: Pattern, bucket: string): boolean {
 }
 
 function fail(message: string): never {
-  throw new InvalidPolicy(message);
+  throw new InvalidPolicyError(message);
 }
 
 function isObject(value: unknown): value is JsonObject {

@@ -3,7 +3,7 @@
  * Source: [IAM] "Policy evaluation logic"; [S3] "Blocking public access to your Amazon S3 storage".
  */
 import type { Action } from './actions.ts';
-import { appliesTo, canonicalKey, type ConditionValues } from './condition-keys.ts';
+import { appliesTo, canonicalizeConditionKey, type ConditionValues } from './condition-keys.ts';
 import { ADDRESS_BITS, parseRange, type IpRange } from './ip-range.ts';
 import { isConditionMet, type Condition, type MatchContext } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
@@ -99,10 +99,10 @@ class Evaluation implements MatchContext {
   }
 
   readonly resolve = ({ key, fallback }: Variable): string | null =>
-    this.#getValues(canonicalKey(key) ?? key)[0] ?? fallback;
+    this.#getValues(canonicalizeConditionKey(key) ?? key)[0] ?? fallback;
 
   #getValues(key: string): readonly string[] {
-    if (!this.#values.has(key)) this.#values.set(key, requestValues(this.#request, key));
+    if (!this.#values.has(key)) this.#values.set(key, getRequestValues(this.#request, key));
     const values = this.#values.get(key);
     if (values === undefined) this.#unknownReads++;
     return values ?? [];
@@ -110,7 +110,7 @@ class Evaluation implements MatchContext {
 }
 
 /** A key that does not apply to the action has no value, so an ignored header or parameter cannot satisfy it. */
-function requestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
+function getRequestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
   const { principal, action, primaryAction, conditionValues } = request;
   const name = getPrincipalName(principal);
   if (key === 'aws:username') return name === null ? [] : [name];
@@ -124,12 +124,12 @@ export function isPublicPolicy(policy: Policy): boolean {
   let ipv4Addresses = 0;
   for (const { isDeny, principals, conditions } of policy) {
     if (isDeny || !principals.includes('*')) continue;
-    // The other forms are also met by requests that lack the key or have any other value.
+    // Negated, IfExists and ForAllValues conditions also match requests that omit the key.
     const limits = conditions.filter(
       (candidate) => !candidate.isNegated && !candidate.isIfExists && candidate.setOperator !== 'ForAllValues',
     );
-    if (limits.some(namesFixedUsers)) continue;
-    const ranges = limits.map(narrowRanges).find((found) => found !== null);
+    if (limits.some(isLimitedToFixedUsers)) continue;
+    const ranges = limits.map(findNarrowRanges).find((found) => found !== null);
     if (ranges === undefined) return true;
     for (const { family, prefixLength } of ranges)
       if (family === 'ipv4') ipv4Addresses += 2 ** (ADDRESS_BITS.ipv4 - prefixLength);
@@ -137,7 +137,7 @@ export function isPublicPolicy(policy: Policy): boolean {
   return ipv4Addresses > MAX_IPV4_ADDRESSES;
 }
 
-function namesFixedUsers({ operator, key, values }: Condition): boolean {
+function isLimitedToFixedUsers({ operator, key, values }: Condition): boolean {
   return (
     (key === 'aws:username' || key === 'aws:userid') &&
     operator.startsWith('String') &&
@@ -146,7 +146,7 @@ function namesFixedUsers({ operator, key, values }: Condition): boolean {
 }
 
 /** Returns null unless the condition limits aws:SourceIp to narrow ranges. */
-function narrowRanges({ operator, key, values }: Condition): readonly IpRange[] | null {
+function findNarrowRanges({ operator, key, values }: Condition): readonly IpRange[] | null {
   if (operator !== 'IpAddress' || key !== 'aws:SourceIp') return null;
   const ranges = values.flatMap((value) => parseRange(value) ?? []);
   const isNarrow = ({ family, prefixLength }: IpRange): boolean =>

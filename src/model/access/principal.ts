@@ -70,7 +70,7 @@ export function getCanonicalId(principal: Principal): string | null {
   return principal.kind === 'user' ? (principal.id ?? principal.name) : null;
 }
 
-/** Returns the canonical ID for a user name that `deletions` deleted users have had before. */
+/** Returns the canonical ID for a user name. `deletions` is the number of deleted users that had this name. */
 export function formatCanonicalId(name: string, deletions: number): string {
   return deletions === 0 ? name : `${name}~${deletions + 1}`;
 }

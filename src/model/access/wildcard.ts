@@ -75,7 +75,7 @@ export function matchesWildcard(
     if (i === 0) at = matchAt(segment, text, 0, budget);
     else if (i < pattern.length - 1) at = search(segment, text, at, budget);
     else {
-      const start = suffixStart(segment, text);
+      const start = findSuffixStart(segment, text);
       at = start < at ? -1 : matchAt(segment, text, start, budget);
     }
     if (at < 0 || budget.steps < 0) return false;
@@ -126,7 +126,7 @@ function search(segment: readonly Token[], text: string, from: number, budget: B
 }
 
 /** Where the segment must start in order to end with the text. Negative if the text is too short. */
-function suffixStart(segment: readonly Token[], text: string): number {
+function findSuffixStart(segment: readonly Token[], text: string): number {
   return segment.reduceRight<number>(
     (end, token) => end - (token === ANY_CHARACTER ? characterLength(text, end - 2) : token.length),
     text.length,

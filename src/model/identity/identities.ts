@@ -142,13 +142,14 @@ export class Identities {
    */
   async saveUser({ name, grants, mayCreateBuckets, roles }: Omit<User, 'kind'>, mode: 'create' | 'any'): Promise<void> {
     const { documents, isTokenName } = this.#deps;
-    if (!USER_NAME.test(name)) throw invalid('A user name must have 1 to 63 characters: letters, digits and . _ @ -.');
+    if (!USER_NAME.test(name))
+      throw invalidRequestError('A user name must have 1 to 63 characters: letters, digits and . _ @ -.');
     const permissions = { grants, mayCreateBuckets, roles };
     const update = ({ value }: Document): object => ({ ...(value as object), ...permissions });
     let isWritten = mode === 'any' && (await documents.update(USER_PREFIX + name, update)) !== null;
     if (!isWritten) {
       if (RESERVED_USER_NAMES.includes(name) || isTokenName?.(name) === true)
-        throw invalid(`The name "${name}" belongs to a built-in principal or a gateway token.`);
+        throw invalidRequestError(`The name "${name}" belongs to a built-in principal or a gateway token.`);
       const id = formatCanonicalId(name, await this.#countDeletions(name));
       const user = { name, ...(id !== name && { id }), ...permissions };
       isWritten = await documents.write(USER_PREFIX + name, user, { kind: mode === 'create' ? 'absent' : 'none' });
@@ -202,26 +203,29 @@ export class Identities {
   async createKey(user: string, { credential, expiresMs }: NewKey): Promise<Credential> {
     const { documents, keyring, clock } = this.#deps;
     const { id, secret } = credential ?? this.#generateCredential();
-    if (!KEY_ID.test(id)) throw invalid('An access key ID must have 3 to 128 characters: letters, digits and _ . -.');
+    if (!KEY_ID.test(id))
+      throw invalidRequestError('An access key ID must have 3 to 128 characters: letters, digits and _ . -.');
     if (secret.length < MIN_SECRET_LENGTH || secret.length > MAX_SECRET_LENGTH || /[^\x21-\x7e]/.test(secret))
-      throw invalid(`A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`);
+      throw invalidRequestError(
+        `A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`,
+      );
     // A cached user could be a deleted one of the same name.
     this.#users.invalidate(USER_PREFIX + user);
-    const holder = await this.findUser(user);
-    if (holder === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
+    const owner = await this.findUser(user);
+    if (owner === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
     if ((await this.listKeys(user)).length >= MAX_KEYS_PER_USER)
       throw new DhtError('DHT_ERR_CONFLICT', `Too many access keys for this user (limit ${MAX_KEYS_PER_USER}).`);
     const stored: StoredKey = {
       id,
       user,
-      ...(holder.id !== undefined && { userId: holder.id }),
+      ...(owner.id !== undefined && { userId: owner.id }),
       secret: await keyring.encrypt(secret, KEY_PREFIX + id),
       createdMs: clock.wallNow(),
       expiresMs,
       lastUsedMs: null,
     };
-    const isFree = id !== this.#deps.rootKey()?.id;
-    if (!isFree || !(await documents.write(KEY_PREFIX + id, stored, { kind: 'absent' })))
+    const isRootKeyId = id === this.#deps.rootKey()?.id;
+    if (isRootKeyId || !(await documents.write(KEY_PREFIX + id, stored, { kind: 'absent' })))
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
     this.#keys.invalidate(KEY_PREFIX + id);
     return { id, secret };
@@ -293,7 +297,7 @@ export class Identities {
   }
 }
 
-function invalid(detail: string): DhtError {
+function invalidRequestError(detail: string): DhtError {
   return new DhtError('DHT_ERR_REQUEST_INVALID', detail);
 }
 

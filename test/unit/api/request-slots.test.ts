@@ -12,8 +12,8 @@ class FakeRequest implements EvictableRequest {
   isBlocked: boolean;
   isEvicted = false;
 
-  constructor(isAwaited = true) {
-    this.isBlocked = isAwaited;
+  constructor(isBlocked = true) {
+    this.isBlocked = isBlocked;
   }
 
   transferredBytes(): number {

@@ -142,15 +142,15 @@ describe('Signature Version 4 presigned URL', () => {
     '&X-Amz-Expires=86400&X-Amz-SignedHeaders=host' +
     '&X-Amz-Signature=aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404';
   const HOST = { host: 'examplebucket.s3.amazonaws.com' };
-  const SECONDS = 1000;
+  const SECOND_MS = 1000;
 
   test('verifies the AWS example from 15 minutes before its date until it expires', () => {
     const parsed = parseSignature(request(URL, HOST), NOW);
     expect(parsed).toMatchObject({ keyId: ID, isPresigned: true });
     expect(parsed?.verify(SECRET)).toEqual({ kind: 'unsigned' });
     expect(parsed?.verify('other')).toBeNull();
-    expect(verifyRequest(request(URL, HOST), NOW + 86_400 * SECONDS)).toBe('match');
-    expect(verifyRequest(request(URL, HOST), NOW + 86_401 * SECONDS)).toBe('AccessDenied');
+    expect(verifyRequest(request(URL, HOST), NOW + 86_400 * SECOND_MS)).toBe('match');
+    expect(verifyRequest(request(URL, HOST), NOW + 86_401 * SECOND_MS)).toBe('AccessDenied');
     expect(verifyRequest(request(URL, HOST), NOW - 16 * MINUTE_MS)).toBe('AccessDenied');
   });
 

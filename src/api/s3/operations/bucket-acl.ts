@@ -1,9 +1,9 @@
-import { aclDocument, checkBucketAcl, parseAclRequest } from '../acl-document.ts';
+import { buildAclDocument, checkBucketAcl, parseAclRequest } from '../acl-document.ts';
 import { createGetHandler, MAX_CONFIGURATION_BODY_BYTES } from '../bucket-configuration.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 
 export const getBucketAcl = createGetHandler(({ owner, acl, access }) =>
-  aclDocument(owner, access.hasAcls ? acl : null),
+  buildAclDocument(owner, access.hasAcls ? acl : null),
 );
 
 export const putBucketAcl: ResourceHandler = async (request, _authz, bucket) => {

@@ -3,19 +3,19 @@ import {
   createGetHandler,
   readConfiguration,
   updateConfiguration,
-  withinSizeLimit,
+  createSizeLimitedChange,
 } from '../bucket-configuration.ts';
-import { corsDocument, parseCors } from '../cors.ts';
+import { buildCorsDocument, parseCors } from '../cors.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 
 export const getBucketCors = createGetHandler(
-  ({ cors }) => (cors.length === 0 ? null : corsDocument(cors)),
+  ({ cors }) => (cors.length === 0 ? null : buildCorsDocument(cors)),
   ['NoSuchCORSConfiguration', 'The CORS configuration does not exist'],
 );
 
 export const putBucketCors: ResourceHandler = async (request, _authz, bucket) => {
   const cors = parseCors(await readConfiguration(request, 'CORSConfiguration'));
-  await updateConfiguration(request, bucket, withinSizeLimit({ cors }));
+  await updateConfiguration(request, bucket, createSizeLimitedChange({ cors }));
 };
 
 export const deleteBucketCors = createDeleteHandler({ cors: [] });

@@ -4,7 +4,7 @@
  */
 import { DAY_MS, type LifecycleRule } from '../../../model/objects/lifecycle-rules.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { createDeleteHandler, readConfiguration, withinSizeLimit } from '../bucket-configuration.ts';
+import { createDeleteHandler, readConfiguration, createSizeLimitedChange } from '../bucket-configuration.ts';
 import { formatIsoDate, parseIsoDate } from '../dates.ts';
 import { invalidArgument, type ResourceHandler } from '../s3-request.ts';
 import { checkTags, parseTags } from '../tag-document.ts';
@@ -22,7 +22,7 @@ export const getBucketLifecycleConfiguration: ResourceHandler = (
 ) => {
   if (lifecycle.length === 0)
     throw new S3Error('NoSuchLifecycleConfiguration', 'The lifecycle configuration does not exist');
-  request.respondXml(lifecycleDocument(lifecycle), [
+  request.respondXml(buildLifecycleDocument(lifecycle), [
     TRANSITION_SIZE_HEADER,
     transitionMinimumSize ?? TRANSITION_SIZES[0],
   ]);
@@ -36,7 +36,10 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
   const root = await readConfiguration(request, 'LifecycleConfiguration');
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.exchange.requestId}-${++count}`);
-  await request.store.buckets.update(bucket, withinSizeLimit({ lifecycle, transitionMinimumSize: minimumSize }));
+  await request.store.buckets.update(
+    bucket,
+    createSizeLimitedChange({ lifecycle, transitionMinimumSize: minimumSize }),
+  );
   request.respond(200, [TRANSITION_SIZE_HEADER, minimumSize]);
 };
 
@@ -147,18 +150,18 @@ function parseDate(element: XmlElement): number | null {
   return atMs;
 }
 
-function lifecycleDocument(rules: readonly LifecycleRule[]): XmlNode {
-  return ['LifecycleConfiguration', rules.map(ruleNode)];
+function buildLifecycleDocument(rules: readonly LifecycleRule[]): XmlNode {
+  return ['LifecycleConfiguration', rules.map(buildRuleNode)];
 }
 
-function ruleNode(rule: LifecycleRule): XmlNode {
+function buildRuleNode(rule: LifecycleRule): XmlNode {
   const { noncurrent, abortUploadsDays } = rule;
   return [
     'Rule',
     [
-      expirationNode(rule),
+      buildExpirationNode(rule),
       ['ID', rule.id],
-      filterNode(rule),
+      buildFilterNode(rule),
       ['Status', rule.isEnabled ? 'Enabled' : 'Disabled'],
       noncurrent === null
         ? null
@@ -176,14 +179,14 @@ function ruleNode(rule: LifecycleRule): XmlNode {
   ];
 }
 
-function expirationNode({ expiration, keepsMarkers }: LifecycleRule): XmlNode {
+function buildExpirationNode({ expiration, keepsMarkers }: LifecycleRule): XmlNode {
   if (expiration === null) return keepsMarkers === true ? ['Expiration', [['ExpiredObjectDeleteMarker', false]]] : null;
   if ('days' in expiration) return ['Expiration', [['Days', expiration.days]]];
   if ('atMs' in expiration) return ['Expiration', [['Date', formatIsoDate(expiration.atMs)]]];
   return ['Expiration', [['ExpiredObjectDeleteMarker', true]]];
 }
 
-function filterNode({ form, prefix, tags, sizeAbove, sizeBelow, hasPrefixElement }: LifecycleRule): XmlNode {
+function buildFilterNode({ form, prefix, tags, sizeAbove, sizeBelow, hasPrefixElement }: LifecycleRule): XmlNode {
   if (form === 'prefix') return ['Prefix', prefix];
   const hasOtherConditions = tags.length > 0 || sizeAbove !== null || sizeBelow !== null;
   const parts: readonly XmlNode[] = [

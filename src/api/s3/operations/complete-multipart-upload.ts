@@ -5,22 +5,22 @@ import { S3Error } from '../../../model/objects/s3-error.ts';
 import { MAX_PARTS, type RequestedPart } from '../../../model/objects/multipart-uploads.ts';
 import { authorizeCompletion } from '../authorization.ts';
 import {
-  checksumNodes,
+  buildChecksumNodes,
   parseChecksumHeader,
   parseChecksumType,
   requireAlgorithm,
   parseChecksumTrailer,
 } from '../checksum-headers.ts';
 import { parseWriteCondition } from '../conditions.ts';
-import { parseCustomerKey, encryptionHeaders } from '../encryption-headers.ts';
-import { getUploadId, lacksCustomerKey } from '../multipart-request.ts';
-import { expirationHeader, versionHeader } from '../object-headers.ts';
-import { objectUrl } from '../object-url.ts';
+import { parseCustomerKey, buildEncryptionHeaders } from '../encryption-headers.ts';
+import { getUploadId, isCustomerKeyMissing } from '../multipart-request.ts';
+import { buildExpirationHeader, buildVersionHeader } from '../object-headers.ts';
+import { buildObjectUrl } from '../object-url.ts';
 import type { S3Request } from '../s3-request.ts';
 import { parseXmlBody } from '../upload-body.ts';
 import { malformedXml, type XmlElement } from '../xml.ts';
 
-/** Fits 10,000 parts, each with a checksum. */
+/** Large enough for 10,000 parts, each with a checksum. */
 const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
 export async function completeMultipartUpload(
@@ -57,17 +57,17 @@ async function completeFromDocument(
     [
       'CompleteMultipartUploadResult',
       [
-        ['Location', objectUrl(request, key)],
+        ['Location', buildObjectUrl(request, key)],
         ['Bucket', bucket],
         ['Key', key],
         ['ETag', `"${completed.etag}"`],
-        ...checksumNodes(completed.checksum),
+        ...buildChecksumNodes(completed.checksum),
       ],
     ],
     [
-      ...versionHeader(completed.versionId),
-      ...expirationHeader(request, bucketSettings, completed, Number(getAttribute(completed, 'size'))),
-      ...(lacksCustomerKey(request, completed) ? [] : encryptionHeaders(completed)),
+      ...buildVersionHeader(completed.versionId),
+      ...buildExpirationHeader(request, bucketSettings, completed, Number(getAttribute(completed, 'size'))),
+      ...(isCustomerKeyMissing(request, completed) ? [] : buildEncryptionHeaders(completed)),
     ],
   );
 }

@@ -15,12 +15,23 @@ import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import { ifUnchanged, type FoundObject } from '../../../model/objects/objects.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { isDeleteMarker, NULL_VERSION } from '../../../model/objects/versions.ts';
-import { checksumNodes, parseAlgorithm } from '../checksum-headers.ts';
+import { buildChecksumNodes, parseAlgorithm } from '../checksum-headers.ts';
 import { parseWriteCondition } from '../conditions.ts';
-import { openCopySource, parseCopySource, rejectCopyPayload, sourceVersionHeader, storeCopy } from '../copy-source.ts';
+import {
+  openCopySource,
+  parseCopySource,
+  rejectCopyPayload,
+  buildSourceVersionHeader,
+  storeCopy,
+} from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
-import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
-import { expirationHeader, parseObjectHeaders, versionHeader, type ObjectHeaders } from '../object-headers.ts';
+import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
+import {
+  buildExpirationHeader,
+  parseObjectHeaders,
+  buildVersionHeader,
+  type ObjectHeaders,
+} from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import { parseTagQuery, TAGS_HEADER } from '../tag-document.ts';
 import type { XmlNode } from '../xml.ts';
@@ -56,7 +67,7 @@ export async function copyObject(request: S3Request, authz: Authorization, bucke
 
 /** Returns false, without responding, if the object changed while it was being copied onto itself. */
 async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket): Promise<boolean> {
-  const { condition: requestedCondition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
+  const { condition: requestedCondition, isMatchWanted } = parseWriteCondition(request);
   const current = await findCurrentIfSourceIsNull(request, authz);
   const source = await openCopySource(request);
   const { found, bucket: sourceBucket, key, versionId } = source;
@@ -86,7 +97,7 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
     found,
     directive,
   );
-  const cipher = await newObjectCipher(request, authz, bucket);
+  const cipher = await createObjectCipher(request, authz, bucket);
   // As on AWS, a copy always has a checksum.
   const algorithm =
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
@@ -98,7 +109,7 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
   if (condition === null)
     throw toS3WriteError(
       { kind: 'precondition-failed', current: isDeleteMarker(target) ? null : target.version },
-      isIfMatch,
+      isMatchWanted,
     );
   const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
     body.kind === 'bytes'
@@ -106,16 +117,20 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
       : request.store.objects.putStream(authz, { ...body.write, condition, cipher, opId: null }),
   );
   if (isSelfCopy && outcome.kind === 'precondition-failed') return false;
-  if (outcome.kind !== 'stored') throw toS3WriteError(outcome, isIfMatch);
+  if (outcome.kind !== 'stored') throw toS3WriteError(outcome, isMatchWanted);
   const root: XmlNode = [
     'CopyObjectResult',
-    [['ETag', `"${etag}"`], ['LastModified', formatIsoDate(request.exchange.wallNow())], ...checksumNodes(checksum)],
+    [
+      ['ETag', `"${etag}"`],
+      ['LastModified', formatIsoDate(request.exchange.wallNow())],
+      ...buildChecksumNodes(checksum),
+    ],
   ];
   request.respondXml(root, [
-    ...versionHeader(outcome.versionId),
-    ...sourceVersionHeader(source),
-    ...cipherHeaders(cipher),
-    ...expirationHeader(request, bucket, headers, found.size),
+    ...buildVersionHeader(outcome.versionId),
+    ...buildSourceVersionHeader(source),
+    ...buildCipherHeaders(cipher),
+    ...buildExpirationHeader(request, bucket, headers, found.size),
   ]);
   return true;
 }

@@ -46,7 +46,7 @@ export async function createBucket(request: S3Request): Promise<void> {
     const isAlreadyOwned = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
     if (!isAlreadyOwned || hasLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
     const existing = await store.buckets.get(bucket);
-    // Success would claim that these settings were applied.
+    // Fail rather than imply that these settings were applied.
     if (tags.length > 0 || (ownership ?? existing.ownership) !== existing.ownership) throw error;
     if (acl !== null || existing.acl !== null)
       throw new S3Error('BucketAlreadyExists', 'The bucket already exists with a different ACL.');

@@ -6,8 +6,8 @@ import { S3Error } from '../../../model/objects/s3-error.ts';
 import { pickConditionHeaders } from '../authorization.ts';
 import { parseAlgorithm, parseChecksumType } from '../checksum-headers.ts';
 import { parsePrecondition } from '../conditions.ts';
-import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
-import { abortHeaders, parseObjectHeaders, parseStorageClass } from '../object-headers.ts';
+import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
+import { buildAbortHeaders, parseObjectHeaders, parseStorageClass } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function createMultipartUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
@@ -15,7 +15,7 @@ export async function createMultipartUpload(request: S3Request, authz: Authoriza
   const precondition = parsePrecondition(request);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
   const type = resolveChecksumType(parseChecksumType(request), algorithm);
-  const cipher = await newObjectCipher(request, authz, bucket);
+  const cipher = await createObjectCipher(request, authz, bucket);
   const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
   const upload = await request.store.uploads.create({
     bucket: bucket.name,
@@ -40,7 +40,7 @@ export async function createMultipartUpload(request: S3Request, authz: Authoriza
         ['UploadId', upload.id],
       ],
     ],
-    [...checksumHeaders, ...cipherHeaders(cipher), ...abortHeaders(request, bucket, upload)],
+    [...checksumHeaders, ...buildCipherHeaders(cipher), ...buildAbortHeaders(request, bucket, upload)],
   );
 }
 

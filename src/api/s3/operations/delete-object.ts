@@ -7,7 +7,7 @@ import type { FoundObject } from '../../../model/objects/objects.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { NULL_VERSION } from '../../../model/objects/versions.ts';
 import { parseDeleteCondition } from '../conditions.ts';
-import { versionHeader } from '../object-headers.ts';
+import { buildVersionHeader } from '../object-headers.ts';
 import { parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
@@ -19,7 +19,7 @@ export async function deleteObject(request: S3Request, authz: Authorization, buc
   });
   const headers: string[] = [];
   if (deleted.isMarker) headers.push('x-amz-delete-marker', 'true');
-  request.respond(204, [...headers, ...versionHeader(deleted.versionId)]);
+  request.respond(204, [...headers, ...buildVersionHeader(deleted.versionId)]);
 }
 
 export interface DeleteResult {

@@ -32,8 +32,8 @@ const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
 };
 
 export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
-  const bytesMax = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
-  const body = await request.readBody(bytesMax);
+  const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
+  const body = await request.readBody(maxBytes);
   const byteCount = estimateResponseBytes(body);
   request.exchange.reserveMemory(byteCount);
   await withDocumentMemory(request, byteCount, body.length, () =>

@@ -9,7 +9,7 @@ import { getVersionId } from '../../../model/objects/versions.ts';
 import { formatHttpDate } from '../../http/http-date.ts';
 import { evaluateReadConditions } from '../conditions.ts';
 import { checkCustomerKey } from '../encryption-headers.ts';
-import { versionHeader } from '../object-headers.ts';
+import { buildVersionHeader } from '../object-headers.ts';
 import { findVersion } from '../object-version.ts';
 import { parseInteger, type S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
@@ -42,7 +42,7 @@ export async function getObjectAttributes(request: S3Request, authz: Authorizati
               ],
             ]
           : null,
-        has('ObjectParts') ? await partsNode(request, record, checksum) : null,
+        has('ObjectParts') ? await buildPartsNode(request, record, checksum) : null,
         has('StorageClass') ? ['StorageClass', getAttribute(record, 'storage-class') ?? 'STANDARD'] : null,
         has('ObjectSize') ? ['ObjectSize', size] : null,
       ],
@@ -50,13 +50,13 @@ export async function getObjectAttributes(request: S3Request, authz: Authorizati
     [
       'last-modified',
       formatHttpDate(modifiedMs(record)),
-      ...versionHeader(bucket.versioning === 'off' ? null : getVersionId(record)),
+      ...buildVersionHeader(bucket.versioning === 'off' ? null : getVersionId(record)),
     ],
   );
 }
 
 /** Returns null if the object was not created by a multipart upload. */
-async function partsNode(
+async function buildPartsNode(
   request: S3Request,
   record: FoundObject['record'],
   checksum: Checksum | null,

@@ -7,12 +7,12 @@ import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { MAX_PARTS } from '../../../model/objects/multipart-uploads.ts';
-import { PUBLISHED_HEADER_LIST } from '../../http/browser-headers.ts';
+import { EMBEDDABLE_HEADER_LIST } from '../../http/browser-headers.ts';
 import { streamObject } from '../../v1/objects/stream-object.ts';
 import { resolveByteRange } from '../../v1/objects/byte-range.ts';
 import { evaluateReadConditions, isRangeApplicable } from '../conditions.ts';
 import { parseCustomerKey, rejectSseOnRead } from '../encryption-headers.ts';
-import { checksumHeaders, notModifiedHeaders, objectResponseHeaders } from '../object-headers.ts';
+import { buildChecksumHeaders, buildNotModifiedHeaders, buildObjectResponseHeaders } from '../object-headers.ts';
 import { notFoundError, parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
@@ -38,9 +38,9 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   const { record, size } = found;
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
-    exchange.browserHeaders = PUBLISHED_HEADER_LIST;
+    exchange.browserHeaders = EMBEDDABLE_HEADER_LIST;
   const result = evaluateReadConditions(request, record);
-  if (result === 'not-modified') return request.respond(304, notModifiedHeaders(request, bucket, record));
+  if (result === 'not-modified') return request.respond(304, buildNotModifiedHeaders(request, bucket, record));
   if (result === 'failed') throw toS3WriteError({ kind: 'precondition-failed', current: record.version });
   const part = await selectPart(request, found);
   const rangeHeader = isRangeApplicable(request, record) ? request.header('range') : null;
@@ -54,12 +54,12 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   const isPartial = selection.kind === 'part' && range.length > 0;
   const headers = [
     ...request.commonHeaders(),
-    ...objectResponseHeaders(request, bucket, record),
+    ...buildObjectResponseHeaders(request, bucket, record),
     ...(part !== null
-      ? checksumHeaders(request, part.checksum)
+      ? buildChecksumHeaders(request, part.checksum)
       : isPartial
         ? []
-        : checksumHeaders(request, getAttribute(record, 'checksum'))),
+        : buildChecksumHeaders(request, getAttribute(record, 'checksum'))),
     'content-length',
     String(range.length),
   ];

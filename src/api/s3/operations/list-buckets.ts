@@ -1,5 +1,5 @@
 import type { Bucket } from '../../../model/objects/bucket.ts';
-import { ownerNode } from '../acl-document.ts';
+import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
@@ -26,7 +26,7 @@ export async function listBuckets(request: S3Request): Promise<void> {
   request.respondXml([
     'ListAllMyBucketsResult',
     [
-      ownerNode(request.user),
+      buildOwnerNode(request.user),
       [
         'Buckets',
         page.map(({ name, createdMs }): XmlNode => [

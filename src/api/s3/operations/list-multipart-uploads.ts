@@ -3,7 +3,7 @@ import { compareNames } from '../../../common/domain/name-order.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import type { Upload } from '../../../model/objects/multipart-uploads.ts';
-import { ownerNode } from '../acl-document.ts';
+import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import { createKeyEncoder } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
@@ -21,7 +21,7 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
   const uploads: Upload[] = [];
   const commonPrefixes: string[] = [];
   let isTruncated = false;
-  let heldBytes = 0;
+  let bufferedBytes = 0;
   // With their metadata, the uploads of one batch can take as much memory as a page of objects.
   const runBatch = (read: () => Promise<Upload[]>): Promise<Upload[]> =>
     request.exchange.runListing(MAX_LIST_PAGE_SIZE, async () => (await read()).map(stripHeaders));
@@ -39,8 +39,8 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
       break;
     }
     // Each upload is read separately, so many listings can be partly built at once.
-    heldBytes += JSON.stringify(commonPrefix ?? upload).length;
-    request.exchange.reserveMemory(heldBytes);
+    bufferedBytes += JSON.stringify(commonPrefix ?? upload).length;
+    request.exchange.reserveMemory(bufferedBytes);
     if (commonPrefix === null) uploads.push(upload);
     else commonPrefixes.push(commonPrefix);
   }
@@ -60,14 +60,14 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
       query.get('encoding-type') === 'url' ? ['EncodingType', 'url'] : null,
       ['MaxUploads', limit],
       ['IsTruncated', isTruncated],
-      ...uploads.map(({ key, id, owner, storageClass: uploadClass, begunMs, checksum }): XmlNode => [
+      ...uploads.map(({ key, id, owner, storageClass, begunMs, checksum }): XmlNode => [
         'Upload',
         [
           ['Key', encode(key)],
           ['UploadId', id],
-          ownerNode(owner ?? '', 'Initiator'),
-          ownerNode(owner ?? ''),
-          ['StorageClass', uploadClass ?? 'STANDARD'],
+          buildOwnerNode(owner ?? '', 'Initiator'),
+          buildOwnerNode(owner ?? ''),
+          ['StorageClass', storageClass ?? 'STANDARD'],
           ['Initiated', formatIsoDate(begunMs)],
           checksum === null ? null : ['ChecksumAlgorithm', checksum.algorithm],
           checksum === null ? null : ['ChecksumType', checksum.type],

@@ -5,7 +5,7 @@ import { listVersions, listWithoutUserMeta } from '../../../model/objects/listin
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { isVersionId } from '../../../model/objects/versions.ts';
 import { formatIsoDate } from '../dates.ts';
-import { objectNodes, objectOwnerNode, pageNodes, parseListing } from '../listing-request.ts';
+import { buildObjectNodes, buildObjectOwnerNode, buildPageNodes, parseListing } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
@@ -39,9 +39,9 @@ export async function listObjectVersions(request: S3Request, _authz: Authorizati
       ['Key', encode(key)],
       ['VersionId', versionId],
       ['IsLatest', isLatest],
-      ...(isMarker ? [['LastModified', formatIsoDate(modifiedMs(record))] as const] : objectNodes(record)),
-      objectOwnerNode(record, bucket),
+      ...(isMarker ? [['LastModified', formatIsoDate(modifiedMs(record))] as const] : buildObjectNodes(record)),
+      buildObjectOwnerNode(record, bucket),
     ],
   ]);
-  request.respondXml(['ListVersionsResult', pageNodes(bucket, listing, page, extraNodes, versions)]);
+  request.respondXml(['ListVersionsResult', buildPageNodes(bucket, listing, page, extraNodes, versions)]);
 }

@@ -2,7 +2,13 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { listKeys, resolveMarker, type KeysPage, type ListPosition } from '../../../model/objects/listing.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { objectNodes, objectOwnerNode, pageNodes, parseListing, type ListingRequest } from '../listing-request.ts';
+import {
+  buildObjectNodes,
+  buildObjectOwnerNode,
+  buildPageNodes,
+  parseListing,
+  type ListingRequest,
+} from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
@@ -69,9 +75,9 @@ async function respondWithKeys(
   );
   const contents = page.objects.map(({ key, record }): XmlNode => [
     'Contents',
-    [['Key', encode(key)], ...objectNodes(record), hasOwner ? objectOwnerNode(record, bucket) : null],
+    [['Key', encode(key)], ...buildObjectNodes(record), hasOwner ? buildObjectOwnerNode(record, bucket) : null],
   ]);
-  request.respondXml(['ListBucketResult', pageNodes(bucket, listing, page, extraNodes(page), contents)]);
+  request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }
 
 function encodeToken({ kind, text }: ListPosition): string {

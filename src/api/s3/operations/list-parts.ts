@@ -2,11 +2,11 @@ import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { MAX_PARTS, verifyCustomerKey } from '../../../model/objects/multipart-uploads.ts';
-import { ownerNode } from '../acl-document.ts';
+import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import { parseCustomerKey } from '../encryption-headers.ts';
-import { getUploadId, lacksCustomerKey } from '../multipart-request.ts';
-import { abortHeaders } from '../object-headers.ts';
+import { getUploadId, isCustomerKeyMissing } from '../multipart-request.ts';
+import { buildAbortHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
@@ -16,11 +16,11 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
   const marker = request.parseIntegerParameter('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.parseIntegerParameter('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
   // A whole page of parts is read, whatever the limit.
-  const { parts, isTruncated: isTruncated } = await request.exchange.runListing(MAX_LIST_PAGE_SIZE, () =>
+  const { parts, isTruncated } = await request.exchange.runListing(MAX_LIST_PAGE_SIZE, () =>
     store.uploads.listParts(upload.id, Math.min(marker, MAX_PARTS), limit),
   );
   // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
-  const hidesChecksums = lacksCustomerKey(request, upload);
+  const hidesChecksums = isCustomerKeyMissing(request, upload);
   if (!hidesChecksums) verifyCustomerKey(upload, parseCustomerKey(request));
   const next = parts.at(-1)?.number;
   request.respondXml(
@@ -30,8 +30,8 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
         ['Bucket', bucket],
         ['Key', key],
         ['UploadId', upload.id],
-        ownerNode(upload.owner ?? '', 'Initiator'),
-        ownerNode(upload.owner ?? ''),
+        buildOwnerNode(upload.owner ?? '', 'Initiator'),
+        buildOwnerNode(upload.owner ?? ''),
         ['StorageClass', upload.storageClass ?? 'STANDARD'],
         ['PartNumberMarker', marker],
         // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
@@ -54,6 +54,6 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
         ]),
       ],
     ],
-    abortHeaders(request, bucketSettings, upload),
+    buildAbortHeaders(request, bucketSettings, upload),
   );
 }

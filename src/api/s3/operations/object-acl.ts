@@ -2,13 +2,13 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { getAcl, getObjectOwner } from '../../../model/objects/authorizer.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { aclDocument, checkObjectAcl, parseAclRequest } from '../acl-document.ts';
+import { buildAclDocument, checkObjectAcl, parseAclRequest } from '../acl-document.ts';
 import { findVersion, MAX_SUBRESOURCE_BODY_BYTES, updateAttributes } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function getObjectAcl(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { record } = await findVersion(request, authz);
-  request.respondXml(aclDocument(getObjectOwner(record, bucket), bucket.access.hasAcls ? getAcl(record) : null));
+  request.respondXml(buildAclDocument(getObjectOwner(record, bucket), bucket.access.hasAcls ? getAcl(record) : null));
 }
 
 export async function putObjectAcl(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {

@@ -4,7 +4,7 @@ import type { Bucket } from '../../../model/objects/bucket.ts';
 import { getRetention } from '../../../model/objects/object-lock.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
 import { formatIsoDate } from '../dates.ts';
-import { retentionAttributes } from '../object-headers.ts';
+import { toRetentionAttributes } from '../object-headers.ts';
 import {
   findVersion,
   parseVersionId,
@@ -39,7 +39,7 @@ export async function putObjectRetention(request: S3Request, authz: Authorizatio
   if (!isEmpty) root.childEnum('Mode', ['GOVERNANCE', 'COMPLIANCE']);
   const requested: Attributes = isEmpty
     ? { 'retention-mode': null, 'retain-until': null }
-    : retentionAttributes(mode ?? '', until ?? '', now);
+    : toRetentionAttributes(mode ?? '', until ?? '', now);
   const isBypassed = request.parseFlag('x-amz-bypass-governance-retention');
   const withRetention = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')

@@ -2,15 +2,15 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import { getTags, encodeTags } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { getVersionId } from '../../../model/objects/versions.ts';
-import { versionHeader } from '../object-headers.ts';
+import { buildVersionHeader } from '../object-headers.ts';
 import { findVersion, readSubresource, reauthorize, updateAttributes } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
-import { checkTags, encodeTagQuery, parseTagging, taggingDocument, TAGS_HEADER } from '../tag-document.ts';
+import { checkTags, encodeTagQuery, parseTagging, buildTaggingDocument, TAGS_HEADER } from '../tag-document.ts';
 
 export async function getObjectTagging(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { record } = await findVersion(request, authz);
-  const version = versionHeader(bucket.versioning === 'off' ? null : getVersionId(record));
-  request.respondXml(taggingDocument(getTags(record)), version);
+  const version = buildVersionHeader(bucket.versioning === 'off' ? null : getVersionId(record));
+  request.respondXml(buildTaggingDocument(getTags(record)), version);
 }
 
 export async function putObjectTagging(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {

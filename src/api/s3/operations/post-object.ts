@@ -19,13 +19,13 @@ import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
 import type { FormPart } from '../../v1/objects/form-reader.ts';
 import { RequestBody } from '../../v1/objects/request-body.ts';
-import { checksumHeaderName, parseExpectedChecksum, type ExpectedChecksum } from '../checksum-headers.ts';
-import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
-import { parseObjectHeaders, versionHeader } from '../object-headers.ts';
-import { objectUrl } from '../object-url.ts';
+import { toChecksumHeaderName, parseExpectedChecksum, type ExpectedChecksum } from '../checksum-headers.ts';
+import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
+import { parseObjectHeaders, buildVersionHeader } from '../object-headers.ts';
+import { buildObjectUrl } from '../object-url.ts';
 import { selectInputs, type InputSet } from '../operation-inputs.ts';
-import { conflictingField, readPostForm, type PostForm } from '../post-form.ts';
-import { checkPostPolicy, lengthRange, parsePostPolicy } from '../post-policy.ts';
+import { conflictingFieldError, readPostForm, type PostForm } from '../post-form.ts';
+import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../post-policy.ts';
 import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
 import { parseContentMd5 } from '../upload-body.ts';
@@ -44,7 +44,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
   const sha256 = signedHash === null ? null : createHash('sha256');
   const body = new RequestBody(req, exchange.res, {
-    bytesMax: 2 * MAX_PUT_BYTES,
+    maxBytes: 2 * MAX_PUT_BYTES,
     onBytes: (bytes) => {
       sha256?.update(bytes);
       exchange.recordReceived(bytes.length);
@@ -82,16 +82,16 @@ async function storeFile(
   const key = parseKey(fields.get('key') ?? '');
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
-  if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingField('bucket');
+  if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingFieldError('bucket');
   // The policy covers neither the query nor the request headers, so only the fields count.
-  const formInputs = { headers: fieldsAsHeaders(fields), query: new Map<string, string>() };
+  const formInputs = { headers: fieldsToHeaders(fields), query: new Map<string, string>() };
   const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
   const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
   const metadata = await parseObjectHeaders(upload, authz, bucket);
-  const sizes = policy === null ? { min: 0, max: Infinity } : lengthRange(policy);
-  const cipher = await newObjectCipher(upload, authz, bucket);
+  const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
+  const cipher = await createObjectCipher(upload, authz, bucket);
   const source = new VerifiedFile(file, {
     ...sizes,
     md5: parseContentMd5(upload),
@@ -110,14 +110,18 @@ async function storeFile(
     isAwaited: exchange.isClientWaiting,
   });
   if (outcome.kind !== 'stored') throw source.error ?? toS3WriteError(outcome);
-  const responseHeaders = [...versionHeader(outcome.versionId), ...cipherHeaders(cipher), ...source.checksumHeaders()];
+  const responseHeaders = [
+    ...buildVersionHeader(outcome.versionId),
+    ...buildCipherHeaders(cipher),
+    ...source.checksumHeaders(),
+  ];
   respond(request, fields, key, `"${source.etag}"`, responseHeaders);
 }
 
-function fieldsAsHeaders(fields: Fields): IncomingHttpHeaders {
+function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {
   const headers = new Map([...fields].filter(([name]) => HEADER_FIELD.test(name)));
   const add = (name: string, value: string): void => {
-    if ((headers.get(name) ?? value) !== value) throw conflictingField(name);
+    if ((headers.get(name) ?? value) !== value) throw conflictingFieldError(name);
     headers.set(name, value);
   };
   const acl = fields.get('acl');
@@ -160,7 +164,7 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
     url.search = url.search === '' ? query : `${url.search.slice(1)}&${query}`;
     return request.respond(303, ['location', url.href, 'etag', etag, ...headers]);
   }
-  const location = objectUrl(request, key);
+  const location = buildObjectUrl(request, key);
   const responseHeaders = ['location', location, 'etag', etag, ...headers];
   const status = fields.get('success_action_status');
   if (status !== '201') return request.respond(status === '200' ? 200 : 204, responseHeaders);
@@ -168,7 +172,7 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
   request.respond(201, ['content-type', XML_TYPE, ...responseHeaders], serializeXml(['PostResponse', elements]));
 }
 
-interface Expectations {
+interface FileConstraints {
   /** Bytes. */
   readonly min: number;
   readonly max: number;
@@ -182,14 +186,14 @@ interface Expectations {
 /** The file of a form. `error`, `etag` and the checksum are final once `next` has returned null. */
 class VerifiedFile implements BodySource {
   readonly #file: FormPart;
-  readonly #expected: Expectations;
+  readonly #expected: FileConstraints;
   readonly #md5 = createHash('md5');
   readonly #hasher: RunningChecksum | null;
   #checksum = '';
   etag = '';
   error: S3Error | null = null;
 
-  constructor(file: FormPart, expected: Expectations) {
+  constructor(file: FormPart, expected: FileConstraints) {
     this.#file = file;
     this.#expected = expected;
     this.#hasher = expected.checksum === null ? null : startChecksum(expected.checksum.algorithm);
@@ -219,7 +223,7 @@ class VerifiedFile implements BodySource {
     const { checksum } = this.#expected;
     return checksum === null
       ? []
-      : [checksumHeaderName(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
+      : [toChecksumHeaderName(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
   }
 
   async #verify(): Promise<S3Error | null> {

@@ -5,10 +5,10 @@ import type { Bucket } from '../../../model/objects/bucket.ts';
 import { parseChecksum } from '../../../model/objects/checksums.ts';
 import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
-import { checksumHeaderName } from '../checksum-headers.ts';
+import { toChecksumHeaderName } from '../checksum-headers.ts';
 import { parseWriteCondition } from '../conditions.ts';
-import { cipherHeaders, newObjectCipher } from '../encryption-headers.ts';
-import { expirationHeader, parseObjectHeaders, versionHeader } from '../object-headers.ts';
+import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
+import { buildExpirationHeader, parseObjectHeaders, buildVersionHeader } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import { UploadBody } from '../upload-body.ts';
 
@@ -16,27 +16,27 @@ import { UploadBody } from '../upload-body.ts';
 export const MAX_PUT_BYTES = 5 * 2 ** 30;
 
 export async function putObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const { condition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
+  const { condition, isMatchWanted } = parseWriteCondition(request);
   const headers = await parseObjectHeaders(request, authz, bucket);
-  const cipher = await newObjectCipher(request, authz, bucket);
+  const cipher = await createObjectCipher(request, authz, bucket);
   const body = UploadBody.forObject(request, MAX_PUT_BYTES);
   const outcome = await storeBody(request, authz, body, { ...headers, condition, cipher });
   if (outcome === null) return;
-  if (outcome.kind !== 'stored') throw body.error ?? toS3WriteError(outcome, isIfMatch);
+  if (outcome.kind !== 'stored') throw body.error ?? toS3WriteError(outcome, isMatchWanted);
   request.respond(200, [
-    ...storedBodyHeaders(body),
-    ...versionHeader(outcome.versionId),
-    ...cipherHeaders(cipher),
-    ...expirationHeader(request, bucket, headers, outcome.receipt.size),
+    ...buildStoredBodyHeaders(body),
+    ...buildVersionHeader(outcome.versionId),
+    ...buildCipherHeaders(cipher),
+    ...buildExpirationHeader(request, bucket, headers, outcome.receipt.size),
   ]);
 }
 
 /** Returns the ETag and checksum response headers for a stored body. */
-export function storedBodyHeaders(body: UploadBody): string[] {
+export function buildStoredBodyHeaders(body: UploadBody): string[] {
   const { etag = '', checksum = null } = body.attributes();
   const parsed = parseChecksum(checksum);
   const checksumFields =
-    parsed === null ? [] : [checksumHeaderName(parsed.algorithm), parsed.value, 'x-amz-checksum-type', parsed.type];
+    parsed === null ? [] : [toChecksumHeaderName(parsed.algorithm), parsed.value, 'x-amz-checksum-type', parsed.type];
   return ['etag', `"${etag ?? ''}"`, ...checksumFields];
 }
 

@@ -2,9 +2,9 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import { parseChecksum } from '../../../model/objects/checksums.ts';
 import { toS3WriteError } from '../../../model/objects/failures.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { openCopySource, rejectCopyPayload, sourceVersionHeader, storeCopy } from '../copy-source.ts';
+import { openCopySource, rejectCopyPayload, buildSourceVersionHeader, storeCopy } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
-import { cipherHeaders } from '../encryption-headers.ts';
+import { buildCipherHeaders } from '../encryption-headers.ts';
 import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 
@@ -43,7 +43,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
         partChecksum === null ? null : [`Checksum${partChecksum.algorithm}`, partChecksum.value],
       ],
     ],
-    [...sourceVersionHeader(source), ...cipherHeaders(cipher)],
+    [...buildSourceVersionHeader(source), ...buildCipherHeaders(cipher)],
   );
 }
 

@@ -3,11 +3,11 @@ import { encodeAttributes } from '../../../model/objects/attributes.ts';
 import { toS3WriteError } from '../../../model/objects/failures.ts';
 import { MAX_PART_BYTES } from '../../../model/objects/multipart-uploads.ts';
 import { parseExpectedChecksum } from '../checksum-headers.ts';
-import { cipherHeaders } from '../encryption-headers.ts';
+import { buildCipherHeaders } from '../encryption-headers.ts';
 import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import { UploadBody } from '../upload-body.ts';
-import { storedBodyHeaders } from './put-object.ts';
+import { buildStoredBodyHeaders } from './put-object.ts';
 
 export async function uploadPart(request: S3Request, authz: Authorization): Promise<void> {
   const number = parsePartNumber(request);
@@ -33,5 +33,5 @@ export async function uploadPart(request: S3Request, authz: Authorization): Prom
   } finally {
     body.release();
   }
-  request.respond(200, [...storedBodyHeaders(body), ...cipherHeaders(cipher)]);
+  request.respond(200, [...buildStoredBodyHeaders(body), ...buildCipherHeaders(cipher)]);
 }

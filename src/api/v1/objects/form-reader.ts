@@ -1,5 +1,5 @@
 /**
- * A streaming multipart form reader. busboy splits the form, and part-headers.ts parses the part headers. busboy receives
+ * A streaming multipart form reader. busboy splits the form, and part-headers.ts parses the part headers. busboy is fed
  * more input only after its output has been consumed, so it buffers at most one chunk and needs no backpressure.
  *
  * Invariant: a part ends only at a boundary. A truncated part fails instead of ending early. Source: [RFC 7578]
@@ -28,14 +28,14 @@ const tooLargeError = (limit: string): DhtError =>
 /** One part of a form. It is a file if it has a file name, and a field otherwise. */
 export class FormPart implements BodySource {
   readonly #readChunk: () => Promise<Buffer | null>;
-  readonly #bytesMax: number;
+  readonly #maxBytes: number;
   #lastRead: Promise<unknown> = Promise.resolve();
   #byteCount = 0;
   readonly headers: PartHeaders;
 
-  constructor(headers: PartHeaders, bytesMax: number, readChunk: () => Promise<Buffer | null>) {
+  constructor(headers: PartHeaders, maxBytes: number, readChunk: () => Promise<Buffer | null>) {
     this.headers = headers;
-    this.#bytesMax = bytesMax;
+    this.#maxBytes = maxBytes;
     this.#readChunk = readChunk;
   }
 
@@ -44,12 +44,12 @@ export class FormPart implements BodySource {
   }
 
   get isTooLarge(): boolean {
-    return this.#byteCount > this.#bytesMax;
+    return this.#byteCount > this.#maxBytes;
   }
 
   async next(): Promise<Buffer | null> {
     const chunk = await this.#readSerially();
-    if (this.isTooLarge) throw new DhtError('DHT_ERR_TOO_LARGE', `File too large (limit ${this.#bytesMax} bytes).`);
+    if (this.isTooLarge) throw new DhtError('DHT_ERR_TOO_LARGE', `File too large (limit ${this.#maxBytes} bytes).`);
     return chunk;
   }
 
@@ -72,7 +72,7 @@ export class FormPart implements BodySource {
 
 export class FormReader {
   readonly #body: BodySource;
-  readonly #fileBytesMax: number;
+  readonly #maxFileBytes: number;
   readonly #headerExtractor: PartHeaderExtractor;
   readonly #splitter: busboy.Busboy;
   /** The streams of the current part and of any later parts that arrived in the same chunk. */
@@ -81,10 +81,10 @@ export class FormReader {
   #partCount = 0;
   #overheadBytes = 0;
 
-  private constructor(body: BodySource, boundary: string, fileBytesMax: number) {
+  private constructor(body: BodySource, boundary: string, maxFileBytes: number) {
     this.#body = body;
     this.#headerExtractor = new PartHeaderExtractor(boundary);
-    this.#fileBytesMax = fileBytesMax;
+    this.#maxFileBytes = maxFileBytes;
     this.#splitter = busboy({
       headers: { 'content-type': `multipart/form-data; boundary="${boundary}"` },
       fileHwm: Number.MAX_SAFE_INTEGER,
@@ -96,11 +96,11 @@ export class FormReader {
   static create(
     { 'content-type': type = '' }: IncomingHttpHeaders,
     body: BodySource,
-    fileBytesMax: number,
+    maxFileBytes: number,
   ): FormReader | null {
     const [, quoted, plain] = CONTENT_TYPE.exec(type) ?? [];
     const boundary = quoted ?? plain;
-    return boundary === undefined ? null : new FormReader(body, boundary, fileBytesMax);
+    return boundary === undefined ? null : new FormReader(body, boundary, maxFileBytes);
   }
 
   /** Skips the rest of the current part and returns the next one, or null at the end of the form. */
@@ -117,7 +117,7 @@ export class FormReader {
     const partNumber = ++this.#partCount;
     if (partNumber > MAX_FORM_PARTS) throw tooLargeError(`${MAX_FORM_PARTS} files and fields`);
     const headers = this.#headerExtractor.next();
-    this.#current = new FormPart(headers, this.#fileBytesMax, async () => {
+    this.#current = new FormPart(headers, this.#maxFileBytes, async () => {
       const chunk = await this.#readChunk(partNumber);
       if (headers.fileName !== null || headers.field === 'file') this.#overheadBytes -= chunk?.length ?? 0;
       return chunk;
@@ -125,12 +125,12 @@ export class FormReader {
     return this.#current;
   }
 
-  /** Returns the next chunk of the current part, whose 1-based index is `n`, or null at its end. */
-  async #readChunk(n: number): Promise<Buffer | null> {
+  /** Returns the next chunk of the current part, or null at its end. `partNumber` is 1-based. */
+  async #readChunk(partNumber: number): Promise<Buffer | null> {
     for (;;) {
       const chunk = this.#partStreams[0]?.read() as Buffer | null | undefined;
       if (chunk) return compactBuffer(chunk);
-      if (this.#headerExtractor.boundaryCount > n) return null;
+      if (this.#headerExtractor.boundaryCount > partNumber) return null;
       await this.#fill();
     }
   }

@@ -23,7 +23,7 @@ import { getRawQueryValue, checkUnknownParameters } from '../../http/request-tar
 
 /** Far more than 10,000 typical results need. */
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
-/** A name is held twice, in the results and for finding duplicates, with up to two bytes per character. */
+/** Each name is stored twice (results and duplicate detection), at up to two bytes per character. */
 const MEMORY_PER_RESPONSE_BYTE = 4;
 /** Truncates a field name in error messages. */
 const MAX_ECHOED_LENGTH = 100;
@@ -61,7 +61,7 @@ export async function uploadForm(
   store: ObjectModel,
   authorizeWrite: AuthorizeWrite,
   query: string,
-  fileBytesMax: number,
+  maxFileBytes: number,
 ): Promise<void> {
   const { req, res } = exchange;
   const queryError = checkUnknownParameters(query, ['prefix']);
@@ -80,10 +80,10 @@ export async function uploadForm(
     );
   if (!hasRequestBody(req)) return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
   const body = new RequestBody(req, res, {
-    bytesMax: Number.MAX_SAFE_INTEGER,
+    maxBytes: Number.MAX_SAFE_INTEGER,
     onBytes: (bytes) => exchange.recordReceived(bytes.length),
   });
-  const form = FormReader.create(req.headers, body, fileBytesMax);
+  const form = FormReader.create(req.headers, body, maxFileBytes);
   if (form === null)
     return exchange.reject('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
   const results: PartResult[] = [];
@@ -185,11 +185,11 @@ async function storeFile(
       detail: `The part's Content-Type exceeds ${MAX_CONTENT_TYPE_BYTES} bytes.`,
     });
   try {
-    const permit = await authorizeWrite(name.name);
-    if (permit === null)
+    const authz = await authorizeWrite(name.name);
+    if (authz === null)
       return problem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
-    const outcome = await store.objects.putStream(permit, {
+    const outcome = await store.objects.putStream(authz, {
       source: file,
       expectedSize: null,
       verify: () => null,

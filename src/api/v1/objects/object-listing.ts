@@ -67,8 +67,8 @@ async function filterUnauthorized(
 export function parseListing(query: string): ListRequest | string {
   const queryError = checkUnknownParameters(query, PARAMETERS);
   if (queryError !== null) return queryError;
-  const parseParameter = (name: string, bytesMax: number): string | null =>
-    parseQueryText(getRawQueryValue(query, name) ?? '', bytesMax);
+  const parseParameter = (name: string, maxBytes: number): string | null =>
+    parseQueryText(getRawQueryValue(query, name) ?? '', maxBytes);
   const prefix = parseParameter('prefix', MAX_OBJECT_NAME_BYTES);
   if (prefix === null) return `prefix must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`;
   const delimiter = parseParameter('delimiter', MAX_OBJECT_NAME_BYTES);

@@ -55,12 +55,12 @@ export function validateObjectName(text: string): NameOutcome {
 }
 
 /**
- * Percent-decodes a query value once. Returns null unless the result is at most `bytesMax` bytes of UTF-8 without NUL.
+ * Percent-decodes a query value once. Returns null unless the result is at most `maxBytes` bytes of UTF-8 without NUL.
  */
-export function parseQueryText(encoded: string, bytesMax: number): string | null {
-  if (encoded.length > 3 * bytesMax) return null;
+export function parseQueryText(encoded: string, maxBytes: number): string | null {
+  if (encoded.length > 3 * maxBytes) return null;
   const bytes = percentDecode(encoded);
-  if (typeof bytes === 'string' || bytes.length > bytesMax || bytes.includes(0)) return null;
+  if (typeof bytes === 'string' || bytes.length > maxBytes || bytes.includes(0)) return null;
   try {
     return UTF8.decode(bytes);
   } catch {

@@ -16,19 +16,19 @@ import type { Exchange } from '../../http/exchange.ts';
 import { matchesIfRange, formatLastModified, evaluatePreconditions } from './read-conditions.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
-const WHOLE: RangeSelection = { kind: 'whole' };
+const FULL_OBJECT: RangeSelection = { kind: 'whole' };
 
 export async function readObject(
   exchange: Exchange,
   store: ObjectModel,
-  permit: Authorization,
+  authz: Authorization,
   query: string,
   method: 'GET' | 'HEAD',
 ): Promise<void> {
   const consistency = getRawQueryValue(query, 'consistency') ?? 'linearizable';
   if (consistency !== 'linearizable' && consistency !== 'one')
     return exchange.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
-  const outcome = await store.objects.get(permit, { consistency, wantBody: method === 'GET' });
+  const outcome = await store.objects.get(authz, { consistency, wantBody: method === 'GET' });
   switch (outcome.kind) {
     case 'found':
       return await sendObject(exchange, outcome, method);
@@ -67,7 +67,7 @@ async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET'
   }
   // Range applies only to GET.
   const selection =
-    method === 'GET' && matchesIfRange(headers, version) ? resolveByteRange(headers.range, size) : WHOLE;
+    method === 'GET' && matchesIfRange(headers, version) ? resolveByteRange(headers.range, size) : FULL_OBJECT;
   if (selection.kind === 'unsatisfiable')
     return exchange.sendProblem('DHT_ERR_RANGE_NOT_SATISFIABLE', `The object has ${size} bytes.`, {
       headers: [['content-range', `bytes */${size}`]],

@@ -55,7 +55,7 @@ export class ObjectRoutes {
     const { path, query } = parseRequestTarget(req.url ?? '');
     const isCollection = path === OBJECTS_PATH;
     if (!isCollection && !path.startsWith(OBJECTS_PREFIX)) return false;
-    const route: AdmissionHandler = {
+    const handler: AdmissionHandler = {
       route: isCollection ? COLLECTION_ROUTE : OBJECT_ROUTE,
       reject: sendRejection,
       onError: handleError,
@@ -64,7 +64,7 @@ export class ObjectRoutes {
         return this.#serve(exchange, identity, encodedName, query);
       },
     };
-    this.#deps.admission.begin(req, res, route);
+    this.#deps.admission.begin(req, res, handler);
     return true;
   }
 
@@ -109,14 +109,14 @@ export class ObjectRoutes {
       );
     const store = this.#requireStore(exchange);
     if (store === null) return;
-    const permit = await authorize(exchange, store, { ...describeCaller(exchange, identity), action }, name.name);
-    exchange.audit?.recordDecision(permit !== null, action);
-    if (permit === null) return denyAccess(exchange, identity, action);
+    const authz = await authorize(exchange, store, { ...describeCaller(exchange, identity), action }, name.name);
+    exchange.audit?.recordDecision(authz !== null, action);
+    if (authz === null) return denyAccess(exchange, identity, action);
     if (method === 'PUT')
-      return await putObject(exchange, store, permit, identity.payload, this.#options.objectBytesMax);
+      return await putObject(exchange, store, authz, identity.payload, this.#options.objectBytesMax);
     if (hasRequestBody(exchange.req)) discardBody(exchange.req);
-    if (method === 'DELETE') return await deleteObject(exchange, store, permit);
-    return await readObject(exchange, store, permit, query, method === 'HEAD' ? 'HEAD' : 'GET');
+    if (method === 'DELETE') return await deleteObject(exchange, store, authz);
+    return await readObject(exchange, store, authz, query, method === 'HEAD' ? 'HEAD' : 'GET');
   }
 
   async #serveCollection(exchange: Exchange, identity: RequestIdentity, query: string): Promise<void> {
@@ -135,9 +135,9 @@ export class ObjectRoutes {
           'DHT_ERR_REQUEST_INVALID',
           'Form uploads must be signed with x-amz-content-sha256: UNSIGNED-PAYLOAD.',
         );
-      const permit = (name: string): Promise<Authorization | null> =>
+      const authorizeWrite = (name: string): Promise<Authorization | null> =>
         authorize(exchange, store, { ...describeCaller(exchange, identity), action: 's3:PutObject' }, name);
-      return await uploadForm(exchange, store, permit, query, this.#options.objectBytesMax);
+      return await uploadForm(exchange, store, authorizeWrite, query, this.#options.objectBytesMax);
     }
     if (hasRequestBody(exchange.req)) discardBody(exchange.req);
     const request = parseListing(query);
@@ -146,10 +146,10 @@ export class ObjectRoutes {
       's3:delimiter': request.delimiter ?? undefined,
       's3:max-keys': String(request.limit),
     });
-    const permit = await store.authorizer.authorizeListing(caller, request.prefix);
+    const authz = await store.authorizer.authorizeListing(caller, request.prefix);
     exchange.audit?.set(describeName(request.prefix));
-    exchange.audit?.recordDecision(permit !== null, 's3:ListBucket');
-    if (permit === null) return denyAccess(exchange, identity, 's3:ListBucket');
+    exchange.audit?.recordDecision(authz !== null, 's3:ListBucket');
+    if (authz === null) return denyAccess(exchange, identity, 's3:ListBucket');
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
     recheckInFlight(exchange.req, 's3:ListBucket', isAllowed);
@@ -188,10 +188,10 @@ function authorize(
   request: AccessQuery,
   name: string,
 ): Promise<Authorization | null> {
-  return store.authorizer.authorizeName(request, name).then((permit) => {
+  return store.authorizer.authorizeName(request, name).then((authz) => {
     const isAllowed = async (): Promise<boolean> => (await store.authorizer.authorizeName(request, name)) !== null;
-    if (permit !== null) recheckInFlight(req, request.action, isAllowed);
-    return permit;
+    if (authz !== null) recheckInFlight(req, request.action, isAllowed);
+    return authz;
   });
 }
 

@@ -20,9 +20,9 @@ import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-hea
 export async function putObject(
   exchange: Exchange,
   store: ObjectModel,
-  permit: Authorization,
+  authz: Authorization,
   payload: Payload | null,
-  bytesMax: number,
+  maxBytes: number,
 ): Promise<void> {
   const { req } = exchange;
   const parsedHeaders = parsePutHeaders(req.headers, exchange.user);
@@ -31,15 +31,15 @@ export async function putObject(
   const length = getContentLength(req);
   if (length === null && req.headers['transfer-encoding'] === undefined)
     return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
-  if (length !== null && length > bytesMax) return rejectTooLarge(exchange, `Content-Length is ${length}`, bytesMax);
-  if (length !== null && length <= MAX_INLINE_BODY_BYTES) await putBuffered(exchange, store, permit, headers);
-  else await putStreamed(exchange, store, permit, headers, length, bytesMax);
+  if (length !== null && length > maxBytes) return rejectTooLarge(exchange, `Content-Length is ${length}`, maxBytes);
+  if (length !== null && length <= MAX_INLINE_BODY_BYTES) await putBuffered(exchange, store, authz, headers);
+  else await putStreamed(exchange, store, authz, headers, length, maxBytes);
 }
 
-export async function deleteObject(exchange: Exchange, store: ObjectModel, permit: Authorization): Promise<void> {
+export async function deleteObject(exchange: Exchange, store: ObjectModel, authz: Authorization): Promise<void> {
   const headers = parseWriteHeaders(exchange.req.headers, 'DELETE', exchange.user);
   if (typeof headers === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', headers);
-  const outcome = await store.objects.delete(permit, {
+  const outcome = await store.objects.delete(authz, {
     condition: headers.condition,
     ...headers.identity,
     isAwaited: exchange.isClientWaiting,
@@ -52,7 +52,7 @@ export async function deleteObject(exchange: Exchange, store: ObjectModel, permi
 async function putBuffered(
   exchange: Exchange,
   store: ObjectModel,
-  permit: Authorization,
+  authz: Authorization,
   headers: PutHeaders,
 ): Promise<void> {
   const body = await collectBody(exchange.req, exchange.res, MAX_INLINE_BODY_BYTES);
@@ -63,7 +63,7 @@ async function putBuffered(
   const { contentType, meta, condition, identity } = headers;
   sendPutResponse(
     exchange,
-    await store.objects.put(permit, {
+    await store.objects.put(authz, {
       body: body.bytes,
       contentType,
       meta,
@@ -77,15 +77,15 @@ async function putBuffered(
 async function putStreamed(
   exchange: Exchange,
   store: ObjectModel,
-  permit: Authorization,
+  authz: Authorization,
   headers: PutHeaders,
   expectedSize: number | null,
-  bytesMax: number,
+  maxBytes: number,
 ): Promise<void> {
   const { contentType, meta, condition, identity } = headers;
   const check = new DigestCheck(headers.digests);
   const source = new RequestBody(exchange.req, exchange.res, {
-    bytesMax,
+    maxBytes,
     onBytes: (bytes) => {
       check.update(bytes);
       exchange.recordReceived(bytes.length);
@@ -97,7 +97,7 @@ async function putStreamed(
   };
   let outcome: ObjectPutOutcome | null = null;
   try {
-    outcome = await store.objects.putStream(permit, {
+    outcome = await store.objects.putStream(authz, {
       source,
       expectedSize,
       verify,
@@ -114,7 +114,7 @@ async function putStreamed(
   }
   if (source.failure === 'aborted') return exchange.metrics.recordAbort('upload');
   if (source.failure === 'too-large' || outcome === null)
-    return rejectTooLarge(exchange, 'The body is too large', bytesMax);
+    return rejectTooLarge(exchange, 'The body is too large', maxBytes);
   sendPutResponse(exchange, outcome);
 }
 
@@ -141,9 +141,9 @@ function sendPutResponse(exchange: Exchange, outcome: ObjectPutOutcome): void {
   );
 }
 
-function rejectTooLarge(exchange: Exchange, reason: string, bytesMax: number): void {
+function rejectTooLarge(exchange: Exchange, reason: string, maxBytes: number): void {
   exchange.metrics.recordRejection('too_large');
-  exchange.reject('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${bytesMax} bytes.`);
+  exchange.reject('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${maxBytes} bytes.`);
 }
 
 /** Adds the signed payload hash to the digests, so that the signature cannot be reused for another body. */

@@ -12,7 +12,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { getBallotWallMs, equalBallots, type Ballot } from '../../../common/domain/ballot.ts';
-import { IF_MATCH_INVALID, parseEntityTags } from '../../http/entity-tag.ts';
+import { INVALID_IF_MATCH_MESSAGE, parseEntityTags } from '../../http/entity-tag.ts';
 import { formatHttpDate, parseHttpDate } from '../../http/http-date.ts';
 
 export type PreconditionResult =
@@ -34,7 +34,7 @@ export function evaluatePreconditions(
   const ifMatch = headers['if-match'];
   if (ifMatch !== undefined) {
     const tags = parseEntityTags(ifMatch);
-    if (tags === null) return { kind: 'invalid', detail: IF_MATCH_INVALID };
+    if (tags === null) return { kind: 'invalid', detail: INVALID_IF_MATCH_MESSAGE };
     if (tags.kind === 'versions' && !includes(tags.versions, version)) return { kind: 'failed' };
   } else if (isModifiedAfter(version, headers['if-unmodified-since'], nowMs) === true) {
     return { kind: 'failed' };

@@ -17,7 +17,7 @@ import { ChunkQueue } from '../../http/chunk-queue.ts';
 const READ_AHEAD_BYTES = CHUNK_BYTES;
 
 export interface RequestBodyOptions {
-  readonly bytesMax: number;
+  readonly maxBytes: number;
   /** Called once per chunk, in order, on arrival. */
   readonly onBytes: (bytes: Buffer) => void;
 }
@@ -93,7 +93,7 @@ export class RequestBody implements BodySource {
   readonly #onData = (bytes: Buffer): void => {
     if (this.#state !== 'flowing') return;
     this.#byteCount += bytes.length;
-    if (this.#byteCount > this.#options.bytesMax) return this.#fail('too-large');
+    if (this.#byteCount > this.#options.maxBytes) return this.#fail('too-large');
     this.#options.onBytes(bytes);
     this.#chunks.push(bytes);
     this.#bufferedBytes += bytes.length;
@@ -127,7 +127,7 @@ export class RequestBody implements BodySource {
 
   #createError(): DhtError {
     return this.#failure === 'too-large'
-      ? new DhtError('DHT_ERR_TOO_LARGE', `Request body too large (limit ${this.#options.bytesMax} bytes).`)
+      ? new DhtError('DHT_ERR_TOO_LARGE', `Request body too large (limit ${this.#options.maxBytes} bytes).`)
       : new DhtError('DHT_ERR_REQUEST_INVALID', 'The client aborted the request.');
   }
 }

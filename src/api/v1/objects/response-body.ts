@@ -77,7 +77,7 @@ export class ResponseBody {
           sentBytes >= FAST_THRESHOLD_BYTES && elapsedMs(startedAt, this.#clock.monotonicNow()) < FAST_DRAIN_MS;
         writeBytes = isFast ? FAST_WRITE_BYTES : WRITE_BYTES;
       }
-      // The closed socket no longer uses the chunk. Left to the garbage collector, aborted downloads pile up.
+      // The closed socket no longer uses the chunk. Free it now, or chunks accumulate until the next GC.
       if (this.#isDisconnected) free();
     }
     if (bytesLeft === 0 && !this.#isDisconnected) {

@@ -11,7 +11,7 @@ import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_META_ENTRIES } from '../../
 import type { WriteCondition, WriteIdentity } from '../../../common/domain/object-operation.ts';
 import { parseKeyTimestamp } from '../../../common/domain/operation-key.ts';
 import { parseDigestHeaders, type DeclaredDigest } from './body-digest.ts';
-import { IF_MATCH_INVALID, parseEntityTags } from '../../http/entity-tag.ts';
+import { INVALID_IF_MATCH_MESSAGE, parseEntityTags } from '../../http/entity-tag.ts';
 
 export interface WriteHeaders {
   readonly condition: WriteCondition;
@@ -94,7 +94,7 @@ function parseWriteCondition(headers: IncomingHttpHeaders, method: 'PUT' | 'DELE
       : 'The only If-None-Match supported on writes is "*" on PUT (create only).';
   }
   const tags = parseEntityTags(ifMatch ?? '');
-  if (tags === null) return IF_MATCH_INVALID;
+  if (tags === null) return INVALID_IF_MATCH_MESSAGE;
   return tags.kind === 'any' ? { kind: 'present' } : { kind: 'version', versions: tags.versions };
 }
 

@@ -1,9 +1,9 @@
 import { expect, jest, test } from '@jest/globals';
-import { s3ConditionValues } from '../../../../src/api/s3/s3-request.ts';
+import { createS3ConditionValues } from '../../../../src/api/s3/s3-request.ts';
 
 test('x-amz-tagging is parsed once, however many tag keys a policy tests', () => {
   const header = jest.fn(() => 'a=1&b=2');
-  const conditionValues = s3ConditionValues({ header, query: new Map() }, () => 0);
+  const conditionValues = createS3ConditionValues({ header, query: new Map() }, () => 0);
   const keys = ['s3:RequestObjectTag/a', 's3:RequestObjectTag/c', 's3:RequestObjectTagKeys'];
   expect(keys.map(conditionValues)).toEqual([['1'], [], ['a', 'b']]);
   expect(header).toHaveBeenCalledTimes(1);

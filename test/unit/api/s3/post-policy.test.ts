@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { checkPostPolicy, lengthRange, parsePostPolicy } from '../../../../src/api/s3/post-policy.ts';
+import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../../../../src/api/s3/post-policy.ts';
 
 const NOW = Date.UTC(2026, 0, 1);
 const encode = (policy: unknown): string => Buffer.from(JSON.stringify(policy)).toString('base64');
@@ -26,7 +26,7 @@ test.each<readonly [string, Readonly<Record<string, string>>, number, string | n
 });
 
 test('content-length-range bounds the file size', () => {
-  expect(lengthRange(policy)).toEqual({ min: 1, max: 10 });
+  expect(getLengthRange(policy)).toEqual({ min: 1, max: 10 });
 });
 
 test.each([

@@ -181,7 +181,7 @@ describe('ACLs', () => {
 
   test('the object ACL is read only if it can affect the decision', () => {
     const decideWithoutObject = (principal: Principal, action: Action): string => {
-      const { object: _seen, ...rest } = request(principal, { action });
+      const { object: _object, ...rest } = request(principal, { action });
       return decide(rest).kind;
     };
     expect(decideWithoutObject(BERT, 's3:GetObject')).toBe('needs-object');

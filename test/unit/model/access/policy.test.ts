@@ -127,8 +127,8 @@ describe('conditions', () => {
     ['DateLessThan', '2026-01-01T00:00:00Z', '1767225601', false],
     ['Null', true, 'a', false],
     ['Null', false, 'a', true],
-  ])('%s %j against %s: %s', (operator, policyValue, requestValues, expected) => {
-    expect(holds(operator, policyValue, [requestValues])).toBe(expected);
+  ])('%s %j against %s: %s', (operator, policyValue, requestValue, expected) => {
+    expect(holds(operator, policyValue, [requestValue])).toBe(expected);
   });
 
   test.each([
@@ -168,12 +168,12 @@ describe('conditions', () => {
   test('an unknown value makes the result unknown, unless another statement denies', () => {
     const tagStatement = statement({ Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } });
     const request = { principal: ANONYMOUS, action: 's3:GetObject', bucket: 'photos', key: 'a' } as const;
-    const input = (...statements: readonly Elements[]): PolicyResult =>
+    const evaluateUnknown = (...statements: readonly Elements[]): PolicyResult =>
       evaluatePolicy(createPolicy(...statements), { ...request, conditionValues: () => undefined });
-    expect(input(tagStatement)).toBe('unknown');
-    expect(input({ ...tagStatement, Effect: 'Deny' }, statement())).toBe('unknown');
-    expect(input(statement(), { ...tagStatement, Effect: 'Deny' })).toBe('unknown');
-    expect(input(tagStatement, statement({ Effect: 'Deny' }))).toBe('deny');
+    expect(evaluateUnknown(tagStatement)).toBe('unknown');
+    expect(evaluateUnknown({ ...tagStatement, Effect: 'Deny' }, statement())).toBe('unknown');
+    expect(evaluateUnknown(statement(), { ...tagStatement, Effect: 'Deny' })).toBe('unknown');
+    expect(evaluateUnknown(tagStatement, statement({ Effect: 'Deny' }))).toBe('deny');
   });
 });
 
@@ -262,8 +262,8 @@ test.each<readonly [boolean, Elements]>([
   [false, { Effect: 'Deny' }],
   [false, { Condition: { IpAddress: { 'aws:SourceIp': '10.0.0.0/8' } } }],
   // A request that omits the header satisfies these.
-  [true, { Condition: { StringEqualsIfExists: { 'aws:Referer': 'ours' } } }],
-  [true, { Condition: { 'ForAllValues:StringEquals': { 'aws:Referer': 'ours' } } }],
+  [true, { Condition: { StringEqualsIfExists: { 'aws:Referer': 'example' } } }],
+  [true, { Condition: { 'ForAllValues:StringEquals': { 'aws:Referer': 'example' } } }],
   [true, { Condition: { StringLike: { 'aws:Referer': '**' } } }],
 ])('is public: %s (%j)', (isPublic, elements) => {
   expect(isPublicPolicy(createPolicy(statement(elements)))).toBe(isPublic);

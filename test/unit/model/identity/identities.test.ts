@@ -66,19 +66,19 @@ describe('access keys', () => {
     await new Promise(setImmediate);
     await identities.findKey('anna-key');
     let reads = 0;
-    let readsMax = 0;
+    let maxReads = 0;
     const { promise, resolve } = Promise.withResolvers<void>();
     registers.before = async () => {
-      readsMax = Math.max(readsMax, ++reads);
+      maxReads = Math.max(maxReads, ++reads);
       await promise;
       reads--;
     };
-    const unknownLookups = Array.from({ length: 200 }, (_, i) => identities.findKey(`made-up-${i}`));
+    const unknownLookups = Array.from({ length: 200 }, (_, i) => identities.findKey(`unknown-${i}`));
     expect(await identities.findKey('anna-key')).toMatchObject(CREDENTIAL);
     resolve();
     expect(new Set(await Promise.all(unknownLookups))).toEqual(new Set([null]));
-    expect(readsMax).toBe(16);
-    expect(await identities.findKey('made-up')).toBeNull();
+    expect(maxReads).toBe(16);
+    expect(await identities.findKey('unknown')).toBeNull();
   });
 
   test('a new key is valid immediately, even if an earlier lookup is still in flight', async () => {
@@ -116,13 +116,13 @@ describe('access keys', () => {
     };
     await create('expired', Date.now() - 1);
     await create('deleted', null);
-    await create('left', Date.now() + 60_000);
+    await create('active', Date.now() + 60_000);
     await identities.deleteKey('deleted');
-    for (const id of ['expired', 'deleted', 'never-was', '../user/anna'])
+    for (const id of ['expired', 'deleted', 'nonexistent', '../user/anna'])
       expect(await identities.findKey(id)).toBeNull();
-    expect(await identities.findKey('left')).not.toBeNull();
+    expect(await identities.findKey('active')).not.toBeNull();
     await identities.deleteUser('anna');
-    expect(await identities.findKey('left')).toBeNull();
+    expect(await identities.findKey('active')).toBeNull();
     expect(await identities.listKeys(null)).toEqual([]);
   });
 
@@ -172,8 +172,8 @@ describe('the root key', () => {
 });
 
 test('ignores unknown roles and permissions stored by a newer release', async () => {
-  const grants = [{ resource: 'photos/', rights: ['read', 'fly'] }];
-  await new Documents(registers).write('\0user/anna', { ...ANNA, grants, roles: ['see', 'fly'] }, { kind: 'none' });
+  const grants = [{ resource: 'photos/', rights: ['read', 'future'] }];
+  await new Documents(registers).write('\0user/anna', { ...ANNA, grants, roles: ['see', 'future'] }, { kind: 'none' });
   expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles: ['see'] });
 });
 

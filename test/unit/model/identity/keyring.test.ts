@@ -51,7 +51,7 @@ test('rewraps the master key when the cluster secret is rotated', async () => {
 test('nodes that initialize concurrently agree on one master key', async () => {
   const registers = new MemoryObjects();
   const keyrings = [1, 2, 3].map(() => createKeyring(registers, OLD));
-  const ciphertext = await Promise.all(keyrings.map((keyring) => keyring.encrypt('hello', 'x')));
+  const ciphertexts = await Promise.all(keyrings.map((keyring) => keyring.encrypt('hello', 'x')));
   for (const keyring of keyrings)
-    for (const candidate of ciphertext) expect(await keyring.decrypt(candidate, 'x')).toBe('hello');
+    for (const ciphertext of ciphertexts) expect(await keyring.decrypt(ciphertext, 'x')).toBe('hello');
 });
