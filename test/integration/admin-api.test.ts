@@ -134,8 +134,8 @@ describe('admin API', () => {
 
   test('POST requires the admin token when the port is not bound to loopback', async () => {
     await fixture.stop();
-    fixture = await HttpFixture.start({ adminToken: 'right' });
-    for (const headers of [{}, { authorization: 'Bearer wrong' }, { authorization: 'Basic right' }] as Record<
+    fixture = await HttpFixture.start({ adminToken: 'correct' });
+    for (const headers of [{}, { authorization: 'Bearer wrong' }, { authorization: 'Basic correct' }] as Record<
       string,
       string
     >[]) {
@@ -144,7 +144,7 @@ describe('admin API', () => {
       expect(await readProblem(response)).toMatchObject({ code: 'DHT_ERR_UNAUTHORIZED', status: 401 });
     }
     expect(fixture.node.leaveCount).toBe(0);
-    expect((await post('/v1/node/leave', undefined, { authorization: 'Bearer right' })).status).toBe(202);
+    expect((await post('/v1/node/leave', undefined, { authorization: 'Bearer correct' })).status).toBe(202);
     expect((await fixture.fetchAdmin('/v1/node')).status).toBe(200);
   });
 

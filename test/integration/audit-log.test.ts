@@ -198,11 +198,14 @@ describe('client disconnect', () => {
     expect(takeEntries()).toMatchObject([{ ...ALLOWED, operation, user: 'root', remote: '127.0.0.1', status: 204 }]);
   });
 
-  test.each(['/files/cut', '/v1/objects/files/cut', '/v1/users/cut'])('during PUT %s is audited', async (path) => {
-    await fixture.sendRaw(`${requestHead(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
-    await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
-    expect(takeEntries()).toMatchObject([{ user: 'root', outcome: 'error' }]);
-  });
+  test.each(['/files/aborted', '/v1/objects/files/aborted', '/v1/users/aborted'])(
+    'during PUT %s is audited',
+    async (path) => {
+      await fixture.sendRaw(`${requestHead(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
+      await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
+      expect(takeEntries()).toMatchObject([{ user: 'root', outcome: 'error' }]);
+    },
+  );
 });
 
 test('a /v1 form has one entry per file', async () => {

@@ -78,6 +78,6 @@ test('ring-test checks the member count without a token', async () => {
   });
   expect(await run('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '2'], {})).toEqual({
     isOk: false,
-    output: expect.stringContaining('2 are wanted'),
+    output: expect.stringContaining('1 pods, expected 2'),
   });
 });

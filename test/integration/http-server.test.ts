@@ -24,7 +24,7 @@ afterEach(() => server.close(0));
 
 interface PendingRequest {
   readonly url: string;
-  readonly answer: () => void;
+  readonly respond: () => void;
 }
 
 /** Starts a server whose requests stay in flight until the test responds to them. */
@@ -35,7 +35,7 @@ async function startManualServer(options: Partial<HttpServerOptions> = {}): Prom
       req.resume();
       pending.push({
         url: req.url ?? '',
-        answer: () => {
+        respond: () => {
           res.end(`${String(req.url)};`);
         },
       });
@@ -93,13 +93,13 @@ describe.each([
     other.socket.write(get('/other'));
     await until(() => pending.length === 2);
     expect(pending.map(({ url }) => url)).toEqual(['/a', '/other']);
-    pending[1]?.answer();
+    pending[1]?.respond();
     await until(() => other.received().includes('/other;'));
     for (const next of ['/b', '/c']) {
-      pending.at(next === '/b' ? 0 : -1)?.answer();
+      pending.at(next === '/b' ? 0 : -1)?.respond();
       await until(() => pending.at(-1)?.url === next);
     }
-    pending.at(-1)?.answer();
+    pending.at(-1)?.respond();
     await until(() => client.received().includes('/c;'));
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;', '/c;']);
   });
@@ -110,9 +110,9 @@ describe.each([
     client.socket.end(get('/a') + get('/b'));
     await until(() => pending.length === 1);
     await new Promise((resolve) => setTimeout(resolve, 20));
-    pending[0]?.answer();
+    pending[0]?.respond();
     await until(() => pending.length === 2);
-    pending[1]?.answer();
+    pending[1]?.respond();
     await client.ended;
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;']);
   });
@@ -138,7 +138,7 @@ test('the error for malformed input follows the response to the preceding reques
   await until(() => pending.length === 1);
   await new Promise((resolve) => setTimeout(resolve, 20));
   expect(client.received()).toBe('');
-  pending[0]?.answer();
+  pending[0]?.respond();
   await client.ended;
   expect(client.received()).toMatch(/^HTTP\/1\.1 200 OK[^]*\/a;HTTP\/1\.1 400 HPE_\w+\r\n\r\n$/);
 });
@@ -148,7 +148,7 @@ test('a pipelined request with a malformed body is rejected in order', async () 
   const client = connect();
   client.socket.write(`${get('/a')}PUT /b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nno size\r\n`);
   await until(() => pending.length === 1);
-  pending[0]?.answer();
+  pending[0]?.respond();
   await client.ended;
   expect(client.received()).toMatch(/^HTTP\/1\.1 200 OK[^]*\/a;[^]*HTTP\/1\.1 400 HPE_\w+\r\n\r\n$/);
   expect(pending).toHaveLength(1);
@@ -157,13 +157,13 @@ test('a pipelined request with a malformed body is rejected in order', async () 
 test('disconnects a client that exceeds the limit of pipelined requests', async () => {
   const pending = await startManualServer({ pipelinedRequestsMax: 2 });
   const [floodingClient, normalClient] = [connect(), connect()];
-  normalClient.socket.write(get('/modest'));
+  normalClient.socket.write(get('/normal'));
   await until(() => pending.length === 1);
   floodingClient.socket.write(get('/a') + get('/b') + get('/c') + get('/d'));
   await floodingClient.ended;
   expect(floodingClient.received()).toBe('');
   normalClient.socket.write(get('/next'));
-  pending[0]?.answer();
+  pending[0]?.respond();
   await until(() => pending.at(-1)?.url === '/next');
 });
 
@@ -172,7 +172,7 @@ test('the keep-alive timeout exceeds the longest proxy idle timeout (4000 s)', a
   const client = connect();
   client.socket.write(get('/a'));
   await until(() => pending.length === 1);
-  pending[0]?.answer();
+  pending[0]?.respond();
   await until(() => client.received().includes('/a;'));
   expect(Number(/^keep-alive: timeout=(\d+)/im.exec(client.received())?.[1])).toBeGreaterThan(4000);
 });
@@ -182,12 +182,12 @@ test('a draining server serves one more request and then closes the connection',
   const client = connect();
   client.socket.write(get('/a'));
   await until(() => pending.length === 1);
-  pending[0]?.answer();
+  pending[0]?.respond();
   await until(() => client.received().includes('/a;'));
   server.drain();
   client.socket.write(get('/b'));
   await until(() => pending.length === 2);
-  pending[1]?.answer();
+  pending[1]?.respond();
   await client.ended;
   expect(client.received()).toContain('/b;');
 });
@@ -206,7 +206,7 @@ describe.each([
       const client = connect(isTls);
       client.socket.write(get('/active'));
       await until(() => pending.length === i + 1);
-      pending[i]?.answer();
+      pending[i]?.respond();
       await until(() => client.received().includes('/active;'));
     }
     for (const socket of idleSockets) socket.destroy();
@@ -223,7 +223,7 @@ test('rejects a client whose connections are all busy', async () => {
   await rejectedClient.ended;
   expect(rejectedClient.received()).toBe('HTTP/1.1 400 ERR_TOO_MANY_CONNECTIONS\r\n\r\n');
   expect(pending).toHaveLength(3);
-  pending[0]?.answer();
+  pending[0]?.respond();
   await until(() => busy[0]?.received().includes('/busy;') === true);
   const next = connect();
   next.socket.write(get('/next'));
@@ -331,20 +331,20 @@ test.each([
   server = await HttpServer.start(app, { ...OPTIONS, tls: TLS });
   const tcp = net.connect(server.port, '127.0.0.1').on('error', () => undefined);
   // The indirection lets the test write to the TCP socket beneath TLS.
-  const [near, far] = duplexPair();
-  tcp.pipe(far).pipe(tcp);
-  const client = tls.connect({ socket: near, rejectUnauthorized: false }).on('error', () => undefined);
+  const [tlsSide, tcpSide] = duplexPair();
+  tcp.pipe(tcpSide).pipe(tcp);
+  const client = tls.connect({ socket: tlsSide, rejectUnauthorized: false }).on('error', () => undefined);
   try {
     client.write(`GET / HTTP/1.1\r\nHost: a\r\n${head}`);
-    const accepted = await served.promise;
-    tcp.unpipe(far);
+    const serverSocket = await served.promise;
+    tcp.unpipe(tcpSide);
     if (body !== '') {
       client.write(body);
-      await until(() => accepted.writableEnded);
+      await until(() => serverSocket.writableEnded);
     }
     tcp.write(Buffer.concat([Buffer.from([0x17, 0x03, 0x03, 0x00, 0x20]), Buffer.alloc(0x20)]));
-    await new Promise((resolve) => accepted.on('close', resolve));
-    expect(accepted.destroyed).toBe(true);
+    await new Promise((resolve) => serverSocket.on('close', resolve));
+    expect(serverSocket.destroyed).toBe(true);
   } finally {
     client.destroy();
     tcp.destroy();

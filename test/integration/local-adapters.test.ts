@@ -227,13 +227,13 @@ describe('NodeLocalFiles', () => {
     fs.symlinkSync('/dev/stdout', 'log');
     for (const name of ['/dev/stdout', '/dev/fd/1', 'log'])
       expect((await files.destination(name)).kind).toBe('standard-output');
-    const open = fs.openSync('given', 'w');
-    fs.writeSync(open, 'before ');
-    const destination = await files.destination(`/dev/fd/${open}`);
+    const handle = fs.openSync('inherited', 'w');
+    fs.writeSync(handle, 'before ');
+    const destination = await files.destination(`/dev/fd/${handle}`);
     if (destination.kind !== 'stream') throw new Error(destination.kind);
     await (await destination.open()).append(Buffer.from('after'));
-    fs.closeSync(open);
-    expect(fs.readFileSync('given', 'utf8')).toBe('before after');
+    fs.closeSync(handle);
+    expect(fs.readFileSync('inherited', 'utf8')).toBe('before after');
   });
 
   test('resumes a partial download only for the same version tag', async () => {
@@ -302,7 +302,7 @@ describe('NodeLocalFiles', () => {
   });
 
   const MIB = 1024 * 1024;
-  /** Above the size up to which files are always read twice. */
+  /** Exceeds the threshold below which a file is always read twice to detect changes. */
   const LARGE = 65 * MIB;
 
   /** Reads a whole file, calling `change` after the first chunk. */
@@ -310,16 +310,16 @@ describe('NodeLocalFiles', () => {
     file: string,
     change: () => void = () => undefined,
   ): Promise<{ readonly size: number | null; readonly bytes: Buffer }> {
-    const open = await files.open(file);
+    const handle = await files.open(file);
     const chunks: Buffer[] = [];
     try {
-      for (let chunk = await open.next(); chunk !== null; chunk = await open.next()) {
+      for (let chunk = await handle.next(); chunk !== null; chunk = await handle.next()) {
         if (chunks.push(chunk) === 1) change();
       }
     } finally {
-      await open.close();
+      await handle.close();
     }
-    return { size: open.size, bytes: Buffer.concat(chunks) };
+    return { size: handle.size, bytes: Buffer.concat(chunks) };
   }
 
   test.each([0, 1, 262_143, 262_144, 262_145, 524_288, 700_000])(
@@ -352,16 +352,16 @@ describe('NodeLocalFiles', () => {
       fs.writeFileSync('f', Buffer.alloc(size, 'a'));
       fs.utimesSync('f', (Date.now() - ageMs) / 1000, (Date.now() - ageMs) / 1000);
       let bytesReturned = 0;
-      const open = await files.open('f');
+      const handle = await files.open('f');
       const readAll = async (): Promise<void> => {
-        for (let chunk = await open.next(); chunk !== null; chunk = await open.next()) {
+        for (let chunk = await handle.next(); chunk !== null; chunk = await handle.next()) {
           if (bytesReturned === 0) change();
           bytesReturned += chunk.length;
         }
       };
       await expect(readAll()).rejects.toThrow(FileChangedError);
       expect(bytesReturned).toBeLessThan(size);
-      await open.close();
+      await handle.close();
     }
   });
 
@@ -385,15 +385,15 @@ describe('NodeLocalFiles', () => {
       const ended = new Promise((resolve) => writer.on('close', resolve));
       await waitForWrite();
       await new Promise((resolve) => setTimeout(resolve, 100));
-      const open = await files.open('f');
-      await open.next();
+      const handle = await files.open('f');
+      await handle.next();
       const second = waitForWrite();
       writer.stdin.write('\n');
       await second;
       const readRest = async (): Promise<void> => {
-        while ((await open.next()) !== null);
+        while ((await handle.next()) !== null);
       };
-      await expect(readRest().finally(() => open.close())).rejects.toThrow(FileChangedError);
+      await expect(readRest().finally(() => handle.close())).rejects.toThrow(FileChangedError);
       writer.stdin.end('\n');
       await ended;
     }
@@ -676,8 +676,8 @@ describe('NodeHttpClient', () => {
     const broken = await download();
     expect((await broken.body.next())?.toString()).toBe('half');
     await expect(broken.body.next()).rejects.toThrow('no response from http://127.0.0.1');
-    const cancelled = await download();
-    cancelled.body.cancel();
+    const canceled = await download();
+    canceled.body.cancel();
   });
 
   test('uses chunked encoding for a body of unknown length', async () => {

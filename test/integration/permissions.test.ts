@@ -293,21 +293,21 @@ test('the owner can list a bucket through /v1, and a Deny in the bucket policy o
 
 test('a /v1 listing across buckets omits the buckets that the user cannot list', async () => {
   await addUser('watcher', { grants: [{ resource: '', rights: ['list'] }] });
-  for (const bucket of ['open', 'shut']) await gateway.sendWithToken('PUT', `/${bucket}`, { key: ROOT });
-  for (const name of ['open/a', 'shut/a'])
+  for (const bucket of ['open', 'secret']) await gateway.sendWithToken('PUT', `/${bucket}`, { key: ROOT });
+  for (const name of ['open/a', 'secret/a'])
     await gateway.sendWithToken('PUT', `/v1/objects/${name}`, { key: ROOT, body: 'x' });
-  const statement = { Effect: 'Deny', Principal: '*', Action: 's3:ListBucket', Resource: 'arn:aws:s3:::shut' };
-  await gateway.sendWithToken('PUT', '/shut?policy', { key: ROOT, body: JSON.stringify({ Statement: statement }) });
+  const statement = { Effect: 'Deny', Principal: '*', Action: 's3:ListBucket', Resource: 'arn:aws:s3:::secret' };
+  await gateway.sendWithToken('PUT', '/secret?policy', { key: ROOT, body: JSON.stringify({ Statement: statement }) });
   const list = async (key: string, query: string): Promise<string> =>
     (await gateway.sendWithToken('GET', `/v1/objects${query}`, { key })).text();
   for (const query of ['', '?delimiter=/', '?prefix=s']) {
-    expect(await list(ROOT, query)).toContain('shut/');
-    expect(await list(credentialFor('watcher'), query)).not.toContain('shut/');
+    expect(await list(ROOT, query)).toContain('secret/');
+    expect(await list(credentialFor('watcher'), query)).not.toContain('secret/');
   }
   expect(await list(credentialFor('watcher'), '')).toContain('open/a');
 
   // The cursor encodes the last key scanned, so check that pagination does not leak a hidden key.
-  await gateway.sendWithToken('PUT', '/v1/objects/shut', { key: ROOT, body: 'in no bucket' });
+  await gateway.sendWithToken('PUT', '/v1/objects/secret', { key: ROOT, body: 'in no bucket' });
   await gateway.sendWithToken('PUT', '/v1/objects/zoo', { key: ROOT, body: 'in no bucket' });
   const listedKeys: string[] = [];
   for (let cursor: string | undefined = ''; cursor !== undefined;) {
@@ -315,10 +315,10 @@ test('a /v1 listing across buckets omits the buckets that the user cannot list',
     const page = JSON.parse(text) as { readonly objects: readonly { name: string }[]; readonly cursor?: string };
     listedKeys.push(...page.objects.map(({ name }) => name));
     ({ cursor } = page);
-    expect(Buffer.from(cursor ?? '', 'base64url').toString()).not.toContain('shut/a');
+    expect(Buffer.from(cursor ?? '', 'base64url').toString()).not.toContain('secret/a');
   }
-  expect(listedKeys).toEqual(expect.arrayContaining(['open/a', 'shut', 'zoo']));
-  expect(listedKeys).not.toContain('shut/a');
+  expect(listedKeys).toEqual(expect.arrayContaining(['open/a', 'secret', 'zoo']));
+  expect(listedKeys).not.toContain('secret/a');
 });
 
 test('the s3:max-keys condition applies to /v1 listings', async () => {

@@ -10,7 +10,7 @@ import { S3Gateway } from '../support/s3-gateway.ts';
 import { signedHeaders } from '../support/sign-request.ts';
 
 type Request = readonly [method: string, target: string, body: string];
-type Revocation = 'key' | 'grant' | 'role' | 'policy' | 'nothing';
+type Revocation = 'key' | 'grant' | 'role' | 'policy' | 'none';
 
 let gateway: S3Gateway;
 beforeAll(async () => {
@@ -99,14 +99,14 @@ test('an in-flight request succeeds only if its access was not revoked', async (
   const operations = (Object.keys(REQUESTS) as (keyof typeof REQUESTS)[]).filter((name) => name !== 'PutUser');
   const cases = [
     ...operations.flatMap((operation) =>
-      (['key', 'grant', 'policy', 'nothing'] as const).map((revoked) => [operation, revoked] as const),
+      (['key', 'grant', 'policy', 'none'] as const).map((revoked) => [operation, revoked] as const),
     ),
     ['PutUser', 'role'] as const,
   ];
   const outcomes = await Promise.all(
     cases.map(([operation, revoked], i) => sendWithRevocation(`case${i}`, operation, revoked)),
   );
-  expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revoked]) => revoked === 'nothing'));
+  expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revoked]) => revoked === 'none'));
 }, 30_000);
 
 test('a queued DeleteObjects does not block other users, and fails if its grant is revoked', async () => {
@@ -188,7 +188,7 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
     };
   };
   const cases = ['/NAME', '/NAME?versions', '/NAME?uploads', '/v1/objects?prefix=NAME%2F', '/', '/v1/buckets']
-    .flatMap((target) => (['nothing', 'key', 'grant', 'policy'] as const).map((revoked) => ({ target, revoked })))
+    .flatMap((target) => (['none', 'key', 'grant', 'policy'] as const).map((revoked) => ({ target, revoked })))
     .filter(({ target, revoked }) => target.includes('NAME') || revoked !== 'policy');
   const starts = await Promise.all(cases.map(({ target, revoked }, i) => list(`listing${i}`, target, revoked)));
   const spy = jest.spyOn(FairSemaphore.prototype, 'run').mockImplementation(async function (
@@ -205,5 +205,5 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
   spy.mockRestore();
   gate.resolve();
   const succeeded = await outcomes;
-  expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revoked }) => revoked === 'nothing'));
+  expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revoked }) => revoked === 'none'));
 }, 30_000);

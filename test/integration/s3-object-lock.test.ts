@@ -197,6 +197,7 @@ describe('bucket configuration', () => {
 test('CopyObject inherits content headers and user metadata, but no lock or internal state', async () => {
   const inherited = { 'cache-control': 'no-store', 'content-language': 'de', 'x-amz-meta-color': 'red' };
   await put({ ...inherited, ...retentionHeaders('COMPLIANCE'), ...HOLD });
+  // `ending` is the stored name of the pending-deletion flag.
   await setAttributes({ ending: 'yes' });
   await expectOk('PUT', '/copy', { headers: { 'x-amz-copy-source': `${bucket}/a`, 'cache-control': 'ignored' } });
   expect((await expectOk('HEAD', '/copy')).headers).toMatchObject(inherited);

@@ -28,8 +28,8 @@ async function sendAsRoot(method: string, target: string, init: BearerRequestIni
 
 beforeAll(async () => {
   gateway = await S3Gateway.start();
-  const addUser = async (name: string, right: UserPermission): Promise<void> => {
-    const grants = [{ resource: 'photos/', rights: [right] }];
+  const addUser = async (name: string, permission: UserPermission): Promise<void> => {
+    const grants = [{ resource: 'photos/', rights: [permission] }];
     await gateway.identities.saveUser({ name, grants, mayCreateBuckets: false, roles: [] }, 'create');
     await gateway.identities.createKey(name, { credential: { id: `${name}-key`, secret: SECRET }, expiresMs: null });
   };

@@ -1,17 +1,17 @@
 /** All fixed scenarios, ordered by number. */
 import type { Scenario } from './scenario.ts';
-import { FAILURES, REPEATED_KILLS } from './scenarios-failures.ts';
-import { FAULTS } from './scenarios-faults.ts';
-import { MEMBERS } from './scenarios-members.ts';
-import { API_OUTAGE, randomScenario } from './scenarios-random.ts';
-import { UPGRADES } from './scenarios-upgrades.ts';
+import { CRASH_SCENARIOS, REPEATED_KILLS } from './scenarios-failures.ts';
+import { FAULT_SCENARIOS } from './scenarios-faults.ts';
+import { MEMBERSHIP_SCENARIOS } from './scenarios-membership.ts';
+import { API_OUTAGE, createLocalRandomScenario } from './scenarios-random.ts';
+import { UPGRADE_SCENARIOS } from './scenarios-upgrades.ts';
 
 export const SCENARIOS: readonly Scenario[] = [
-  ...FAILURES,
+  ...CRASH_SCENARIOS,
   REPEATED_KILLS,
-  ...MEMBERS,
-  ...FAULTS,
-  ...UPGRADES,
+  ...MEMBERSHIP_SCENARIOS,
+  ...FAULT_SCENARIOS,
+  ...UPGRADE_SCENARIOS,
   API_OUTAGE,
 ].sort((a, b) => a.number - b.number);
 
@@ -20,7 +20,10 @@ export const SCENARIOS: readonly Scenario[] = [
  *
  * @param minutes - The duration of `random`.
  */
-export const listLocalScenarios = (minutes: number): readonly Scenario[] => [...SCENARIOS, randomScenario(minutes)];
+export const listLocalScenarios = (minutes: number): readonly Scenario[] => [
+  ...SCENARIOS,
+  createLocalRandomScenario(minutes),
+];
 
 /** Finds a scenario by name or number. */
 export function findScenario(text: string, minutes: number): Scenario | null {

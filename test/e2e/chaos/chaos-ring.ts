@@ -10,7 +10,7 @@ import type { AuditedNode } from '../histories/audit.ts';
 
 export type Capability =
   /** Keeps a killed node down for a given time. */
-  | 'kill-for'
+  | 'delayed-restart'
   /** SIGSTOP and SIGCONT. */
   | 'pause'
   /** Faults on individual links, per direction. */
@@ -19,23 +19,24 @@ export type Capability =
   /** Puts a node of another cluster at a node's address. */
   | 'foreign-node'
   | 'full-disk'
-  | 'damage'
+  | 'corruption'
   | 'api-faults'
   | 'clock'
   | 'slow'
   | 'evict'
   /** Bootstraps additional clusters. */
-  | 'fresh-ring'
+  | 'bootstrap'
   /** Runs a node with an older peer protocol version. */
   | 'versions'
   /** Gateways serve TLS from certificate files. */
   | 'certificate'
   | 'secret';
 
+/** An HTTP status to return, `silent` to never respond, or null for no fault. */
 export type ApiFault = 'silent' | 400 | 403 | 404 | 410 | 500 | null;
 
 export type LinkFault =
-  { readonly kind: 'held' } | { readonly kind: 'reset' } | { readonly kind: 'slow'; readonly delayMs: number };
+  { readonly kind: 'blocked' } | { readonly kind: 'reset' } | { readonly kind: 'slow'; readonly delayMs: number };
 
 /**
  * The kind of on-disk corruption: `bodies` flips a bit in each body file, `missing-body` deletes the body files,
@@ -43,8 +44,8 @@ export type LinkFault =
  */
 export type CorruptionKind = 'bodies' | 'missing-body' | 'log-tail' | 'log';
 
-/** In step `half`, the certificate has been replaced but the private key has not. */
-export type CertificateStep = 'half' | 'renewed';
+/** In step `certificate-only`, the certificate has been replaced but the private key has not. */
+export type CertificateStep = 'certificate-only' | 'renewed';
 
 /** The first secret is used for new connections; the second is also accepted. */
 export type SecretStep = 'old-and-new' | 'new-and-old' | 'new';
@@ -94,9 +95,9 @@ export interface ChaosRing {
   corruptFiles(ordinal: number, kind: CorruptionKind): Promise<number>;
   setApiFault(fault: ApiFault): Promise<void>;
   /** Sets the offset of a node's wall clock. */
-  shiftClock(ordinal: number, byMs: number): Promise<void>;
+  shiftClock(ordinal: number, offsetMs: number): Promise<void>;
   /** Blocks the node's event loop for the given fraction of the time. */
-  slowDown(ordinal: number, busyShare: number): Promise<void>;
+  slowDown(ordinal: number, busyFraction: number): Promise<void>;
   /** Caps the node's peer protocol version from its next start, to emulate an older release. */
   setProtocolVersion(ordinal: number, protocolMax: number): Promise<void>;
   replaceCertificate(ordinal: number, step: CertificateStep): Promise<void>;
@@ -115,8 +116,10 @@ export interface ChaosRing {
    * replicated.
    */
   findHealthProblem(): Promise<string | null>;
-  waitUntilHealthy(deadlineMs: number): Promise<number>;
-  waitUntilReady(ordinals: readonly number[], deadlineMs: number): Promise<number>;
+  /** Returns the milliseconds waited. Rejects on timeout. */
+  waitUntilHealthy(timeoutMs: number): Promise<number>;
+  /** Returns the milliseconds waited. Rejects on timeout. */
+  waitUntilReady(ordinals: readonly number[], timeoutMs: number): Promise<number>;
   /** Process exits that the scenario did not cause. */
   readonly unexpectedExits: readonly string[];
   /** Returns log lines that indicate a bug, such as unhandled rejections. */

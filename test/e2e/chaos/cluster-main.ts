@@ -15,7 +15,7 @@ import { findMissingHooks, listClusterScenarios, type ClusterScenario } from './
 import { K6Load } from './k6-load.ts';
 import { runScenario, type OracleResult } from './oracle.ts';
 import { PodWatch } from './pod-watch.ts';
-import { conclude, renderChaosReport, type ScenarioResult } from './report.ts';
+import { summarizeRun, renderChaosReport, type ScenarioResult } from './report.ts';
 
 /** Short enough that a node killed while leaving is removed before the scenario times out. */
 const HELM_VALUES: readonly string[] = ['membership.reapAfterSeconds=60'];
@@ -69,10 +69,10 @@ const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--
 const minutes = Number(values.minutes);
 const available = listClusterScenarios(minutes, Number(values.kills));
 if (values.list) {
-  for (const { number, name, description, commands } of available)
+  for (const { number, name, description, hooks } of available)
     console.log(
-      `${String(number).padStart(2)}  ${name.padEnd(16)} ` +
-        `${description}${commands.length > 0 ? ` (needs ${commands.join(', ')})` : ''}`,
+      `${String(number).padStart(2)}  ${name.padEnd(22)} ` +
+        `${description}${hooks.length > 0 ? ` (needs ${hooks.join(', ')})` : ''}`,
     );
   process.exit(0);
 }
@@ -121,10 +121,10 @@ if ((await http('GET', `${ring.serviceUrl}/v1/objects?limit=1`)).status === 401)
   fail('The release requires authentication: set TOKEN to NAME:TOKEN');
 for (const scenario of selected) {
   console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
-  const verdict = await runOnCluster(scenario);
-  results.push({ kind: 'ran', verdict, keptAt: directory });
-  for (const line of verdict.summary) console.log(`  ${line}`);
-  console.log(verdict.violations.length === 0 ? '  passed' : `  ${verdict.violations.length} violations`);
+  const outcome = await runOnCluster(scenario);
+  results.push({ kind: 'ran', outcome, dataLocation: directory });
+  for (const line of outcome.summary) console.log(`  ${line}`);
+  console.log(outcome.violations.length === 0 ? '  passed' : `  ${outcome.violations.length} violations`);
 }
 const file = path.join(directory, 'report.md');
 await writeFile(
@@ -138,7 +138,7 @@ await writeFile(
     results,
   ),
 );
-const { text, exitCode } = conclude(results);
+const { text, exitCode } = summarizeRun(results);
 console.log(`\nReport: ${file}`);
 const keepData = !ownsRelease || exitCode !== 0;
 const location = await ring.stop(keepData);
@@ -157,7 +157,7 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
   ring.killMethods.clear();
   const watch = await PodWatch.begin(client, release, path.join(directory, `logs-${scenario.name}`));
   ring.follow(watch);
-  const verdict = await runScenario(
+  const outcome = await runScenario(
     ring,
     // Stop k6 before the oracle counts open files, or its connections would look like a leak.
     { ...scenario, needs: [], steps: (_ring, context) => scenario.steps(ring, context).finally(() => k6Load?.stop()) },
@@ -180,10 +180,10 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
   for (const line of load.violations) console.error(`VIOLATION: ${line}`);
   const exits = [...watch.exitCounts].map(([code, count]) => `${code}: ${count}`).join(', ');
   return {
-    ...verdict,
-    violations: [...verdict.violations, ...load.violations],
+    ...outcome,
+    violations: [...outcome.violations, ...load.violations],
     summary: [
-      ...verdict.summary,
+      ...outcome.summary,
       ...[...ring.killMethods].map((method) => `kill method: ${KILL_METHOD_TEXT[method]}`),
       `container exits by code: ${exits === '' ? 'none' : exits}`,
       ...load.summary,

@@ -8,8 +8,8 @@ import { FaultLanes, type Fault } from '../../support/fault-lanes.ts';
 import type { ClusterRing } from './cluster-ring.ts';
 
 export interface ClusterNemesisOptions {
-  readonly replicasMin: number;
-  readonly replicasMax: number;
+  readonly minReplicas: number;
+  readonly maxReplicas: number;
 }
 
 /** The operations that the nemesis performs on a release. */
@@ -157,13 +157,13 @@ export class ClusterNemesis extends FaultLanes {
 
   async #injectMembershipFault(random: SimRandom): Promise<void> {
     const { replicas } = this.#ring;
-    const { replicasMin, replicasMax } = this.#options;
+    const { minReplicas, maxReplicas } = this.#options;
     const draw = random.float();
     if (draw < 0.25) await this.#loseVolume(random);
     else if (draw < 0.75) {
       // Remove one node at a time, and only from a healthy cluster. If two nodes were killed while leaving, the token
       // ranges they share would lose quorum.
-      const sizes = Array.from({ length: replicasMax - replicasMin + 1 }, (_, i) => replicasMin + i).filter(
+      const sizes = Array.from({ length: maxReplicas - minReplicas + 1 }, (_, i) => minReplicas + i).filter(
         (size) => size > replicas || size === replicas - 1,
       );
       if (sizes.length === 0) return;

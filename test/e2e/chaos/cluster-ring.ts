@@ -417,13 +417,13 @@ export class ClusterRing implements ChaosRing {
     await this.restoreHosts();
   }
 
-  async waitUntilReady(ordinals: readonly number[], deadlineMs: number): Promise<number> {
+  async waitUntilReady(ordinals: readonly number[], timeoutMs: number): Promise<number> {
     return await until(
       () => {
         const { nodes } = this;
         return Promise.resolve(ordinals.every((ordinal) => nodes[ordinal]?.isReady === true));
       },
-      deadlineMs,
+      timeoutMs,
       `pods ${ordinals.join(', ')} are ready`,
     );
   }
@@ -480,7 +480,9 @@ export class ClusterRing implements ChaosRing {
       if (pods.length !== this.#replicas) return `${pods.length} pods, expected ${this.#replicas}`;
       const unready = pods.filter(({ isReady, isTerminating }) => !isReady || isTerminating);
       if (unready.length > 0)
-        return `${unready.map(({ name, isTerminating }) => `${name} is ${isTerminating ? 'ending' : 'not ready'}`).join(', ')}`;
+        return unready
+          .map(({ name, isTerminating }) => `${name} is ${isTerminating ? 'terminating' : 'not ready'}`)
+          .join(', ');
       const nodes = pods.map((pod, i) => new PodNode(i, pod.name, pod, this.#getUrls(pod)));
       return await findClusterProblem(nodes, this.#replicas);
     } catch (error) {
@@ -488,8 +490,8 @@ export class ClusterRing implements ChaosRing {
     }
   }
 
-  waitUntilHealthy(deadlineMs: number): Promise<number> {
-    return pollUntilHealthy(() => this.findHealthProblem(), deadlineMs);
+  waitUntilHealthy(timeoutMs: number): Promise<number> {
+    return pollUntilHealthy(() => this.findHealthProblem(), timeoutMs);
   }
 
   async #isRoutable(serviceUrl: string): Promise<boolean> {

@@ -17,7 +17,7 @@ export interface ClusterScenario {
   readonly description: string;
   readonly replicas: number;
   /** The DHT_TEST_* hook variables that must be set. */
-  readonly commands: readonly string[];
+  readonly hooks: readonly string[];
   readonly steps: (ring: ClusterRing, context: ScenarioContext) => Promise<void>;
 }
 
@@ -37,7 +37,7 @@ function createKillScenario(count: number): ClusterScenario {
     name: 'kill-pod',
     description: `kills one pod of three under load, ${count} times: detection, availability, repair`,
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       const kills: KillStats[] = [];
       for (let i = 0; i < count; i++) {
@@ -51,11 +51,12 @@ function createKillScenario(count: number): ClusterScenario {
             `down after ${formatSeconds(detection.downMs)}, ready after ${(restartMs / 1000).toFixed(1)} s, fully ` +
             `replicated ${(recoveryMs / 1000).toFixed(1)} s later; ${formatAvailability(availability)}`,
         );
-        const { failed, requests, longestGapMs } = availability;
-        checkAvailability(`kill ${i + 1}`, failed / requests, longestGapMs, STRICT_LIMITS, context);
+        const { failed, requests, longestOutageMs } = availability;
+        checkAvailability(`kill ${i + 1}`, failed / requests, longestOutageMs, STRICT_LIMITS, context);
         // A deleted pod keeps running during its grace period.
         for (const ms of method === 'delete' ? [] : detection.suspectMs)
-          if (ms > MAX_DETECTION_MS) context.limitExceeded(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
+          if (ms > MAX_DETECTION_MS)
+            context.reportLimitExceeded(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
       }
       for (const line of formatKillStats(kills)) context.report(line);
     },
@@ -69,7 +70,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'delete-pod',
     description: 'deletes one pod with grace period 0 and one with the default, and evicts the third',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       await context.observe(
         'three pods deleted',
@@ -96,7 +97,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'rollout-restart',
     description: 'kubectl rollout restart under load',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       await context.observe(
         'rollout restart',
@@ -113,7 +114,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'scale-pods',
     description: 'kubectl scale from three to five and back',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       for (const replicas of [5, 3]) {
         await context.observe(
@@ -130,10 +131,10 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   },
   {
     number: 8,
-    name: 'kill-leaver',
+    name: 'kill-leaving-node',
     description: 'deletes one pod of four with grace period 0 while it is leaving',
     replicas: 4,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       context.note('scale to three and delete the leaving pod with grace period 0');
       await ring.scale(3);
@@ -144,10 +145,10 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   },
   {
     number: 9,
-    name: 'sleep-pods',
+    name: 'scale-pods-to-zero',
     description: 'scales to zero and back to three',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       context.note('scale to zero');
       await ring.scale(0);
@@ -163,10 +164,10 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   },
   {
     number: 11,
-    name: 'change-of-mind',
+    name: 'cancel-scale-in',
     description: 'scales from five to three, then back to five while two pods are leaving',
     replicas: 5,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       context.note('scale to three');
       await ring.scale(3);
@@ -181,7 +182,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'lose-claim',
     description: 'deletes the first pod and its PersistentVolumeClaim',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       await context.observe(
         'claim and pod deleted',
@@ -199,25 +200,24 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'network-policy',
     description: 'isolates one pod, then all pods, with NetworkPolicies',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       for (const isolated of [[2], [0, 1, 2]]) {
         context.note(`isolate ${isolated.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
         for (const ordinal of isolated) await ring.partition(ordinal);
         await context.sleep(20_000);
         await ring.healPartitions();
-        context.report(
-          `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after removing the policies`,
-        );
+        const recoveryMs = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        context.report(`healthy ${(recoveryMs / 1000).toFixed(1)} s after removing the policies`);
       }
     },
   },
   {
     number: 18,
-    name: 'cut-node',
+    name: 'disconnect-node',
     description: 'disconnects and reconnects a Kubernetes node',
     replicas: 3,
-    commands: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
+    hooks: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
     steps: async (ring, context) => {
       context.note(`${await ring.disconnectHost(1)} is disconnected`);
       await context.sleep(30_000);
@@ -232,7 +232,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'kill-machine',
     description: 'powers a Kubernetes node off and on',
     replicas: 3,
-    commands: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
+    hooks: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
     steps: async (ring, context) => {
       context.note(`${await ring.powerOffHost(1)} is powered off`);
       await context.sleep(30_000);
@@ -247,7 +247,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'drain',
     description: 'cordons and drains a Kubernetes node',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       await context.observe(
         'drain',
@@ -264,7 +264,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     name: 'upgrade',
     description: 'changes the configuration with a Helm upgrade, then reinstalls on the existing volumes',
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       await context.observe(
         'helm upgrade',
@@ -288,7 +288,7 @@ const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
   ({ number, needs }) =>
     !CLUSTER_SCENARIOS.some((specific) => specific.number === number) &&
     needs.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
-).map((scenario) => ({ ...scenario, commands: [] }));
+).map((scenario) => ({ ...scenario, hooks: [] }));
 
 /**
  * Every scenario that can run on a cluster.
@@ -312,7 +312,7 @@ function createWatchScenario(minutes: number): ClusterScenario {
     name: 'watch',
     description: `checks the cluster for ${minutes} minutes while faults are injected externally`,
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: (_ring, context) => context.sleep(minutes * 60_000),
   };
 }
@@ -323,12 +323,12 @@ function createRandomScenario(minutes: number): ClusterScenario {
     name: 'random',
     description: `random chaos for ${minutes} minutes`,
     replicas: 3,
-    commands: [],
+    hooks: [],
     steps: async (ring, context) => {
       const nemesis = new ClusterNemesis(
         ring,
         context.random,
-        { replicasMin: MIN_REPLICAS, replicasMax: MAX_REPLICAS },
+        { minReplicas: MIN_REPLICAS, maxReplicas: MAX_REPLICAS },
         (label) => {
           context.note(label);
         },
@@ -352,19 +352,20 @@ function createRandomScenario(minutes: number): ClusterScenario {
 }
 
 /** Returns the required hook variables that are not set. */
-export const findMissingHooks = ({ commands }: ClusterScenario): readonly string[] =>
-  commands.filter((name) => !isCommandSet(name));
+export const findMissingHooks = ({ hooks }: ClusterScenario): readonly string[] =>
+  hooks.filter((name) => !isCommandSet(name));
 
 function checkAvailability(
   label: string,
-  failedShare: number,
-  gapMs: number,
-  { failedShareMax, gapMsMax }: AvailabilityLimits,
+  errorRate: number,
+  outageMs: number,
+  { maxErrorRate, maxOutageMs }: AvailabilityLimits,
   context: ScenarioContext,
 ): void {
-  if (failedShareMax !== null && failedShare > failedShareMax)
-    context.limitExceeded(`${label}: ${(100 * failedShare).toFixed(2)} % of requests failed`);
-  if (gapMsMax !== null && gapMs > gapMsMax) context.limitExceeded(`${label}: unavailable for ${gapMs.toFixed(0)} ms`);
+  if (maxErrorRate !== null && errorRate > maxErrorRate)
+    context.reportLimitExceeded(`${label}: ${(100 * errorRate).toFixed(2)} % of requests failed`);
+  if (maxOutageMs !== null && outageMs > maxOutageMs)
+    context.reportLimitExceeded(`${label}: unavailable for ${outageMs.toFixed(0)} ms`);
 }
 
 /** The list is empty if the process restarted before any peer suspected it. */

@@ -15,7 +15,7 @@ export interface DetectionWatch {
   end(): Promise<Detection>;
 }
 
-export function watchDetection(ring: ChaosRing, victim: number, deadlineMs: number): DetectionWatch {
+export function watchDetection(ring: ChaosRing, victim: number, timeoutMs: number): DetectionWatch {
   const suspectMs: number[] = [];
   const downMs: number[] = [];
   const name = ring.nodes[victim]?.name ?? '';
@@ -28,7 +28,7 @@ export function watchDetection(ring: ChaosRing, victim: number, deadlineMs: numb
         .filter(({ ordinal }) => ordinal !== victim)
         .map(async (node) => {
           let isSuspected = false;
-          while (!isStopped && performance.now() - startedAt < deadlineMs) {
+          while (!isStopped && performance.now() - startedAt < timeoutMs) {
             const view = await node.ring().catch(() => null);
             const liveness = view?.members.find((member) => member.name === name)?.liveness;
             if (!isSuspected && (liveness === 'suspect' || liveness === 'down')) {

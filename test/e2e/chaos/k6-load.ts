@@ -84,7 +84,7 @@ export class K6Load {
       ...load.limits.filter(({ what }) => correctness.some((n) => what.startsWith(n))),
       ...verified.limits,
     ]
-      .filter(({ isKept: keepData }) => !keepData)
+      .filter(({ isKept }) => !isKept)
       .map(({ what }) => `k6: threshold failed: ${what}`);
     if (!this.#ranToEnd) violations.push('k6 exited before the scenario ended');
     if (value('acked_puts') === 0 || value('checks', 'passes') === 0)

@@ -31,7 +31,7 @@ export interface KillStats {
   readonly restartMs: number;
   /** From readiness to full replication. */
   readonly recoveryMs: number;
-  readonly underReplicatedMax: number;
+  readonly maxUnderReplicated: number;
 }
 
 /**
@@ -49,13 +49,13 @@ export async function measureKill(
   const probe = await Probe.begin(ring.serviceUrl, target, isMeasured ? PROBES_PER_SECOND : LIGHT_PROBES_PER_SECOND);
   const startedAt = performance.now();
   let isStopped = false;
-  let underReplicatedMax = 0;
+  let maxUnderReplicated = 0;
   const poller = (async () => {
     while (!isStopped) {
       for (const node of ring.nodes)
         if (node.ordinal !== ordinal)
-          underReplicatedMax = Math.max(
-            underReplicatedMax,
+          maxUnderReplicated = Math.max(
+            maxUnderReplicated,
             (await node.metric(UNDER_REPLICATED_METRIC).catch(() => null)) ?? 0,
           );
       await sleep(500);
@@ -83,7 +83,7 @@ export async function measureKill(
     measurements = await Promise.all([detection.end(), probe.end(), poller]);
   }
   const [detectionTimes, availability] = measurements;
-  return { victim: ring.podName(ordinal), ...recovery, detection: detectionTimes, availability, underReplicatedMax };
+  return { victim: ring.podName(ordinal), ...recovery, detection: detectionTimes, availability, maxUnderReplicated };
 }
 
 async function isFullyReplicated(ring: ClusterRing): Promise<boolean> {
@@ -105,11 +105,11 @@ export function formatKillStats(kills: readonly KillStats[]): readonly string[] 
       `${formatSeconds(quantile(down, 0.5))}, ${formatSeconds(quantile(down, 0.99))} of ${down.length}`,
     `${failed} of ${requests} requests failed (${((100 * failed) / requests).toFixed(2)} %; worst kill ` +
       `${worst.toFixed(2)} %); longest outage ` +
-      `${formatSeconds(Math.max(0, ...kills.map(({ availability }) => availability.longestGapMs)))}`,
+      `${formatSeconds(Math.max(0, ...kills.map(({ availability }) => availability.longestOutageMs)))}`,
     `ready after ${formatSeconds(quantile(sorted(kills.map(({ restartMs }) => restartMs)), 0.5))} (median), ` +
       `${formatSeconds(Math.max(0, ...kills.map(({ restartMs }) => restartMs)))} (max); fully replicated ` +
       `${formatSeconds(quantile(sorted(kills.map(({ recoveryMs }) => recoveryMs)), 0.5))} (median), ` +
       `${formatSeconds(Math.max(0, ...kills.map(({ recoveryMs }) => recoveryMs)))} (max) later; ` +
-      `peak under-replicated objects ${Math.max(0, ...kills.map(({ underReplicatedMax }) => underReplicatedMax))}`,
+      `peak under-replicated objects ${Math.max(0, ...kills.map(({ maxUnderReplicated }) => maxUnderReplicated))}`,
   ];
 }

@@ -66,7 +66,7 @@ export class LocalCredentials {
   }
 
   async replaceCertificate(ordinal: number, step: CertificateStep): Promise<void> {
-    await (step === 'half'
+    await (step === 'certificate-only'
       ? writeFile(this.#getCertificatePath(ordinal), RENEWED_CERTIFICATE)
       : writeFile(this.#getKeyPath(ordinal), RENEWED_CERTIFICATE_KEY));
   }

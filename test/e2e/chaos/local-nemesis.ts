@@ -11,7 +11,7 @@ import type { LocalRing } from './local-ring.ts';
 const HEALTHY_TIMEOUT_MS = 30_000;
 const JOIN_TIMEOUT_MS = 60_000;
 const LEAVE_TIMEOUT_MS = 30_000;
-const HELD: LinkFault = { kind: 'held' };
+const BLOCKED: LinkFault = { kind: 'blocked' };
 const RESET: LinkFault = { kind: 'reset' };
 
 export class LocalNemesis extends FaultLanes {
@@ -82,19 +82,19 @@ export class LocalNemesis extends FaultLanes {
     switch (kind) {
       case 'isolate':
         this.recordFault(kind, formatNodes(victim));
-        await linkBothWays(victim, others, HELD);
+        await linkBothWays(victim, others, BLOCKED);
         break;
       case 'one-way':
       case 'one-way pair': {
         const peers = kind === 'one-way' ? others : others.slice(0, 1);
         const [from, to] = chance(random, 0.5) ? [victim, peers] : [peers, victim];
         this.recordFault(kind, `from ${formatNodes(from)} to ${formatNodes(to)}`);
-        await ring.setLinkFault(from, to, HELD);
+        await ring.setLinkFault(from, to, BLOCKED);
         break;
       }
       case 'partition': {
         const minority = all.slice(0, Math.floor(all.length / 2));
-        const fault = chance(random, 0.5) ? HELD : RESET;
+        const fault = chance(random, 0.5) ? BLOCKED : RESET;
         this.recordFault(kind, `${formatNodes(minority)} from the rest (${fault.kind})`);
         await linkBothWays(minority, all.slice(minority.length), fault);
         break;
@@ -129,16 +129,16 @@ export class LocalNemesis extends FaultLanes {
       const [victim] = this.#pickNodes(random, 1);
       if (victim === undefined) return;
       this.recordFault('leave and rejoin', formatNodes([victim]));
-      await this.#withTargets([victim], () => ring.leave(victim, LEAVE_TIMEOUT_MS).catch(this.#noteError));
+      await this.#withTargets([victim], () => ring.leave(victim, LEAVE_TIMEOUT_MS).catch(this.#logError));
     } else {
       const joining = [ring.replicas];
       this.recordFault('join', formatNodes(joining));
       await ring.scale(ring.replicas + 1);
-      await this.#withTargets(joining, () => ring.waitUntilReady(joining, JOIN_TIMEOUT_MS).catch(this.#noteError));
+      await this.#withTargets(joining, () => ring.waitUntilReady(joining, JOIN_TIMEOUT_MS).catch(this.#logError));
     }
   }
 
-  readonly #noteError = (error: Error): void => {
+  readonly #logError = (error: Error): void => {
     this.note(error.message);
   };
 }

@@ -12,7 +12,7 @@ import { KubeConfig } from '@kubernetes/client-node';
 export interface Control {
   readonly clockShiftMs: number;
   /** Fraction of the time for which the event loop is blocked. */
-  readonly busyShare: number;
+  readonly busyFraction: number;
 }
 
 const POLL_INTERVAL_MS = 100;
@@ -38,7 +38,7 @@ if (source !== '') {
   };
 }
 
-let control: Control = { clockShiftMs: 0, busyShare: 0 };
+let control: Control = { clockShiftMs: 0, busyFraction: 0 };
 const reloadControl = (): void => {
   try {
     control = JSON.parse(readFileSync(controlFile, 'utf8')) as Control;
@@ -54,7 +54,7 @@ setInterval(() => {
   // Exit if the driver died, to avoid leaving an orphan process.
   if (process.ppid !== driverPid) process.kill(process.pid, 'SIGKILL');
   reloadControl();
-  const deadline = performance.now() + control.busyShare * POLL_INTERVAL_MS;
+  const deadline = performance.now() + control.busyFraction * POLL_INTERVAL_MS;
   while (performance.now() < deadline);
 }, POLL_INTERVAL_MS).unref();
 

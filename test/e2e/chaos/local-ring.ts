@@ -45,7 +45,7 @@ export interface LocalRingOptions {
   /** Serve HTTPS, with certificates that this process trusts. */
   readonly hasCertificate?: boolean;
   readonly environment?: Readonly<Record<string, string>>;
-  readonly mayExitWith?: readonly number[];
+  readonly allowedExitCodes?: readonly number[];
   /** Delay before each pod's first start. Defaults to 0. */
   readonly startDelayMs?: (ordinal: number) => number;
 }
@@ -62,7 +62,7 @@ const FATAL_LOG_PATTERN = /unhandled|uncaughtException|assertion|internal error/
  * to loopback.
  */
 const SOURCE_PREFIX = '127.0.77.';
-const NO_FAULTS: Control = { clockShiftMs: 0, busyShare: 0 };
+const NO_FAULTS: Control = { clockShiftMs: 0, busyFraction: 0 };
 
 class LocalNode implements ChaosNode {
   readonly #pod: Pod;
@@ -141,18 +141,18 @@ export class LocalRing implements ChaosRing {
     this.#options = options;
     this.#credentials = new LocalCredentials(ring.directory, api, options.hasCertificate ?? false);
     const all: readonly Capability[] = [
-      'kill-for',
+      'delayed-restart',
       'pause',
       'links',
       'swap-addresses',
       'foreign-node',
       'full-disk',
-      'damage',
+      'corruption',
       'api-faults',
       'clock',
       'slow',
       'evict',
-      'fresh-ring',
+      'bootstrap',
       'versions',
       'secret',
       ...(this.#credentials.hasCertificate ? ['certificate' as const] : []),
@@ -173,7 +173,7 @@ export class LocalRing implements ChaosRing {
         this.#start(node);
       },
     });
-    this.#statefulSet.mayExitWith = options.mayExitWith ?? [];
+    this.#statefulSet.allowedExitCodes = options.allowedExitCodes ?? [];
   }
 
   /** Returns without waiting for the cluster to bootstrap. */
@@ -320,12 +320,12 @@ export class LocalRing implements ChaosRing {
     return Promise.resolve();
   }
 
-  async shiftClock(ordinal: number, byMs: number): Promise<void> {
-    await this.#writeControl(ordinal, { ...NO_FAULTS, clockShiftMs: byMs });
+  async shiftClock(ordinal: number, offsetMs: number): Promise<void> {
+    await this.#writeControl(ordinal, { ...NO_FAULTS, clockShiftMs: offsetMs });
   }
 
-  async slowDown(ordinal: number, busyShare: number): Promise<void> {
-    await this.#writeControl(ordinal, { ...NO_FAULTS, busyShare });
+  async slowDown(ordinal: number, busyFraction: number): Promise<void> {
+    await this.#writeControl(ordinal, { ...NO_FAULTS, busyFraction });
   }
 
   setProtocolVersion(ordinal: number, protocolMax: number): Promise<void> {
@@ -398,14 +398,14 @@ export class LocalRing implements ChaosRing {
     return findClusterProblem(nodes, replicas);
   }
 
-  waitUntilHealthy(deadlineMs: number): Promise<number> {
-    return pollUntilHealthy(() => this.findHealthProblem(), deadlineMs);
+  waitUntilHealthy(timeoutMs: number): Promise<number> {
+    return pollUntilHealthy(() => this.findHealthProblem(), timeoutMs);
   }
 
-  waitUntilReady(ordinals: readonly number[], deadlineMs: number): Promise<number> {
+  waitUntilReady(ordinals: readonly number[], timeoutMs: number): Promise<number> {
     return until(
       () => Promise.resolve(ordinals.every((ordinal) => this.nodes[ordinal]?.isReady === true)),
-      deadlineMs,
+      timeoutMs,
       `nodes ${ordinals.join(', ')} are ready`,
     );
   }

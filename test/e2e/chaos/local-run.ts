@@ -16,19 +16,19 @@ export async function runLocally(
     environment,
     hasOwnVolumes: scenario.needs.includes('full-disk') && process.getuid?.() === 0,
     hasCertificate: scenario.needs.includes('certificate'),
-    ...(scenario.mayExitWith !== undefined && { mayExitWith: scenario.mayExitWith }),
+    ...(scenario.allowedExitCodes !== undefined && { allowedExitCodes: scenario.allowedExitCodes }),
   });
   try {
     const missing = scenario.needs.find((capability) => !ring.capabilities.has(capability));
     if (missing !== undefined) {
       await ring.stop(false);
-      return { kind: 'skipped', scenario: scenario.name, why: ring.explainUnsupported(missing) };
+      return { kind: 'skipped', scenario: scenario.name, reason: ring.explainUnsupported(missing) };
     }
     await ring.waitUntilHealthy(BOOTSTRAP_TIMEOUT_MS);
-    const verdict = await runScenario(ring, scenario, options);
-    const keepData = verdict.violations.length > 0;
-    const keptAt = await ring.stop(keepData);
-    return { kind: 'ran', verdict, keptAt: keepData ? keptAt : null };
+    const outcome = await runScenario(ring, scenario, options);
+    const keepData = outcome.violations.length > 0;
+    const dataLocation = await ring.stop(keepData);
+    return { kind: 'ran', outcome, dataLocation: keepData ? dataLocation : null };
   } catch (error) {
     throw new Error(`${scenario.name}: ${formatChaosError(error)}; data and logs are in ${await ring.stop(true)}`, {
       cause: error,

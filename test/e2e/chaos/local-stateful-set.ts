@@ -39,7 +39,7 @@ const RESTART_MS = 300;
 export class LocalStatefulSet {
   readonly pods: Pod[] = [];
   readonly unexpectedExits: string[] = [];
-  mayExitWith: readonly number[] = [];
+  allowedExitCodes: readonly number[] = [];
   #replicas = 0;
   readonly #options: StatefulSetOptions;
   #isRunning = true;
@@ -167,7 +167,7 @@ export class LocalStatefulSet {
         pod.isLeaving = false;
         return;
       }
-      if (pod.isKilled || (pod.isTerminating && code === 0) || (code !== null && this.mayExitWith.includes(code)))
+      if (pod.isKilled || (pod.isTerminating && code === 0) || (code !== null && this.allowedExitCodes.includes(code)))
         return;
       this.unexpectedExits.push(
         `${node.name} exited with ${code === null ? 'a signal' : `code ${code}`}; see ${node.logFile}`,

@@ -7,7 +7,7 @@ import { CLUSTER_SCENARIOS } from './cluster-scenarios.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { APIS } from '../histories/target.ts';
 import { runLocally } from './local-run.ts';
-import { conclude, renderChaosReport, type ScenarioResult } from './report.ts';
+import { summarizeRun, renderChaosReport, type ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
 
 const HEALTHY_TIMEOUT_MS = 180_000;
@@ -49,11 +49,11 @@ const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--
 const minutes = Number(values.minutes);
 if (values.list) {
   for (const { number, name, description, isShort } of listLocalScenarios(minutes))
-    console.log(`${String(number).padStart(2)}  ${name.padEnd(20)} ${isShort === true ? '*' : ' '} ${description}`);
+    console.log(`${String(number).padStart(2)}  ${name.padEnd(22)} ${isShort === true ? '*' : ' '} ${description}`);
   console.log('* in the short set\n\nOn a cluster only, with npm run chaos:cluster:');
   for (const { number, name, description } of CLUSTER_SCENARIOS)
     if (findScenario(name, minutes) === null)
-      console.log(`${String(number).padStart(2)}  ${name.padEnd(20)}   ${description}`);
+      console.log(`${String(number).padStart(2)}  ${name.padEnd(22)}   ${description}`);
   console.log('\nScenario 23, a crash at every disk operation, is simulated in test/integration/crash.');
   process.exit(0);
 }
@@ -94,13 +94,13 @@ for (let round = 0; round < Number(values.times); round++) {
       enforcesTiming: !values.busy,
     });
     results.push(result);
-    if (result.kind === 'skipped') console.log(`  did not run: ${result.why}`);
+    if (result.kind === 'skipped') console.log(`  did not run: ${result.reason}`);
     else {
-      for (const line of result.verdict.summary) console.log(`  ${line}`);
+      for (const line of result.outcome.summary) console.log(`  ${line}`);
       console.log(
-        result.verdict.violations.length === 0
+        result.outcome.violations.length === 0
           ? '  passed'
-          : `  ${result.verdict.violations.length} violations; data and logs are in ${result.keptAt ?? ''}`,
+          : `  ${result.outcome.violations.length} violations; data and logs are in ${result.dataLocation ?? ''}`,
       );
     }
   }
@@ -118,6 +118,6 @@ await writeFile(
   ),
 );
 console.log(`\nReport: ${file}`);
-const { text, exitCode } = conclude(results);
+const { text, exitCode } = summarizeRun(results);
 console.log(text);
 process.exit(exitCode);

@@ -10,7 +10,7 @@ import { STRICT_LIMITS, type Scenario } from './scenario.ts';
 
 const NO_FAULTS: Scenario = {
   number: 0,
-  name: 'quiet',
+  name: 'no-faults',
   description: 'no faults',
   replicas: 3,
   needs: [],
@@ -49,12 +49,12 @@ async function runOracle(api: Api, bug: InjectedBug | null): Promise<OracleResul
 test.each(APIS)(
   'a correct cluster passes over %s, and the report lists the actions',
   async (api) => {
-    const verdict = await runOracle(api, null);
-    expect(verdict.violations).toEqual([]);
+    const outcome = await runOracle(api, null);
+    expect(outcome.violations).toEqual([]);
     const text = renderChaosReport({ startedAt: 'now', command: 'chaos', driver: 'memory' }, [
-      { kind: 'ran', verdict, keptAt: null },
+      { kind: 'ran', outcome, dataLocation: null },
     ]);
-    expect(text).toContain('| quiet | 3 |');
+    expect(text).toContain('| no-faults | 3 |');
     expect(text).toContain('all faults cleared');
   },
   TEST_TIMEOUT_MS,

@@ -14,7 +14,7 @@ import { checkHistory } from '../histories/history-check.ts';
 import { describeOperations, HistoryRecorder } from '../histories/history-file.ts';
 import type { ClientDeps } from '../histories/register-client.ts';
 import { prepareTarget, type Api, type Target } from '../histories/target.ts';
-import { Availability as OutcomeStats, runWorkload } from '../histories/workload.ts';
+import { OutcomeStats, runWorkload } from '../histories/workload.ts';
 import type { ChaosRing } from './chaos-ring.ts';
 import { Probe, type Availability } from './probe.ts';
 import { RingMonitor } from './ring-monitor.ts';
@@ -107,8 +107,8 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     history,
     endpoints: getEndpoints,
     onViolation: fail,
-    onOutcome: (text, key) => {
-      outcomes.record(text, key);
+    onOutcome: (outcome, key) => {
+      outcomes.record(outcome, key);
     },
     idleTimeoutMs: options.idleTimeoutMs ?? IDLE_TIMEOUT_MS,
   };
@@ -196,9 +196,9 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     } catch (error) {
       fail(`final audit: ${formatChaosError(error)}`);
     }
-    const verdict = checkHistory(history.lines);
-    for (const text of verdict.violations) fail(text);
-    summary.push(`${verdict.operations} operations on ${verdict.keys} keys checked for linearizability`);
+    const historyCheck = checkHistory(history.lines);
+    for (const text of historyCheck.violations) fail(text);
+    summary.push(`${historyCheck.operations} operations on ${historyCheck.keys} keys checked for linearizability`);
   } finally {
     isStopped = true;
     clearInterval(progress);
@@ -207,9 +207,9 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   }
   for (const text of [...monitor.violations, ...ring.unexpectedExits, ...(await ring.findFatalLogLines())]) fail(text);
   summary.push(
-    `monitor: ${monitor.clusterIds.size} cluster ID, at least ${monitor.readyMin} nodes ready, a token range ` +
+    `monitor: ${monitor.clusterIds.size} cluster ID, at least ${monitor.minReady} nodes ready, a token range ` +
       `without quorum in ${monitor.unavailableSamples} of ${monitor.samples} samples, at most ` +
-      `${monitor.underReplicatedMax} under-replicated objects`,
+      `${monitor.maxUnderReplicated} under-replicated objects`,
   );
   return {
     scenario: scenario.name,
@@ -244,7 +244,7 @@ function createContext(
     note,
     report,
     fail,
-    limitExceeded: reportLimitExceeded,
+    reportLimitExceeded,
     enforcesTiming,
     sleep,
     observe: async (text, action, limits = LOOSE_LIMITS) => {
@@ -266,14 +266,14 @@ function createContext(
 
 function checkAvailability(
   text: string,
-  { failed, requests, longestGapMs }: Availability,
-  { failedShareMax, gapMsMax }: AvailabilityLimits,
+  { failed, requests, longestOutageMs }: Availability,
+  { maxErrorRate, maxOutageMs }: AvailabilityLimits,
   reportLimitExceeded: (text: string) => void,
 ): void {
-  if (failedShareMax !== null && failed > failedShareMax * requests)
-    reportLimitExceeded(`${text}: ${failed} of ${requests} requests failed, more than ${100 * failedShareMax} %`);
-  if (gapMsMax !== null && longestGapMs > gapMsMax)
-    reportLimitExceeded(`${text}: unavailable for ${longestGapMs.toFixed(0)} ms`);
+  if (maxErrorRate !== null && failed > maxErrorRate * requests)
+    reportLimitExceeded(`${text}: ${failed} of ${requests} requests failed, more than ${100 * maxErrorRate} %`);
+  if (maxOutageMs !== null && longestOutageMs > maxOutageMs)
+    reportLimitExceeded(`${text}: unavailable for ${longestOutageMs.toFixed(0)} ms`);
 }
 
 /** Detects file descriptor leaks in the processes that ran throughout the scenario. */
@@ -289,11 +289,11 @@ async function checkOpenFiles(
   }
 }
 
-export function formatAvailability({ requests, failed, longestGapMs, median, p99, reasons }: Availability): string {
+export function formatAvailability({ requests, failed, longestOutageMs, median, p99, reasons }: Availability): string {
   const causes = [...reasons].map(([reason, count]) => `${reason} ${count}`).join(', ');
   return (
     `${failed} of ${requests} requests failed (${((100 * failed) / Math.max(1, requests)).toFixed(2)} ` +
-    `%${causes === '' ? '' : `: ${causes}`}), longest outage ${(longestGapMs / 1000).toFixed(2)} s, median ` +
+    `%${causes === '' ? '' : `: ${causes}`}), longest outage ${(longestOutageMs / 1000).toFixed(2)} s, median ` +
     `${median.toFixed(0)} ms, p99 ${p99.toFixed(0)} ms`
   );
 }

@@ -13,7 +13,7 @@ afterEach(() => {
 });
 
 /** Starts an echo server behind a proxy. All connections count as coming from node 0. */
-async function open(): Promise<{ links: PeerLinks; dial: () => Socket; served: Socket[] }> {
+async function open(): Promise<{ links: PeerLinks; dial: () => Socket; serverSockets: Socket[] }> {
   const serverSockets: Socket[] = [];
   const server = createServer({ allowHalfOpen: true }, (socket) => {
     serverSockets.push(socket);
@@ -36,7 +36,7 @@ async function open(): Promise<{ links: PeerLinks; dial: () => Socket; served: S
     server.close();
     void links.close();
   });
-  return { links, dial, served: serverSockets };
+  return { links, dial, serverSockets };
 }
 
 async function readReply(socket: Socket): Promise<string> {
@@ -61,14 +61,14 @@ const waitForClose = (socket: Socket): Promise<void> =>
   });
 
 test.each([
-  ['towards', FROM, TO],
+  ['toward', FROM, TO],
   ['from', TO, FROM],
-])('a link held %s the server buffers data and delivers it in order when reopened', async (_, from, to) => {
+])('a link blocked %s the server buffers data and delivers it in order when reopened', async (_, from, to) => {
   const { links, dial } = await open();
   const socket = dial();
   socket.write('1');
   expect(await readReply(socket)).toBe('1');
-  links.set(from, to, { kind: 'held' });
+  links.set(from, to, { kind: 'blocked' });
   expect(links.isIntact).toBe(false);
   let isDelivered = false;
   const reply = readReply(socket).then((text) => {
@@ -106,7 +106,7 @@ test('a reset link closes its connections and rejects new ones', async () => {
 });
 
 test('a reset by the server propagates to the client', async () => {
-  const { dial, served: serverSockets } = await open();
+  const { dial, serverSockets } = await open();
   const socket = dial();
   socket.write('1');
   await readReply(socket);

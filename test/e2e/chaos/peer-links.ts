@@ -1,8 +1,8 @@
 /**
  * Network fault injection between local nodes. Each node advertises a TCP proxy in front of its peer port, so every
- * peer connection can be held, delayed or reset per direction.
+ * peer connection can be blocked, delayed or reset per direction.
  *
- * Held data is delayed, never dropped, as with TCP during a partition: the sender sees backpressure, and afterwards the
+ * Blocked data is delayed, never dropped, as with TCP during a partition: the sender sees backpressure, and later the
  * data and any FIN arrive in order.
  */
 import { once } from 'node:events';
@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 export type LinkState =
   | { readonly kind: 'open' }
   /** Blocks this direction until it is reopened. */
-  | { readonly kind: 'held' }
+  | { readonly kind: 'blocked' }
   /** Delays each chunk. */
   | { readonly kind: 'slow'; readonly delayMs: number }
   /** Resets all connections between the two nodes. */
@@ -39,9 +39,9 @@ export class PeerLinks {
   readonly #identifyDialer: (address: string) => number | null;
   connections = 0;
 
-  /** @param dialerAt - Maps a source address to its node, or to null if unknown. */
-  constructor(dialerAt: (address: string) => number | null) {
-    this.#identifyDialer = dialerAt;
+  /** @param identifyDialer - Maps a source address to its node, or to null if unknown. */
+  constructor(identifyDialer: (address: string) => number | null) {
+    this.#identifyDialer = identifyDialer;
   }
 
   /** Starts a node's proxy and returns its port. Pass 0 for an ephemeral port. */

@@ -17,7 +17,7 @@ export interface Availability {
    * The longest outage: the time between the last successful request before a run of failures and the first one after
    * it.
    */
-  readonly longestGapMs: number;
+  readonly longestOutageMs: number;
   /** Latency of successful requests, in milliseconds. */
   readonly median: number;
   readonly p99: number;
@@ -92,7 +92,7 @@ export class Probe {
 export function computeAvailability(samples: readonly Sample[]): Availability {
   const inOrder = [...samples].sort((a, b) => a.sentAt - b.sentAt);
   const reasons = new Map<string, number>();
-  let longestGapMs = 0;
+  let longestOutageMs = 0;
   let lastSuccessAt: number | null = null;
   let hasFailed = false;
   for (const { sentAt, failure } of inOrder) {
@@ -101,7 +101,7 @@ export function computeAvailability(samples: readonly Sample[]): Availability {
       reasons.set(failure, (reasons.get(failure) ?? 0) + 1);
       continue;
     }
-    if (hasFailed && lastSuccessAt !== null) longestGapMs = Math.max(longestGapMs, sentAt - lastSuccessAt);
+    if (hasFailed && lastSuccessAt !== null) longestOutageMs = Math.max(longestOutageMs, sentAt - lastSuccessAt);
     lastSuccessAt = sentAt;
     hasFailed = false;
   }
@@ -112,7 +112,7 @@ export function computeAvailability(samples: readonly Sample[]): Availability {
   return {
     requests: inOrder.length,
     failed: inOrder.length - times.length,
-    longestGapMs,
+    longestOutageMs,
     median: quantile(times, 0.5),
     p99: quantile(times, 0.99),
     reasons,

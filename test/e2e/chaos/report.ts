@@ -8,17 +8,17 @@ export interface ReportHeader {
 }
 
 export type ScenarioResult =
-  | { readonly kind: 'ran'; readonly verdict: OracleResult; readonly keptAt: string | null }
-  | { readonly kind: 'skipped'; readonly scenario: string; readonly why: string };
+  | { readonly kind: 'ran'; readonly outcome: OracleResult; readonly dataLocation: string | null }
+  | { readonly kind: 'skipped'; readonly scenario: string; readonly reason: string };
 
-/** The last line of a run and its exit code. A run passes only if every requested scenario ran without a violation. */
-export function conclude(results: readonly ScenarioResult[]): { readonly text: string; readonly exitCode: 0 | 1 } {
-  const violations = results.flatMap((result) => (result.kind === 'ran' ? result.verdict.violations : [])).length;
+/** Returns the final line and exit code. A run passes only if every requested scenario ran without a violation. */
+export function summarizeRun(results: readonly ScenarioResult[]): { readonly text: string; readonly exitCode: 0 | 1 } {
+  const violations = results.flatMap((result) => (result.kind === 'ran' ? result.outcome.violations : [])).length;
   const failures = [
     ...(results.length === 0 ? ['no scenario ran'] : []),
     ...(violations > 0 ? [`${violations} violations`] : []),
     ...results.flatMap((result) =>
-      result.kind === 'skipped' ? [`${result.scenario} did not run: ${result.why}`] : [],
+      result.kind === 'skipped' ? [`${result.scenario} did not run: ${result.reason}`] : [],
     ),
   ];
   return failures.length === 0
@@ -38,15 +38,15 @@ export function renderChaosReport(header: ReportHeader, results: readonly Scenar
     '|---|---|---|---|',
     ...results.map((result) =>
       result.kind === 'skipped'
-        ? `| ${result.scenario} | | | **did not run**: ${result.why} |`
-        : `| ${result.verdict.scenario} | ${result.verdict.seed} | ${result.verdict.seconds.toFixed(0)} | ` +
-          `${result.verdict.violations.length === 0 ? 'passed' : `**${result.verdict.violations.length} violations**`} |`,
+        ? `| ${result.scenario} | | | **did not run**: ${result.reason} |`
+        : `| ${result.outcome.scenario} | ${result.outcome.seed} | ${result.outcome.seconds.toFixed(0)} | ` +
+          `${formatStatus(result.outcome)} |`,
     ),
     '',
   ];
   for (const result of results) {
     if (result.kind === 'skipped') continue;
-    const { scenario, description, seed, violations, timeline, summary, historyFile } = result.verdict;
+    const { scenario, description, seed, violations, timeline, summary, historyFile } = result.outcome;
     lines.push(`## ${scenario}`, '', `${description}.`, '', ...summary.map((text) => `- ${text}`), '');
     if (violations.length > 0)
       lines.push(
@@ -66,11 +66,14 @@ export function renderChaosReport(header: ReportHeader, results: readonly Scenar
     );
     lines.push(
       `History: \`${historyFile}\` (recheck it with \`npm run histories -- --check ` +
-        `FILE\`).${result.keptAt === null ? '' : ` Node data and logs: \`${result.keptAt}\`.`}`,
+        `FILE\`).${result.dataLocation === null ? '' : ` Node data and logs: \`${result.dataLocation}\`.`}`,
       '',
     );
   }
   return lines.join('\n');
 }
+
+const formatStatus = ({ violations }: OracleResult): string =>
+  violations.length === 0 ? 'passed' : `**${violations.length} violations**`;
 
 const formatCell = (text: string): string => (text.split('\n')[0] ?? '').replaceAll('|', '\\|');

@@ -9,17 +9,17 @@ const POLL_INTERVAL_MS = 1_000;
 export class RingMonitor {
   readonly clusterIds = new Map<string, string>();
   samples = 0;
-  underReplicatedMax = 0;
+  maxUnderReplicated = 0;
   /** Samples in which some node reported a token range without quorum. */
   unavailableSamples = 0;
-  readyMin: number;
+  minReady: number;
   readonly #ring: ChaosRing;
   readonly #loop: Promise<void>;
   #isRunning = true;
 
   constructor(ring: ChaosRing) {
     this.#ring = ring;
-    this.readyMin = ring.replicas;
+    this.minReady = ring.replicas;
     this.#loop = this.#run();
   }
 
@@ -47,7 +47,7 @@ export class RingMonitor {
   async #sample(): Promise<void> {
     const { nodes } = this.#ring;
     let isUnavailable = false;
-    this.readyMin = Math.min(this.readyMin, nodes.filter(({ isReady }) => isReady).length);
+    this.minReady = Math.min(this.minReady, nodes.filter(({ isReady }) => isReady).length);
     await Promise.all(
       nodes.map(async (node) => {
         const view = await node.view().catch(() => null);
@@ -55,8 +55,8 @@ export class RingMonitor {
         if (view.clusterId !== null && !this.clusterIds.has(view.clusterId))
           this.clusterIds.set(view.clusterId, node.name);
         if (!node.isReady) return;
-        this.underReplicatedMax = Math.max(
-          this.underReplicatedMax,
+        this.maxUnderReplicated = Math.max(
+          this.maxUnderReplicated,
           (await node.metric('dht_replication_under_replicated_objects')) ?? 0,
         );
         if (((await node.metric('dht_ring_ranges', 'status="unavailable"')) ?? 0) > 0) isUnavailable = true;

@@ -11,7 +11,7 @@ export interface ScenarioContext {
   /** The API and credentials of this run. */
   readonly target: Target;
   readonly random: SimRandom;
-  /** Whether `limitExceeded` fails the run. */
+  /** Whether `reportLimitExceeded` fails the run. */
   readonly enforcesTiming: boolean;
   /** Adds an action to the timeline. */
   note(text: string): void;
@@ -20,7 +20,7 @@ export interface ScenarioContext {
   /** Records a violation. */
   fail(text: string): void;
   /** Records an exceeded timing or availability limit. It is a violation only if `enforcesTiming` is set. */
-  limitExceeded(text: string): void;
+  reportLimitExceeded(text: string): void;
   /** Runs the availability probe during `action`, reports its statistics and checks them against `limits`. */
   observe(text: string, action: () => Promise<void>, limits?: AvailabilityLimits): Promise<Availability>;
   sleep(ms: number): Promise<void>;
@@ -28,15 +28,15 @@ export interface ScenarioContext {
 
 /** Limits for the availability probe. Null means unlimited. */
 export interface AvailabilityLimits {
-  readonly failedShareMax: number | null;
-  readonly gapMsMax: number | null;
+  readonly maxErrorRate: number | null;
+  readonly maxOutageMs: number | null;
 }
 
 /** For faults that preserve every quorum, with a margin for a loaded machine. */
-export const LOOSE_LIMITS: AvailabilityLimits = { failedShareMax: 0.1, gapMsMax: 10_000 };
+export const LOOSE_LIMITS: AvailabilityLimits = { maxErrorRate: 0.1, maxOutageMs: 10_000 };
 /** The documented availability target, for an otherwise idle machine. */
-export const STRICT_LIMITS: AvailabilityLimits = { failedShareMax: 0.01, gapMsMax: 5_000 };
-export const NO_LIMITS: AvailabilityLimits = { failedShareMax: null, gapMsMax: null };
+export const STRICT_LIMITS: AvailabilityLimits = { maxErrorRate: 0.01, maxOutageMs: 5_000 };
+export const NO_LIMITS: AvailabilityLimits = { maxErrorRate: null, maxOutageMs: null };
 
 export interface Scenario {
   /** The number in the README's table. */
@@ -53,6 +53,6 @@ export interface Scenario {
   /**
    * Exit codes that the scenario may cause, such as 0 for a node that completes its leave after being scaled back up.
    */
-  readonly mayExitWith?: readonly number[];
-  readonly steps: (ring: ChaosRing, stage: ScenarioContext) => Promise<void>;
+  readonly allowedExitCodes?: readonly number[];
+  readonly steps: (ring: ChaosRing, context: ScenarioContext) => Promise<void>;
 }

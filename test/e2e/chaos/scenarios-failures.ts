@@ -16,7 +16,7 @@ const MAX_RECOVERY_MS = 60_000;
 /** Measures ten consecutive kills against the strict limits, so it needs an idle machine. */
 export const REPEATED_KILLS: Scenario = {
   number: 1,
-  name: 'kill-figures',
+  name: 'repeated-kills',
   description: 'kills a node ten times and measures detection, availability and time to full replication',
   replicas: 3,
   needs: [],
@@ -53,13 +53,13 @@ export const REPEATED_KILLS: Scenario = {
       ).toFixed(1)} s (median), ` + `${(Math.max(...recoveryMs) / 1000).toFixed(1)} s (max) after a restart`,
     );
     if (Math.max(...suspectMs) > MAX_DETECTION_MS)
-      context.limitExceeded(`failure detection took ${Math.max(...suspectMs).toFixed(0)} ms`);
+      context.reportLimitExceeded(`failure detection took ${Math.max(...suspectMs).toFixed(0)} ms`);
     if (Math.max(...recoveryMs) > MAX_RECOVERY_MS)
-      context.limitExceeded(`re-replication took ${Math.max(...recoveryMs).toFixed(0)} ms`);
+      context.reportLimitExceeded(`re-replication took ${Math.max(...recoveryMs).toFixed(0)} ms`);
   },
 };
 
-export const FAILURES: readonly Scenario[] = [
+export const CRASH_SCENARIOS: readonly Scenario[] = [
   {
     number: 1,
     name: 'kill-pod',
@@ -86,10 +86,10 @@ export const FAILURES: readonly Scenario[] = [
       );
       const detectionTimes = await detection.end();
       context.report(formatDetection(detectionTimes));
-      if (detectionTimes.suspectMs.length === 0) context.limitExceeded('no peer detected the failure');
+      if (detectionTimes.suspectMs.length === 0) context.reportLimitExceeded('no peer detected the failure');
       // The limit assumes an idle machine. Three times the limit indicates a bug on any machine.
       for (const ms of detectionTimes.suspectMs)
-        if (ms > 3 * MAX_DETECTION_MS) context.limitExceeded(`failure detection took ${ms.toFixed(0)} ms`);
+        if (ms > 3 * MAX_DETECTION_MS) context.reportLimitExceeded(`failure detection took ${ms.toFixed(0)} ms`);
       const after = await ring.nodes[victim]?.view();
       if (after?.nodeId !== before?.nodeId)
         context.fail(`the node ID changed from ${before?.nodeId ?? 'none'} to ${after?.nodeId ?? 'none'}`);
@@ -124,7 +124,7 @@ export const FAILURES: readonly Scenario[] = [
     name: 'kill-majority',
     description: 'kills two nodes of three; writes fail promptly with 503, and no data is lost',
     replicas: 3,
-    needs: ['kill-for'],
+    needs: ['delayed-restart'],
     steps: async (ring, context) => {
       context.note('SIGKILL of nodes 1 and 2');
       const downMs = 15_000;
@@ -145,7 +145,7 @@ export const FAILURES: readonly Scenario[] = [
         await context.sleep(200);
       }
       context.report(`without a quorum, a PUT fails within ${(longestMs / 1000).toFixed(1)} s`);
-      if (longestMs > 11_000) context.limitExceeded(`a PUT without a quorum took ${longestMs.toFixed(0)} ms`);
+      if (longestMs > 11_000) context.reportLimitExceeded(`a PUT without a quorum took ${longestMs.toFixed(0)} ms`);
       await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
       await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
@@ -163,7 +163,7 @@ export const FAILURES: readonly Scenario[] = [
       await ring.kill([0, 1, 2]);
       const readyMs = await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
       context.report(`all ready ${(readyMs / 1000).toFixed(1)} s after the kill`);
-      if (readyMs > 60_000) context.limitExceeded(`recovery took ${readyMs.toFixed(0)} ms`);
+      if (readyMs > 60_000) context.reportLimitExceeded(`recovery took ${readyMs.toFixed(0)} ms`);
       await context.sleep(1_500);
     },
   },
@@ -177,14 +177,15 @@ export const FAILURES: readonly Scenario[] = [
     steps: async (ring, context) => {
       await context.observe('rolling restart', async () => {
         context.note('rolling restart');
-        let readyMin = ring.replicas;
+        let minReady = ring.replicas;
         const timer = setInterval(() => {
-          readyMin = Math.min(readyMin, ring.nodes.filter(({ isReady }) => isReady).length);
+          minReady = Math.min(minReady, ring.nodes.filter(({ isReady }) => isReady).length);
         }, 20);
         await ring.rollingRestart();
         clearInterval(timer);
         context.note('all nodes restarted');
-        if (readyMin < ring.replicas - 1) context.limitExceeded(`the number of ready nodes dropped to ${readyMin}`);
+        if (minReady < ring.replicas - 1)
+          context.reportLimitExceeded(`the number of ready nodes dropped to ${minReady}`);
       });
     },
   },

@@ -4,14 +4,14 @@ import { NO_LIMITS, type Scenario } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
-const HELD = { kind: 'held' } as const;
+const BLOCKED = { kind: 'blocked' } as const;
 const FIXTURE_BYTES = 300_000;
 /** Minimum time for which the foreign node runs. It then keeps running until a peer has rejected it. */
 const FOREIGN_MS = 6_000;
 const REJECTION_TIMEOUT_MS = 60_000;
 const RETRY_TIMEOUT_MS = 60_000;
 
-export const FAULTS: readonly Scenario[] = [
+export const FAULT_SCENARIOS: readonly Scenario[] = [
   {
     number: 16,
     name: 'swapped-addresses',
@@ -93,7 +93,7 @@ export const FAULTS: readonly Scenario[] = [
       ];
       for (const [kind, links] of partitions) {
         context.note(`partition: ${kind}`);
-        for (const [from, to] of links) await ring.setLinkFault(from, to, HELD);
+        for (const [from, to] of links) await ring.setLinkFault(from, to, BLOCKED);
         await context.sleep(1_000);
         const isolated = kind === 'inbound traffic to node 1 blocked' ? 1 : 2;
         const response = await fetch(ring.nodes[isolated]?.objectUrl('minority') ?? '', {
@@ -107,7 +107,7 @@ export const FAULTS: readonly Scenario[] = [
         await ring.heal();
         context.note('partition healed');
         const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-        if (ms > 30_000) context.limitExceeded(`${kind}: convergence took ${ms.toFixed(0)} ms`);
+        if (ms > 30_000) context.reportLimitExceeded(`${kind}: convergence took ${ms.toFixed(0)} ms`);
         context.report(`${kind}: converged ${(ms / 1000).toFixed(1)} s after healing`);
       }
     },
@@ -134,7 +134,7 @@ export const FAULTS: readonly Scenario[] = [
             )?.liveness;
             context.report(`after ${ms / 1000} s its liveness is ${liveness ?? 'absent'}`);
             if (ms > 30_000 && liveness !== 'down')
-              context.limitExceeded(`after ${ms} ms its liveness is ${liveness ?? 'absent'}, expected down`);
+              context.reportLimitExceeded(`after ${ms} ms its liveness is ${liveness ?? 'absent'}, expected down`);
             await ring.resume(1);
             await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           },
@@ -165,7 +165,8 @@ export const FAULTS: readonly Scenario[] = [
                 if (name !== ring.nodes[2]?.name && liveness === 'down') falsePositives += 1;
             await context.sleep(250);
           }
-          if (falsePositives > 0) context.limitExceeded(`a healthy node was marked down in ${falsePositives} samples`);
+          if (falsePositives > 0)
+            context.reportLimitExceeded(`a healthy node was marked down in ${falsePositives} samples`);
           await ring.slowDown(2, 0);
           await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
@@ -202,16 +203,16 @@ export const FAULTS: readonly Scenario[] = [
   },
   {
     number: 22,
-    name: 'damaged-files',
+    name: 'corrupt-files',
     description:
       'corrupts and deletes body files and truncates and corrupts the log of one node; all data is repaired ' +
       'from its peers',
     replicas: 3,
-    needs: ['damage'],
+    needs: ['corruption'],
     isShort: true,
-    mayExitWith: [1],
+    allowedExitCodes: [1],
     steps: async (ring, context) => {
-      for (let i = 0; i < 4; i++) await putFixture(ring, `marked/${i}`);
+      for (let i = 0; i < 4; i++) await putFixture(ring, `fixture/${i}`);
       for (const kind of ['bodies', 'missing-body', 'log-tail', 'log'] as const) {
         const fileCount = await ring.corruptFiles(2, kind);
         context.note(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
@@ -221,10 +222,10 @@ export const FAULTS: readonly Scenario[] = [
         context.report(`${kind}: healthy ${(ms / 1000).toFixed(1)} s after the node was ready`);
         for (let i = 0; i < 4; i++) {
           for (const node of ring.nodes) {
-            const { status, bytes } = await fetchWithRetry(node.objectUrl(`marked/${i}`), 'GET');
-            if (status !== 200 || !bytes.equals(createFixture(`marked/${i}`)))
+            const { status, bytes } = await fetchWithRetry(node.objectUrl(`fixture/${i}`), 'GET');
+            if (status !== 200 || !bytes.equals(createFixture(`fixture/${i}`)))
               context.fail(
-                `${kind}: wrong response for marked/${i} through ${node.name} (status ${status}, ` +
+                `${kind}: wrong response for fixture/${i} through ${node.name} (status ${status}, ` +
                   `${bytes.length} bytes)`,
               );
           }

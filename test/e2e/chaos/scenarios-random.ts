@@ -1,8 +1,8 @@
 /** Scenarios 28 and 30: a Kubernetes API outage, and a random sequence of the other scenarios. */
 import { pick } from '../../simulation/harness/sim-random.ts';
-import { FAILURES } from './scenarios-failures.ts';
-import { FAULTS } from './scenarios-faults.ts';
-import { MEMBERS } from './scenarios-members.ts';
+import { CRASH_SCENARIOS } from './scenarios-failures.ts';
+import { FAULT_SCENARIOS } from './scenarios-faults.ts';
+import { MEMBERSHIP_SCENARIOS } from './scenarios-membership.ts';
 import type { Scenario } from './scenario.ts';
 
 const HEALTHY_TIMEOUT_MS = 300_000;
@@ -10,7 +10,7 @@ const API_OUTAGE_MS = 15_000;
 
 export const API_OUTAGE: Scenario = {
   number: 28,
-  name: 'api-away',
+  name: 'api-outage',
   description: 'the Kubernetes API hangs or returns 410 or 500; the running cluster is unaffected',
   replicas: 3,
   needs: ['api-faults'],
@@ -29,17 +29,19 @@ export const API_OUTAGE: Scenario = {
 };
 
 /** Too slow for the random sequence. */
-const EXCLUDED = ['cold-start', 'kill-leaver', 'kill-leavers'];
+const EXCLUDED = ['cold-start', 'kill-leaving-node', 'kill-leaving-nodes'];
 
-export function randomScenario(minutes: number): Scenario {
-  const candidates = [...FAILURES, ...MEMBERS, ...FAULTS, API_OUTAGE].filter(({ name }) => !EXCLUDED.includes(name));
+export function createLocalRandomScenario(minutes: number): Scenario {
+  const candidates = [...CRASH_SCENARIOS, ...MEMBERSHIP_SCENARIOS, ...FAULT_SCENARIOS, API_OUTAGE].filter(
+    ({ name }) => !EXCLUDED.includes(name),
+  );
   return {
     number: 30,
     name: 'random',
     description: `runs randomly chosen scenarios for ${minutes} minutes`,
     replicas: 3,
     needs: [],
-    mayExitWith: [1],
+    allowedExitCodes: [1],
     steps: async (ring, context) => {
       const supported = candidates.filter(
         ({ needs }) => needs.every((capability) => ring.capabilities.has(capability)) && !needs.includes('full-disk'),

@@ -11,10 +11,10 @@ const REQUEST_TIMEOUT_MS = 60_000;
 const CERTIFICATE_STEP_MS = 6_000;
 const RELOAD_TIMEOUT_MS = 60_000;
 /** The certificate is replaced first, so it temporarily does not match the key. */
-const CERTIFICATE_STEPS = ['half', 'renewed'] as const;
+const CERTIFICATE_STEPS = ['certificate-only', 'renewed'] as const;
 const SECRET_STEPS = ['old-and-new', 'new-and-old', 'new'] as const;
 
-export const UPGRADES: readonly Scenario[] = [
+export const UPGRADE_SCENARIOS: readonly Scenario[] = [
   {
     number: 25,
     name: 'mixed-versions',
@@ -24,31 +24,31 @@ export const UPGRADES: readonly Scenario[] = [
     replicas: 3,
     needs: ['versions'],
     steps: async (ring, context) => {
-      const { min: before, max: now } = PROTOCOL_VERSIONS;
+      const { min: oldVersion, max: newVersion } = PROTOCOL_VERSIONS;
       for (const [phase, steps] of [
         [
           'downgrade',
           [
-            [2, before],
-            [1, before],
-            [0, before],
+            [2, oldVersion],
+            [1, oldVersion],
+            [0, oldVersion],
           ],
         ],
         [
           'partial upgrade and rollback',
           [
-            [2, now],
-            [1, now],
-            [1, before],
-            [2, before],
+            [2, newVersion],
+            [1, newVersion],
+            [1, oldVersion],
+            [2, oldVersion],
           ],
         ],
         [
           'upgrade',
           [
-            [2, now],
-            [1, now],
-            [0, now],
+            [2, newVersion],
+            [1, newVersion],
+            [0, newVersion],
           ],
         ],
       ] as const) {
@@ -90,15 +90,15 @@ export const UPGRADES: readonly Scenario[] = [
             await context.sleep(CERTIFICATE_STEP_MS);
           }
           const deadline = performance.now() + RELOAD_TIMEOUT_MS;
-          let now = await fetchFingerprints(ring);
-          while (now.some((fingerprint, i) => fingerprint === before[i]) && performance.now() < deadline) {
+          let current = await fetchFingerprints(ring);
+          while (current.some((fingerprint, i) => fingerprint === before[i]) && performance.now() < deadline) {
             await context.sleep(250);
-            now = await fetchFingerprints(ring);
+            current = await fetchFingerprints(ring);
           }
-          if (now.some((fingerprint, i) => fingerprint === before[i]))
+          if (current.some((fingerprint, i) => fingerprint === before[i]))
             context.fail(`a node still serves the old certificate ${RELOAD_TIMEOUT_MS} ms after the renewal`);
         },
-        { ...STRICT_LIMITS, failedShareMax: 0 },
+        { ...STRICT_LIMITS, maxErrorRate: 0 },
       );
     },
   },

@@ -31,16 +31,16 @@ export interface ExerciseRing {
   /** Starts a node that joins through `seed`, or bootstraps the ring if it is null. Resolves once the node responds. */
   start(name: string, seed: string | null): Promise<void>;
   getState(name: string): Promise<ChordNodeState>;
-  put(through: string, file: string, body: Buffer): Promise<void>;
+  put(gateway: string, file: string, body: Buffer): Promise<void>;
   /** Returns null if the file does not exist. */
-  get(through: string, file: string): Promise<Buffer | null>;
+  get(gateway: string, file: string): Promise<Buffer | null>;
   leave(name: string): Promise<void>;
   /** Crashes the node. */
   kill(name: string): Promise<void>;
   /** Whether the node has exited cleanly. */
   hasExited(name: string): boolean;
-  /** Polls until `problem` returns null. Throws the last problem after `withinMs`. */
-  waitFor(withinMs: number, problem: () => Promise<string | null>): Promise<void>;
+  /** Polls until `findProblem` returns null. Throws the last problem after `timeoutMs`. */
+  waitFor(timeoutMs: number, findProblem: () => Promise<string | null>): Promise<void>;
 }
 
 export interface ExpectedNode {

@@ -14,8 +14,8 @@ import {
 } from './exercise-ring.ts';
 
 /** Time limits for all nodes to observe a membership change and a failure. */
-const CHANGE_MS = 2000;
-const FAILURE_MS = 3000;
+const CHANGE_TIMEOUT_MS = 2000;
+const FAILURE_TIMEOUT_MS = 3000;
 
 export const STEP_TITLES = [
   'a single node is its own successor and predecessor and has no files',
@@ -86,7 +86,7 @@ export class ExerciseSteps {
     const name = this.#ring.names[0] ?? '';
     await this.#ring.start(name, null);
     this.#members = [name];
-    await this.#ring.waitFor(CHANGE_MS, async () => checkPointers(await this.#getStates(), this.#members));
+    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () => checkPointers(await this.#getStates(), this.#members));
     const state = await this.#ring.getState(name);
     assertEqual('name', formatChordAddress(state), name);
     assertEqual('key', state.key, computeNodeKey(name));
@@ -101,35 +101,35 @@ export class ExerciseSteps {
 
   async #joinOne(): Promise<void> {
     const name = this.#ring.names[this.#members.length] ?? '';
-    const through = this.#members[this.#members.length >> 1] ?? this.#members[0] ?? '';
-    await this.#ring.start(name, through);
+    const seed = this.#members[this.#members.length >> 1] ?? this.#members[0] ?? '';
+    await this.#ring.start(name, seed);
     this.#members = [...this.#members, name];
-    await this.#ring.waitFor(CHANGE_MS, async () => checkPointers(await this.#getStates(), this.#members));
+    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () => checkPointers(await this.#getStates(), this.#members));
   }
 
   async #put(): Promise<void> {
     for (const [index, file] of this.files.entries()) {
       await this.#ring.put(this.#members[index % this.#members.length] ?? '', file, createBody(file));
     }
-    await this.#ring.waitFor(CHANGE_MS, async () => {
+    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () => {
       const state = await this.#getStates();
       return checkOwnership(state, this.#members, this.files) ?? checkBackUpFiles(state, this.#members, this.files);
     });
   }
 
   async #getAll(): Promise<void> {
-    for (const through of this.#members) {
+    for (const gateway of this.#members) {
       for (const file of this.files) {
-        const body = await this.#ring.get(through, file);
+        const body = await this.#ring.get(gateway, file);
         if (body === null || !body.equals(createBody(file)))
-          throw new Error(`${through} returned ${body === null ? 'no object' : 'the wrong content'} for ${file}`);
+          throw new Error(`${gateway} returned ${body === null ? 'no object' : 'the wrong content'} for ${file}`);
       }
     }
   }
 
   async #getAbsent(): Promise<void> {
-    for (const through of this.#members)
-      assertEqual('absent file', await this.#ring.get(through, 'never-stored.txt'), null);
+    for (const gateway of this.#members)
+      assertEqual('absent file', await this.#ring.get(gateway, 'never-stored.txt'), null);
   }
 
   async #joinAndMove(): Promise<void> {
@@ -139,14 +139,16 @@ export class ExerciseSteps {
       (file) => findExpectedOwner(file, before) !== findExpectedOwner(file, this.#members),
     );
     if (moved.length < 3) throw new Error(`only ${moved.length} files would move`);
-    await this.#ring.waitFor(CHANGE_MS, async () => checkOwnership(await this.#getStates(), this.#members, this.files));
+    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () =>
+      checkOwnership(await this.#getStates(), this.#members, this.files),
+    );
     await this.#ring.waitFor(10_000, async () => checkBackUpFiles(await this.#getStates(), this.#members, this.files));
   }
 
   async #leave(): Promise<void> {
     await this.#ring.leave(this.#leavingNode);
     this.#members = this.#members.filter((name) => name !== this.#leavingNode);
-    await this.#ring.waitFor(CHANGE_MS, () => this.#checkRing());
+    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, () => this.#checkRing());
     await this.#ring.waitFor(10_000, async () =>
       this.#ring.hasExited(this.#leavingNode) ? null : 'the leaving node has not exited',
     );
@@ -155,7 +157,7 @@ export class ExerciseSteps {
   async #kill(): Promise<void> {
     await this.#ring.kill(this.#victim);
     this.#members = this.#members.filter((name) => name !== this.#victim);
-    await this.#ring.waitFor(FAILURE_MS, () => this.#checkRing());
+    await this.#ring.waitFor(FAILURE_TIMEOUT_MS, () => this.#checkRing());
   }
 
   async #checkRing(): Promise<string | null> {

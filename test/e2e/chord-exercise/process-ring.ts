@@ -35,17 +35,17 @@ export class ProcessRing implements ExerciseRing {
     return this.#getNode(name).admin('/v1/node?files=true');
   }
 
-  async put(through: string, file: string, body: Buffer): Promise<void> {
-    const response = await fetch(this.#getNode(through).objectUrl(file), { method: 'PUT', body: new Uint8Array(body) });
+  async put(gateway: string, file: string, body: Buffer): Promise<void> {
+    const response = await fetch(this.#getNode(gateway).objectUrl(file), { method: 'PUT', body: new Uint8Array(body) });
     const text = await response.text();
-    if (!response.ok) throw new Error(`PUT ${file} through ${through}: ${response.status} ${text}`);
+    if (!response.ok) throw new Error(`PUT ${file} through ${gateway}: ${response.status} ${text}`);
   }
 
-  async get(through: string, file: string): Promise<Buffer | null> {
-    const response = await fetch(this.#getNode(through).objectUrl(file));
+  async get(gateway: string, file: string): Promise<Buffer | null> {
+    const response = await fetch(this.#getNode(gateway).objectUrl(file));
     const body = Buffer.from(await response.arrayBuffer());
     if (response.status === 404) return null;
-    if (!response.ok) throw new Error(`GET ${file} through ${through}: ${response.status} ${body.toString()}`);
+    if (!response.ok) throw new Error(`GET ${file} through ${gateway}: ${response.status} ${body.toString()}`);
     return body;
   }
 

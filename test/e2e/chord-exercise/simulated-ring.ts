@@ -49,8 +49,8 @@ export class SimulatedRing implements ExerciseRing {
     return { ...service.view(), files, backUpFiles };
   }
 
-  async put(through: string, file: string, body: Buffer): Promise<void> {
-    const { objects } = this.#getProgram(through).service;
+  async put(gateway: string, file: string, body: Buffer): Promise<void> {
+    const { objects } = this.#getProgram(gateway).service;
     const outcome = await objects.put({
       name: file,
       body,
@@ -59,13 +59,13 @@ export class SimulatedRing implements ExerciseRing {
       condition: { kind: 'none' },
       opId: null,
     });
-    if (outcome.kind !== 'stored') throw new Error(`put ${file} through ${through}: ${JSON.stringify(outcome)}`);
+    if (outcome.kind !== 'stored') throw new Error(`put ${file} through ${gateway}: ${JSON.stringify(outcome)}`);
   }
 
-  async get(through: string, file: string): Promise<Buffer | null> {
-    const { objects } = this.#getProgram(through).service;
+  async get(gateway: string, file: string): Promise<Buffer | null> {
+    const { objects } = this.#getProgram(gateway).service;
     const outcome = await objects.get({ name: file, consistency: 'linearizable', wantBody: true });
-    if (outcome.kind === 'unavailable') throw new Error(`get ${file} through ${through}: ${outcome.detail}`);
+    if (outcome.kind === 'unavailable') throw new Error(`get ${file} through ${gateway}: ${outcome.detail}`);
     return outcome.kind === 'found' ? outcome.body : null;
   }
 
@@ -84,12 +84,12 @@ export class SimulatedRing implements ExerciseRing {
     return node !== undefined && node.isGone() && !node.isUp();
   }
 
-  async waitFor(withinMs: number, findProblem: () => Promise<string | null>): Promise<void> {
-    const endMs = this.#sim.clock.nowMs() + withinMs;
+  async waitFor(timeoutMs: number, findProblem: () => Promise<string | null>): Promise<void> {
+    const endMs = this.#sim.clock.nowMs() + timeoutMs;
     for (;;) {
-      const found = await findProblem();
-      if (found === null) return;
-      if (this.#sim.clock.nowMs() > endMs) throw new Error(`${found} (after ${withinMs} ms)`);
+      const problem = await findProblem();
+      if (problem === null) return;
+      if (this.#sim.clock.nowMs() > endMs) throw new Error(`${problem} (after ${timeoutMs} ms)`);
       await this.#sim.clock.sleep(20);
     }
   }

@@ -86,13 +86,13 @@ describeWithBrowser('console bucket settings', () => {
 
   test('DeleteBucket failure links to the deleted objects, which can be restored or permanently deleted', async () => {
     await goHome();
-    await createBucket(page, 'kept');
-    await request('/kept/a.txt', { method: 'PUT', body: 'a' });
-    for (const body of ['old', 'new']) await request('/kept/sub/b.txt', { method: 'PUT', body });
+    await createBucket(page, 'archive');
+    await request('/archive/a.txt', { method: 'PUT', body: 'a' });
+    for (const body of ['old', 'new']) await request('/archive/sub/b.txt', { method: 'PUT', body });
     // Deleting sub/b.txt twice creates two delete markers.
-    for (const name of ['a.txt', 'sub/b.txt', 'sub/b.txt']) await request(`/kept/${name}`, { method: 'DELETE' });
+    for (const name of ['a.txt', 'sub/b.txt', 'sub/b.txt']) await request(`/archive/${name}`, { method: 'DELETE' });
     const deleteBucket = async (): Promise<void> => {
-      const section = await openSettings('kept', 'Delete this bucket');
+      const section = await openSettings('archive', 'Delete this bucket');
       await section.getByRole('button', { name: 'Delete bucket' }).click();
     };
     await deleteBucket();
@@ -106,12 +106,12 @@ describeWithBrowser('console bucket settings', () => {
     expect(await findA11yViolations(page)).toEqual([]);
     await page.getByRole('button', { name: 'Restore' }).click();
     await page.getByText('1 object restored.').waitFor();
-    expect(await request('/kept/sub/b.txt')).toBe('new');
+    expect(await request('/archive/sub/b.txt')).toBe('new');
     expect(await grid.getByRole('row').allInnerTexts()).toEqual([expect.stringContaining('a.txt')]);
 
     await page.getByRole('link', { name: 'Back to objects' }).click();
     await grid.getByText('sub', { exact: true }).waitFor();
-    await request('/kept/sub/b.txt', { method: 'DELETE' });
+    await request('/archive/sub/b.txt', { method: 'DELETE' });
     await page.getByRole('link', { name: 'Show deleted objects' }).click();
     await page.getByText('2 deleted objects').waitFor();
     await grid.focus();
@@ -121,7 +121,7 @@ describeWithBrowser('console bucket settings', () => {
     await page.getByRole('dialog').getByRole('button', { name: 'Delete permanently' }).click();
     await page.getByText('2 objects permanently deleted.').waitFor();
     await deleteBucket();
-    await page.getByText('Bucket “kept” deleted.').waitFor();
+    await page.getByText('Bucket “archive” deleted.').waitFor();
   });
 
   test('restoring an object does not delete the null version that has replaced its delete marker', async () => {

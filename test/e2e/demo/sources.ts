@@ -21,18 +21,18 @@ export interface Source {
   readonly open: () => Readable;
 }
 
-/** Selects up to `count` files totaling at most `bytesMax`. At most a fifth of them are above the inline limit. */
+/** Selects up to `count` files totaling at most `maxBytes`. At most a fifth of them are above the inline limit. */
 export async function selectLocalFiles(
   directories: readonly string[],
   count: number,
-  bytesMax: number,
+  maxBytes: number,
 ): Promise<Source[]> {
   const files = (await Promise.all(directories.map((root) => walk(root)))).flat();
   const small = files.filter(({ size }) => size <= MAX_INLINE_BYTES);
   const large = files
     .filter(({ size }) => size > MAX_INLINE_BYTES && size <= MAX_LARGE_BYTES)
     .sort((a, b) => a.size - b.size);
-  const largeMax = Math.min(large.length, MAX_LARGE_FILES, Math.floor(count / 5));
+  const largeCount = Math.min(large.length, MAX_LARGE_FILES, Math.floor(count / 5));
   const picked: Source[] = [];
   let bytes = 0;
   const take = (source: Source | undefined, limit: number): void => {
@@ -41,9 +41,9 @@ export async function selectLocalFiles(
     bytes += source.size;
   };
   // Sample evenly across the sizes, largest first, so that the largest files still fit the budget.
-  for (let i = 0; i < largeMax; i++)
-    take(large[large.length - 1 - Math.floor((i * large.length) / largeMax)], 0.9 * bytesMax);
-  for (let i = 0; i < small.length && picked.length < count; i++) take(small[i], bytesMax);
+  for (let i = 0; i < largeCount; i++)
+    take(large[large.length - 1 - Math.floor((i * large.length) / largeCount)], 0.9 * maxBytes);
+  for (let i = 0; i < small.length && picked.length < count; i++) take(small[i], maxBytes);
   return picked.sort((a, b) => (hashText(a.name) < hashText(b.name) ? -1 : 1));
 }
 

@@ -78,25 +78,25 @@ export function checkHistory(lines: readonly HistoryLine[]): HistoryCheckResult 
 
 function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
   return [
-    ...describeVerdict(checkLinearizability(entries, FILE_MODEL, MAX_SEARCH_STEPS)),
+    ...describeViolations(checkLinearizability(entries, FILE_MODEL, MAX_SEARCH_STEPS)),
     ...checkFinalState(key, entries),
   ];
 }
 
 function checkVersionedKey(key: string, keyEntries: readonly FileEntry[]): readonly string[] {
   const { violations, entries, model } = analyzeVersions(key, keyEntries);
-  return [...violations, ...describeVerdict(checkLinearizability(entries, model, MAX_SEARCH_STEPS))];
+  return [...violations, ...describeViolations(checkLinearizability(entries, model, MAX_SEARCH_STEPS))];
 }
 
-function describeVerdict(verdict: LinearizabilityResult<HistoryOp, HistoryResult>): readonly string[] {
-  switch (verdict.kind) {
+function describeViolations(result: LinearizabilityResult<HistoryOp, HistoryResult>): readonly string[] {
+  switch (result.kind) {
     case 'undecided':
-      return [`"${verdict.key}" is undecided after ${MAX_SEARCH_STEPS} search steps, which counts as a failure`];
+      return [`"${result.key}" is undecided after ${MAX_SEARCH_STEPS} search steps, which counts as a failure`];
     case 'violation':
       return [
-        `"${verdict.key}" is not linearizable. The longest valid prefix ends ` +
-          `with\n${verdict.prefix.slice(-8).map(formatHistoryEntry).join('\n')}\nand none of these can ` +
-          `follow:\n${verdict.stuck.map(formatHistoryEntry).join('\n')}`,
+        `"${result.key}" is not linearizable. The longest valid prefix ends ` +
+          `with\n${result.prefix.slice(-8).map(formatHistoryEntry).join('\n')}\nand none of these can ` +
+          `follow:\n${result.stuck.map(formatHistoryEntry).join('\n')}`,
       ];
     case 'linearizable':
       return [];

@@ -56,7 +56,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
   let keepsData = options.keepsDataOnFailure;
   try {
     await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-    const verdict = await runScenario(ring, scenario, {
+    const outcome = await runScenario(ring, scenario, {
       ...options,
       directory: path.dirname(options.file),
       historyFile: options.file,
@@ -64,8 +64,8 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
       isUnthrottled: true,
       ...(options.api === 's3' && { idleTimeoutMs: S3_IDLE_TIMEOUT_MS }),
     });
-    keepsData &&= verdict.violations.length > 0;
-    return { ...verdict, faultCount };
+    keepsData &&= outcome.violations.length > 0;
+    return { ...outcome, faultCount };
   } finally {
     const directory = await ring.stop(keepsData);
     if (keepsData) options.print(`Node data and logs: ${directory}`);

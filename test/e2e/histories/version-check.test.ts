@@ -136,7 +136,7 @@ describe('the version checker reports', () => {
     expect(check([put('a'), put('b')], [list('A', 'B')], [get('B')])).toMatch(linearizability);
   });
 
-  test('a loss behind many unknown writes, without exhausting the search', () => {
+  test('a lost write among many unknown writes, without exhausting the search', () => {
     const unknowns = Array.from({ length: 60 }, (_, i) => unknown(i % 2 === 0 ? put(`u${i}`) : addDeleteMarker('M')));
     expect(checkSequence([put('a'), ...unknowns, get(null), asAudit(list('A'))])).toMatch(linearizability);
   });

@@ -53,15 +53,15 @@ export function extractVersionIds({ result }: FileEntry): readonly string[] {
 
 function collectContents(entries: readonly FileEntry[], report: Report): Contents {
   const contents = new Map<string, string | null>();
-  const idOfValue = new Map<string, string>();
+  const idByValue = new Map<string, string>();
   const add = (id: string | undefined, value: string | null, entry: FileEntry): void => {
     if (id === undefined) return report('the response has no version ID', entry);
     if (!contents.has(id)) contents.set(id, value);
     else if (contents.get(id) !== value)
       report(`version ${id} changed; it was ${contents.get(id) ?? 'a marker'}`, entry);
     if (value === null) return;
-    if (!idOfValue.has(value)) idOfValue.set(value, id);
-    else if (idOfValue.get(value) !== id) report(`${value} was stored twice, also as ${idOfValue.get(value)}`, entry);
+    if (!idByValue.has(value)) idByValue.set(value, id);
+    else if (idByValue.get(value) !== id) report(`${value} was stored twice, also as ${idByValue.get(value)}`, entry);
   };
   for (const entry of entries) {
     const { op, result } = entry;
@@ -119,21 +119,21 @@ function resolveUnknowns(
   report: Report,
 ): VersionAnalysis['entries'] {
   const finalListing = entries.findLast(({ client, result }) => client === AUDITOR && result?.kind === 'versions');
-  const idOfValue = new Map([...contents].map(([id, value]) => [value, id]));
-  const foundAbsent = new Set(
+  const idByValue = new Map([...contents].map(([id, value]) => [value, id]));
+  const absentIds = new Set(
     entries.flatMap(({ op, result }) =>
       op.f === 'get-version' && result?.kind === 'value' && result.versionId === undefined ? [op.versionId] : [],
     ),
   );
   // A delete that outlived its client can apply during the audit, so the reads after the listing count too.
-  const survivors = new Set(finalListing && extractVersionIds(finalListing)).difference(foundAbsent);
+  const survivors = new Set(finalListing && extractVersionIds(finalListing)).difference(absentIds);
   const pendingDeletes = new Set<string>();
   const resolved = entries.flatMap((entry): VersionAnalysis['entries'] => {
     const { op, result } = entry;
     if (op.f === 'list-versions') return [];
     if (result !== null) return [{ ...entry, op: { ...op, creates: extractVersionIds(entry)[0] ?? '' } }];
     if (op.f === 'put') {
-      const id = idOfValue.get(op.value);
+      const id = idByValue.get(op.value);
       return id === undefined && finalListing !== undefined
         ? []
         : [{ ...entry, op: { ...op, creates: id ?? op.value } }];
@@ -157,8 +157,8 @@ function attributeMarkers(
   report: Report,
 ): VersionAnalysis['entries'] {
   const deletes = entries.filter(({ op }) => op.f === 'delete');
-  const announced = new Set(deletes.flatMap(extractVersionIds));
-  const markers = [...contents].flatMap(([id, value]) => (value === null && !announced.has(id) ? [id] : []));
+  const reportedIds = new Set(deletes.flatMap(extractVersionIds));
+  const markers = [...contents].flatMap(([id, value]) => (value === null && !reportedIds.has(id) ? [id] : []));
   const unknown = deletes.filter(({ result }) => result === null);
   const excessEntry = entries.find((entry) => extractVersionIds(entry).some((id) => id === markers[unknown.length]));
   if (excessEntry !== undefined) report('there are more delete markers than deletes', excessEntry);

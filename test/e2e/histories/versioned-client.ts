@@ -73,7 +73,7 @@ export class VersionedClient implements WorkloadClient {
         `${this.#name} read content that was never written from "${key}" (${result.body.length} bytes)`,
       );
     const bytes = result.kind === 'ok' ? { bytes: result.body.length } : {};
-    this.#recordOk(op, key, { kind: 'value', value, ...bytes, ...versionField(result.versionId) });
+    this.#recordOk(op, key, { kind: 'value', value, ...bytes, ...toVersionField(result.versionId) });
     if (versionId !== null) return true;
     this.#known.observe(key, result.kind === 'ok' && value !== null ? { value, etag: result.etag } : null);
     this.#known.addVersionId(key, result.versionId);
@@ -103,7 +103,7 @@ export class VersionedClient implements WorkloadClient {
       ? await this.#upload(key, body, headers)
       : await this.#createClient().putObject(key, body, headers);
     if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
-    this.#recordOk(op, key, { kind: 'stored', ...versionField(result.versionId) });
+    this.#recordOk(op, key, { kind: 'stored', ...toVersionField(result.versionId) });
     if (result.etag !== null) this.#known.observe(key, { value, etag: result.etag });
     this.#known.addVersionId(key, result.versionId);
   }
@@ -130,7 +130,7 @@ export class VersionedClient implements WorkloadClient {
     // A conditional delete of a key without versions succeeds and creates no delete marker.
     if (result.versionId === null && condition.kind !== 'none')
       return this.#recordOk(op, key, { kind: 'precondition-failed' });
-    this.#recordOk(op, key, { kind: 'deleted', ...versionField(result.versionId) });
+    this.#recordOk(op, key, { kind: 'deleted', ...toVersionField(result.versionId) });
     this.#known.addVersionId(key, result.versionId);
   }
 
@@ -185,6 +185,6 @@ export class VersionedClient implements WorkloadClient {
   }
 }
 
-function versionField(versionId: string | null): { readonly versionId?: string } {
+function toVersionField(versionId: string | null): { readonly versionId?: string } {
   return versionId === null ? {} : { versionId };
 }

@@ -16,7 +16,7 @@ const SET_WRITE_INTERVAL_MS = 150;
 const WARM_UP_TIMEOUT_MS = 60_000;
 
 /** Counts operation outcomes and tracks the longest time from a key's first failure to its next success. */
-export class Availability {
+export class OutcomeStats {
   longestMs = 0;
   readonly counts = { ok: 0, fail: 0, unknown: 0 };
   readonly #failingSince = new Map<string, number>();
@@ -57,7 +57,7 @@ export async function runWorkload(
   random: SimRandom,
   keys: Set<string>,
   isStopped: () => boolean,
-  thinkMsMax = MAX_THINK_TIME_MS,
+  maxThinkTimeMs = MAX_THINK_TIME_MS,
   setIntervalMs = SET_WRITE_INTERVAL_MS,
   prefix = '',
 ): Promise<void> {
@@ -74,7 +74,7 @@ export async function runWorkload(
     const clientRandom = random.fork(name);
     const client = createClient(name, deps, clientRandom, known);
     while (!isStopped()) {
-      await sleep(clientRandom.float() * thinkMsMax);
+      await sleep(clientRandom.float() * maxThinkTimeMs);
       await client.operate(nextKey(clientRandom.below(SLOTS)));
     }
   };

@@ -70,14 +70,16 @@ async function until(harness: Harness, condition: () => boolean): Promise<void> 
 }
 
 /** Returns two connected endpoints. */
-async function connectPair(harness: Harness): Promise<{ near: Endpoint; far: Endpoint; close: () => Promise<void> }> {
+async function connectPair(
+  harness: Harness,
+): Promise<{ client: Endpoint; server: Endpoint; close: () => Promise<void> }> {
   const accepted: Endpoint[] = [];
   const listener = await harness.network.listen(HOST, 0, (stream) => {
     accepted.push(new Endpoint(stream));
   });
   const client = new Endpoint(await harness.network.dial({ host: HOST, port: listener.port }, 2000));
   await until(harness, () => accepted.length === 1);
-  return { near: client, far: accepted[0]!, close: () => listener.close() };
+  return { client, server: accepted[0]!, close: () => listener.close() };
 }
 
 const createPattern = (length: number): Buffer => {
@@ -94,7 +96,7 @@ describe.each<readonly [string, Run]>([
 ])('%s', (_name, run) => {
   test('transfers bytes in both directions, in order', () =>
     run(async (harness) => {
-      const { near: client, far: server, close } = await connectPair(harness);
+      const { client, server, close } = await connectPair(harness);
       client.stream.write([Buffer.from('hello '), Buffer.alloc(0), Buffer.from('there')]);
       server.stream.write([Buffer.from('good ')]);
       server.stream.write([Buffer.from('day')]);
@@ -107,7 +109,7 @@ describe.each<readonly [string, Run]>([
 
   test('transfers several megabytes in chunks of varying size', () =>
     run(async (harness) => {
-      const { near: client, far: server, close } = await connectPair(harness);
+      const { client, server, close } = await connectPair(harness);
       const bytes = createPattern(3_000_000);
       let offset = 0;
       for (let size = 1; offset < bytes.length; size = (size * 7 + 3) % 200_000)
@@ -121,7 +123,7 @@ describe.each<readonly [string, Run]>([
 
   test('signals backpressure and drain', () =>
     run(async (harness) => {
-      const { near: client, far: server, close } = await connectPair(harness);
+      const { client, server, close } = await connectPair(harness);
       server.stream.pause();
       let writes = 0;
       // The kernel buffers absorb several megabytes, so keep writing until the stream stops draining.
@@ -143,7 +145,7 @@ describe.each<readonly [string, Run]>([
 
   test('end() flushes earlier writes, then closes both ends cleanly', () =>
     run(async (harness) => {
-      const { near: client, far: server, close } = await connectPair(harness);
+      const { client, server, close } = await connectPair(harness);
       client.stream.write([createPattern(1_000_000)]);
       client.stream.end();
       client.stream.write([Buffer.from('too late')]);
@@ -155,7 +157,7 @@ describe.each<readonly [string, Run]>([
 
   test('delivers nothing while paused, and preserves order when the receiver pauses after each chunk', () =>
     run(async (harness) => {
-      const { near: client, far: server, close } = await connectPair(harness);
+      const { client, server, close } = await connectPair(harness);
       let isPaused = false;
       let deliveriesWhilePaused = 0;
       server.onBytes = () => {
@@ -176,7 +178,7 @@ describe.each<readonly [string, Run]>([
 
   test('destroy() closes both ends exactly once and delivers nothing afterward', () =>
     run(async (harness) => {
-      const { near: client, far: server, close } = await connectPair(harness);
+      const { client, server, close } = await connectPair(harness);
       server.stream.write([Buffer.from('x')]);
       client.stream.destroy();
       client.stream.destroy();
@@ -210,7 +212,7 @@ describe.each<readonly [string, Run]>([
 
   test('closing a listener leaves existing streams open', () =>
     run(async (harness) => {
-      const { near: client, far: server, close } = await connectPair(harness);
+      const { client, server, close } = await connectPair(harness);
       await close();
       client.stream.write([Buffer.from('still here')]);
       await until(harness, () => server.bytes.toString() === 'still here');

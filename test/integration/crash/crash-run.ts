@@ -26,13 +26,13 @@ import {
 import { testClock, testRandom, testSimDisk } from '../../unit/storage/test-disk.ts';
 
 const KEYS = 8;
-const CHUNK = 300;
+const CHUNK_BYTES = 300;
 const TICK_MS = 20;
 const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 2048,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK, lagBytesMax: 1200 },
+  bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK_BYTES, lagBytesMax: 1200 },
   maintenance: { checkpointBytes: 3000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
@@ -57,12 +57,12 @@ export interface CrashRunOutcome {
   readonly compactedSegments: number;
   readonly removedSegments: number;
   /** Whether recovery had to use the older checkpoint. */
-  readonly isFromOlder: boolean;
+  readonly usedOlderCheckpoint: boolean;
 }
 
 interface Register {
   readonly promised: number;
-  /** 0 if nothing is accepted. */
+  /** 0 if nothing is accepted, the ballot for a tombstone, and `1000 * ballot + body number` for an object. */
   readonly accepted: number;
   readonly isTombstone: boolean;
 }
@@ -76,8 +76,9 @@ interface Model {
   readonly epoch: number;
 }
 
-const EMPTY: Model = { registers: new Map(), staged: new Map(), watermark: 0, epoch: 0 };
+const EMPTY_MODEL: Model = { registers: new Map(), staged: new Map(), watermark: 0, epoch: 0 };
 
+/** `k` is a key number. `n` is the step number, which also serves as the ballot and the body ID. */
 type Change =
   | { readonly kind: 'promise' | 'stage' | 'stage-large' | 'delete'; readonly k: number; readonly n: number }
   /** Accepts a record that references a staged body. */
@@ -90,7 +91,7 @@ const isLarge = (n: number): boolean => n % 4 === 3;
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 const FULL_RING = tokenRange(0, 0);
 /** The token range that a new layout discards. It covers the last two keys. */
-const DISCARDED = tokenRange(6 * 2 ** 45, 2 ** 48 - 1);
+const DISCARDED_RANGE = tokenRange(6 * 2 ** 45, 2 ** 48 - 1);
 const isDiscarded = (k: number): boolean => k >= 6;
 
 function makeBody(n: number): Buffer {
@@ -202,8 +203,8 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
       const writer = await store.openBody(makeKey(change.k), bodyId(change.n), 'sha256');
       if (typeof writer === 'string') throw new Error(writer);
       try {
-        for (let offset = writer.length; offset < bytes.length; offset += CHUNK)
-          await writer.append(bytes.subarray(offset, offset + CHUNK));
+        for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES)
+          await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
         await writer.finish({ size: bytes.length, sha256: sha256(bytes) });
       } catch (error) {
         await writer.abort('drop');
@@ -226,7 +227,7 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
     case 'watermark':
       return store.raiseWatermark(FULL_RING, ballot(change.n));
     case 'layout':
-      return store.adoptLayout(makeLayout(change.n), [DISCARDED]);
+      return store.adoptLayout(makeLayout(change.n), [DISCARDED_RANGE]);
   }
 }
 
@@ -279,13 +280,13 @@ export class CrashRun {
   readonly #disk: SimDisk;
   #operations = 0;
   readonly #counts = new Map<SimDiskOperation, number>();
-  #isFirst = true;
+  #isFirstLifetime = true;
   #crashAt: number;
   #current: Lifetime = { hasEnded: false };
-  #previousModel: Model = EMPTY;
+  #previousModel: Model = EMPTY_MODEL;
   /** The model including the change in flight. */
-  #model: Model = EMPTY;
-  #isDone = true;
+  #model: Model = EMPTY_MODEL;
+  #isChangeComplete = true;
   #maintenance = { checkpoints: 0, compactedSegments: 0, removedSegments: 0 };
 
   constructor(seed: string, options: Partial<CrashRunOptions> = {}) {
@@ -312,8 +313,8 @@ export class CrashRun {
     const operations = this.#operations;
     const counts = new Map(this.#counts);
     this.#disk.clearFaults();
-    this.#isFirst = false;
-    const isFromOlder = await this.#corruptCheckpoint();
+    this.#isFirstLifetime = false;
+    const usedOlderCheckpoint = await this.#corruptCheckpoint();
     if (failure === null && (this.#crashAt !== Infinity || this.#options.fault !== null)) {
       // Crash again at a varying point during recovery, then recover fully.
       this.#crashAt = this.#operations + 1 + ((operations * 7) % 25);
@@ -324,7 +325,7 @@ export class CrashRun {
           return violation ?? this.#runWorkload(store, lifetime, 5);
         }));
     }
-    return { operations, failure, counts, isFromOlder, ...this.#maintenance };
+    return { operations, failure, counts, usedOlderCheckpoint, ...this.#maintenance };
   }
 
   async #corruptCheckpoint(): Promise<boolean> {
@@ -363,7 +364,7 @@ export class CrashRun {
       });
       if (opened.kind !== 'opened') return `failed to open the store: ${JSON.stringify(opened)}`;
       const { fault } = this.#options;
-      if (fault !== null && this.#isFirst) this.#disk.failNext(fault.operation, fault.code, fault.skip);
+      if (fault !== null && this.#isFirstLifetime) this.#disk.failNext(fault.operation, fault.code, fault.skip);
       const violation = await work(opened.store, lifetime);
       await opened.store.close();
       return violation;
@@ -383,12 +384,12 @@ export class CrashRun {
 
   async #runWorkload(store: LocalStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
     const random = testRandom(`${this.#seed} workload ${this.#operations}`);
-    const first = this.#model === EMPTY ? 1 : 500;
+    const first = this.#model === EMPTY_MODEL ? 1 : 500;
     for (let n = first; n < first + steps; n++) {
       const change = nextChange(this.#model, random, n);
       this.#previousModel = this.#model;
       this.#model = applyToModel(this.#model, change);
-      this.#isDone = false;
+      this.#isChangeComplete = false;
       try {
         await applyToStore(store, change);
       } catch (error) {
@@ -399,7 +400,7 @@ export class CrashRun {
         this.#model = this.#previousModel;
       }
       if (lifetime.hasEnded) return null;
-      this.#isDone = true;
+      this.#isChangeComplete = true;
       if (n % 7 === 0) await tick();
       if (lifetime.hasEnded) return null;
     }
@@ -416,7 +417,7 @@ export class CrashRun {
   async #check(store: LocalStore, lifetime: Lifetime): Promise<string | null> {
     const currentDifference = await findDifference(store, this.#model);
     if (currentDifference === null) return this.#adoptModel(this.#model, lifetime);
-    if (this.#isDone) return currentDifference;
+    if (this.#isChangeComplete) return currentDifference;
     const previousDifference = await findDifference(store, this.#previousModel);
     return previousDifference === null
       ? this.#adoptModel(this.#previousModel, lifetime)
@@ -427,7 +428,7 @@ export class CrashRun {
     if (lifetime.hasEnded) return null;
     this.#previousModel = model;
     this.#model = model;
-    this.#isDone = true;
+    this.#isChangeComplete = true;
     return null;
   }
 

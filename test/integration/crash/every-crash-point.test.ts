@@ -59,13 +59,13 @@ describe('crash recovery', () => {
     'survives a crash at any operation when the newest checkpoint is %s',
     async (newestCheckpoint) => {
       const { operations } = await new CrashRun('older').run();
-      let fromOlder = 0;
+      let fallbackCount = 0;
       for (let crashAt = 1; crashAt <= operations; crashAt++) {
-        const { failure, isFromOlder } = await new CrashRun('older', { crashAt, newestCheckpoint }).run();
+        const { failure, usedOlderCheckpoint } = await new CrashRun('older', { crashAt, newestCheckpoint }).run();
         expect({ crashAt, failure }).toEqual({ crashAt, failure: null });
-        if (isFromOlder) fromOlder++;
+        if (usedOlderCheckpoint) fallbackCount++;
       }
-      expect(fromOlder).toBeGreaterThan(operations / 2);
+      expect(fallbackCount).toBeGreaterThan(operations / 2);
     },
     120_000,
   );

@@ -34,7 +34,7 @@ const LINGER_MS = 40;
 /** Time within which the server must respond to a half-closed client or disconnect it. */
 const RESPONSE_TIMEOUT_MS = 10_000;
 
-const directory = mkdtempSync(path.join(tmpdir(), 'dht-odd-'));
+const directory = mkdtempSync(path.join(tmpdir(), 'dht-fuzz-'));
 let node: DhtNode;
 let fixture: HttpFixture;
 let isTls = false;
@@ -193,7 +193,7 @@ async function expectHealthy(i: number): Promise<void> {
 
 /** Returns how many concurrent connections with an in-flight request the port accepts from this address. */
 async function measureCapacity(port: Port): Promise<number> {
-  const request = port === 'gateway' ? 'PUT /v1/objects/room' : 'POST /v1/ring/recover';
+  const request = port === 'gateway' ? 'PUT /v1/objects/capacity' : 'POST /v1/ring/recover';
   const connections = Array.from({ length: 100 }, () => connect(port));
   await Promise.all(
     connections.map(async ({ socket, closed }) => {

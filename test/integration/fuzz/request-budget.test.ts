@@ -37,13 +37,13 @@ const TOKENS = [
 const LINE_TOKENS = ['\r', '\n', '\r\n', '\r\n ', '\r\n--b', '\r\n--b\r\n\r\n', '1\r\nx\r\n'];
 
 /** Inserts a repeated token, repeats a slice, or deletes one. Repetition is what exposes superlinear code. */
-function mutateText(text: string, growthMax: number, tokens: readonly string[]): fc.Arbitrary<string> {
+function mutateText(text: string, maxGrowth: number, tokens: readonly string[]): fc.Arbitrary<string> {
   const edit = fc.record({
     kind: fc.constantFrom('insert', 'insert', 'repeat', 'delete'),
     at: fc.nat(text.length),
     length: fc.integer({ min: 1, max: 60 }),
     token: fc.constantFrom(...tokens),
-    growth: fc.constantFrom(1, 100, growthMax / 2, growthMax),
+    growth: fc.constantFrom(1, 100, maxGrowth / 2, maxGrowth),
   });
   return fc.array(edit, { minLength: 1, maxLength: 2 }).map((edits) =>
     edits.reduce((result, { kind, at, length, token, growth }) => {
@@ -54,8 +54,8 @@ function mutateText(text: string, growthMax: number, tokens: readonly string[]):
     }, text),
   );
 }
-const mutateBody = (text: string, growthMax: number): fc.Arbitrary<string> =>
-  mutateText(text, growthMax, [...TOKENS, ...LINE_TOKENS]);
+const mutateBody = (text: string, maxGrowth: number): fc.Arbitrary<string> =>
+  mutateText(text, maxGrowth, [...TOKENS, ...LINE_TOKENS]);
 
 /** Mutates the target or one header, within the 16 KiB limit of a request head. */
 function mutateHead(probe: Probe): fc.Arbitrary<Probe> {
@@ -215,7 +215,7 @@ function repeatNumbered(count: number, template: string): string {
 }
 
 /** Inputs that are quadratic or worse in a naive implementation, and that random edits rarely assemble. */
-function knownAttacks(): Readonly<Record<string, Probe>> {
+function buildKnownAttacks(): Readonly<Record<string, Probe>> {
   const signed = signRequest('GET', '/');
   const authorization = String(signed.headers['authorization']).replace('Headers=', `Headers=${'a;'.repeat(2000)}`);
   const data = 'x'.repeat(300_000);
@@ -326,7 +326,7 @@ async function prepare({ send }: SecuredNode): Promise<void> {
           .replace(/(.{1,60}?)\1{20,}/gs, '$1[...]');
       if (violation !== null) violations.push(`${name}: ${violation}: ${JSON.stringify(summary().slice(0, 1000))}`);
     };
-    for (const [name, probe] of Object.entries(knownAttacks())) await check(name, probe);
+    for (const [name, probe] of Object.entries(buildKnownAttacks())) await check(name, probe);
     for (let runsDone = 0; runsDone < RUNS; runsDone += 100)
       for (const [name, arbitrary] of Object.entries(TARGETS)) {
         const probes = fc.sample(fc.noBias(arbitrary()), {

@@ -103,7 +103,7 @@ async function runNemesis(release: FakeRelease, seed: number, minutes: number): 
   const nemesis = new ClusterNemesis(
     release,
     new SimRandom(`nemesis ${seed}`),
-    { replicasMin: 3, replicasMax: 5 },
+    { minReplicas: 3, maxReplicas: 5 },
     () => undefined,
   );
   const run = nemesis.run();

@@ -13,7 +13,7 @@ describe('availability', () => {
     expect(computeAvailability([sample(0), sample(5_000), sample(5_010)])).toMatchObject({
       requests: 3,
       failed: 0,
-      longestGapMs: 0,
+      longestOutageMs: 0,
     });
   });
 
@@ -30,7 +30,7 @@ describe('availability', () => {
       ]),
     ).toMatchObject({
       failed: 3,
-      longestGapMs: 800,
+      longestOutageMs: 800,
       reasons: new Map([
         ['503', 2],
         ['ECONNREFUSED', 1],
@@ -39,13 +39,13 @@ describe('availability', () => {
   });
 
   test('orders samples by send time, not by response time', () => {
-    expect(computeAvailability([sample(300), sample(100, '503'), sample(0, null, 5_000)]).longestGapMs).toBe(300);
+    expect(computeAvailability([sample(300), sample(100, '503'), sample(0, null, 5_000)]).longestOutageMs).toBe(300);
   });
 
   test('counts leading and trailing failures but reports no gap for them', () => {
     expect(computeAvailability([sample(0, '503'), sample(10), sample(20, '503')])).toMatchObject({
       failed: 2,
-      longestGapMs: 0,
+      longestOutageMs: 0,
     });
   });
 

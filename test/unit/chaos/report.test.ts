@@ -1,10 +1,10 @@
 import { expect, test } from '@jest/globals';
-import { conclude, type ScenarioResult } from '../../e2e/chaos/report.ts';
+import { summarizeRun, type ScenarioResult } from '../../e2e/chaos/report.ts';
 
 const createResult = (...violations: readonly string[]): ScenarioResult => ({
   kind: 'ran',
-  keptAt: null,
-  verdict: {
+  dataLocation: null,
+  outcome: {
     scenario: 'kill-pod',
     description: '',
     seed: 1,
@@ -18,7 +18,7 @@ const createResult = (...violations: readonly string[]): ScenarioResult => ({
 });
 
 test('a run passes when every scenario ran without a violation', () => {
-  expect(conclude([createResult(), createResult()]).exitCode).toBe(0);
+  expect(summarizeRun([createResult(), createResult()]).exitCode).toBe(0);
 });
 
 test.each<[string, readonly ScenarioResult[]]>([
@@ -26,8 +26,8 @@ test.each<[string, readonly ScenarioResult[]]>([
   ['1 violations', [createResult(), createResult('lost')]],
   [
     'full-disk did not run: needs root',
-    [createResult(), { kind: 'skipped', scenario: 'full-disk', why: 'needs root' }],
+    [createResult(), { kind: 'skipped', scenario: 'full-disk', reason: 'needs root' }],
   ],
 ])('a run fails with "%s"', (reason, results) => {
-  expect(conclude(results)).toEqual({ text: `FAILED: ${reason}`, exitCode: 1 });
+  expect(summarizeRun(results)).toEqual({ text: `FAILED: ${reason}`, exitCode: 1 });
 });

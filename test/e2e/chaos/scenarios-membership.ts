@@ -18,7 +18,7 @@ const EARLY_KILL_MS = 500;
 const DETECTION_MS = 10_000;
 const MAX_SHARE_RATIO = 1.25;
 
-export const MEMBERS: readonly Scenario[] = [
+export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
   {
     number: 6,
     name: 'scale-out',
@@ -58,13 +58,13 @@ export const MEMBERS: readonly Scenario[] = [
   },
   {
     number: 8,
-    name: 'kill-leaver',
+    name: 'kill-leaving-node',
     description:
       'kills a scaled-in node during its leave, then before its leave; both times the cluster becomes healthy ' +
       'with three nodes',
     replicas: 4,
-    needs: ['kill-for'],
-    mayExitWith: [0],
+    needs: ['delayed-restart'],
+    allowedExitCodes: [0],
     steps: async (ring, context) => {
       await killLeavingNodes(ring, context, [3], 3, true);
       context.report(
@@ -81,13 +81,13 @@ export const MEMBERS: readonly Scenario[] = [
   },
   {
     number: 8,
-    name: 'kill-leavers',
+    name: 'kill-leaving-nodes',
     description:
       'kills two scaled-in nodes of five before they leave; their shared token ranges lose quorum, and scaling ' +
       'back up restores all data',
     replicas: 5,
-    needs: ['kill-for'],
-    mayExitWith: [0],
+    needs: ['delayed-restart'],
+    allowedExitCodes: [0],
     steps: async (ring, context) => {
       await killLeavingNodes(ring, context, [3, 4], 3, false);
       await context.sleep(DETECTION_MS);
@@ -102,7 +102,7 @@ export const MEMBERS: readonly Scenario[] = [
   },
   {
     number: 9,
-    name: 'sleep',
+    name: 'scale-to-zero',
     description: 'scales to zero and back; no node leaves and no data is lost',
     replicas: 3,
     needs: [],
@@ -122,7 +122,7 @@ export const MEMBERS: readonly Scenario[] = [
   },
   {
     number: 10,
-    name: 'leave-and-return',
+    name: 'leave-and-rejoin',
     description:
       'scales from five to three and back on the old volumes; returning nodes reuse their data as a cache and ' +
       'resurrect no deleted objects',
@@ -136,7 +136,7 @@ export const MEMBERS: readonly Scenario[] = [
   },
   {
     number: 11,
-    name: 'change-of-mind',
+    name: 'cancel-scale-in',
     description: 'scales from five to three, then back to five while two nodes are leaving',
     replicas: 5,
     needs: [],
@@ -170,7 +170,8 @@ export const MEMBERS: readonly Scenario[] = [
         const ms = performance.now() - startedAt;
         context.report(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
         // The leave decision takes up to ten seconds, and draining in-flight requests up to another ten.
-        if (ms > 25_000) context.limitExceeded(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
+        if (ms > 25_000)
+          context.reportLimitExceeded(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
         // A starting node queries the API for its cluster ID, but must become ready even if that fails.
         await ring
           .waitUntilReady([ordinal], READY_TIMEOUT_MS)
@@ -186,7 +187,7 @@ export const MEMBERS: readonly Scenario[] = [
     name: 'cold-start',
     description: 'bootstraps five times with random pod and DNS delays; each attempt forms exactly one cluster',
     replicas: 3,
-    needs: ['fresh-ring'],
+    needs: ['bootstrap'],
     isShort: true,
     steps: async (ring, context) => {
       for (let i = 0; i < 5; i++) {
@@ -204,7 +205,7 @@ export const MEMBERS: readonly Scenario[] = [
     needs: [],
     isShort: true,
     steps: async (ring, context) => {
-      const old = await ring.nodes[0]?.view();
+      const before = await ring.nodes[0]?.view();
       await context.observe(
         'volume loss',
         async () => {
@@ -216,17 +217,17 @@ export const MEMBERS: readonly Scenario[] = [
         },
         LOOSE_LIMITS,
       );
-      const now = await ring.nodes[0]?.view();
-      if (now?.nodeId === old?.nodeId) context.fail('the wiped node kept its old ID');
+      const after = await ring.nodes[0]?.view();
+      if (after?.nodeId === before?.nodeId) context.fail('the wiped node kept its old ID');
     },
   },
   {
     number: 15,
-    name: 'lose-volume-alone',
+    name: 'lose-volume-peers-down',
     description:
       "wipes the first node's volume while its peers are down; it waits instead of bootstrapping a new cluster",
     replicas: 3,
-    needs: ['kill-for'],
+    needs: ['delayed-restart'],
     steps: async (ring, context) => {
       const downMs = 20_000;
       context.note('node 0 loses its volume, 1 and 2 are killed');
