@@ -22,7 +22,7 @@ configMapGenerator:
       - lib/keys.ts
       - lib/thresholds.ts
       - lib/log-lines.ts
-      - lib/operation-key.ts
+      - lib/idempotency-key.ts
       - lib/payload.ts
       - lib/profile.ts
       - lib/report-text.ts

@@ -9,7 +9,7 @@
  * - ENVIRONMENT: JSON description of the target, for the report.
  */
 import { KeySpace } from '../lib/keys.ts';
-import { scenarioProfile, type Profile, type ScenarioName, type ScenarioProfiles } from '../lib/profile.ts';
+import { getScenarioSettings, type Profile, type ScenarioName, type ScenarioProfiles } from '../lib/profile.ts';
 import type { Environment } from '../lib/report.ts';
 import type { Credentials } from './sigv4.ts';
 
@@ -25,7 +25,7 @@ export const api = parseApi(__ENV['API'] ?? 's3');
 export const bucket = __ENV['BUCKET'] ?? 'loadtest';
 export const credentials = parseToken(__ENV['TOKEN'] ?? '');
 export const summaryFile = __ENV['SUMMARY_FILE'] ?? '';
-export const isAckedLogged = __ENV['ACKED_LOG'] === '1';
+export const shouldLogAcks = __ENV['ACKED_LOG'] === '1';
 
 /** Comes from the environment because each virtual user loads this module separately and all must use the same seed. */
 export const seed = Math.floor(Math.abs(Number(__ENV['SEED'] ?? '1'))) % SEED_MODULUS;
@@ -35,7 +35,7 @@ export function loadScenario<N extends ScenarioName>(
   name: N,
 ): { readonly settings: ScenarioProfiles[N]; readonly keys: KeySpace } {
   return {
-    settings: scenarioProfile(profile, name, { rate: readNumber('RATE'), seconds: readNumber('DURATION') }),
+    settings: getScenarioSettings(profile, name, { rate: readNumber('RATE'), seconds: readNumber('DURATION') }),
     keys: new KeySpace(name, seed),
   };
 }

@@ -22,10 +22,10 @@ export const unknownWrites = new Counter('unknown_writes');
 export const unavailable = new Rate('unavailable');
 /** Failures other than 429 and 503 with Retry-After. */
 export const failuresWithoutRetryAfter = new Counter('failures_without_retry_after');
-/** Duration of each outage as seen by a retrying client. */
-export const refusedMs = new Trend('refused_ms', true);
+/** Duration of each outage as seen by a retrying client. `refused_ms` is its public name. */
+export const outageMs = new Trend('refused_ms', true);
 /** Objects that were unavailable during final verification. */
-export const unreadObjects = new Counter('unread_objects');
+export const unavailableObjects = new Counter('unread_objects');
 export const mibPerSecond = new Trend('mib_per_second');
 export const nodeRssMib = new Trend('node_rss_mib');
 export const nodeEventLoopP99Ms = new Trend('node_event_loop_p99_ms', true);

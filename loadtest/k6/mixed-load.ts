@@ -7,10 +7,10 @@ import { sleep } from 'k6';
 import exec from 'k6/execution';
 import { SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { KeyChecker, type CheckResult } from '../lib/key-checker.ts';
-import { operationKey } from '../lib/operation-key.ts';
+import { createIdempotencyKey } from '../lib/idempotency-key.ts';
 import { payload } from '../lib/payload.ts';
 import { api, profile, seed } from './config.ts';
-import { recorder, refusedMs } from './metrics.ts';
+import { recorder, outageMs } from './metrics.ts';
 import { expectedDigest, GatewayStore } from './store.ts';
 
 const RETRY_DELAY_SECONDS = 0.1;
@@ -57,13 +57,13 @@ export class MixedLoad {
     const index = this.#chooseKey(isRead);
     const generation = exec.scenario.iterationInTest + 1;
     const startMs = Date.now();
-    const headers = api === 'v1' ? { 'idempotency-key': operationKey(startMs, this.random) } : {};
+    const headers = api === 'v1' ? { 'idempotency-key': createIdempotencyKey(startMs, this.random) } : {};
     while (!(isRead ? await this.#read(index) : await this.#write(index, generation, headers))) {
       this.store.isRetrying = true;
       if (Date.now() - startMs > RETRY_TIMEOUT_MS) break;
       sleep(RETRY_DELAY_SECONDS);
     }
-    if (this.store.isRetrying) refusedMs.add(Date.now() - startMs);
+    if (this.store.isRetrying) outageMs.add(Date.now() - startMs);
     this.store.isRetrying = false;
   }
 
@@ -105,7 +105,7 @@ export class MixedLoad {
     if (existing !== undefined) return existing;
     const [oldest] = this.#checkers.keys();
     if (oldest !== undefined && this.#checkers.size >= MAX_TRACKED_KEYS) this.#checkers.delete(oldest);
-    const checker = new KeyChecker(this.#keys.shared(index), expectedDigest, { isOwn: false, initial: 0 });
+    const checker = new KeyChecker(this.#keys.shared(index), expectedDigest, { isExclusive: false, initial: 0 });
     this.#checkers.set(index, checker);
     return checker;
   }

@@ -1,6 +1,6 @@
 /** Builds authenticated requests for the API under test: S3 (the default) or /v1. */
 import { api, bucket, credentials } from './config.ts';
-import { canonicalQuery, signRequest, uriEncode } from './sigv4.ts';
+import { buildCanonicalQuery, signRequest, uriEncode } from './sigv4.ts';
 
 export type Method = 'PUT' | 'GET' | 'DELETE' | 'HEAD' | 'POST';
 export type Fields = Readonly<Record<string, string>>;
@@ -17,12 +17,12 @@ export interface ApiRequest {
 const COLLECTION = api === 's3' ? `/${bucket}` : '/v1/objects';
 
 /** The metadata header that stores a body's generation; see lib/payload.ts. */
-export function generationHeader(generation: number): Fields {
+export function buildGenerationHeader(generation: number): Fields {
   return { [api === 's3' ? 'x-amz-meta-generation' : 'x-dht-meta-generation']: String(generation) };
 }
 
 /** The value of k6's `name` tag. It omits the key so that all keys share one time series. */
-export function routeName(key: string): string {
+export function getRouteName(key: string): string {
   return key === '' ? COLLECTION : `${COLLECTION}/{key}`;
 }
 
@@ -31,13 +31,13 @@ export function buildRequest(
   { method, key, query: parameters = {}, headers = {}, body = null }: ApiRequest,
 ): { readonly url: string; readonly headers: Record<string, string> } {
   const path = key === '' ? COLLECTION : `${COLLECTION}/${key.split('/').map(uriEncode).join('/')}`;
-  const query = canonicalQuery(parameters);
+  const query = buildCanonicalQuery(parameters);
   const url = `${origin}${path}${query === '' ? '' : `?${query}`}`;
   if (credentials === null) return { url, headers: { ...headers } };
-  if (api === 'v1') return { url, headers: { ...headers, ...bearerHeader() } };
+  if (api === 'v1') return { url, headers: { ...headers, ...buildBearerHeader() } };
   return { url, headers: signRequest({ method, origin, path, query, headers, body }, credentials) };
 }
 
-export function bearerHeader(): Fields {
+export function buildBearerHeader(): Fields {
   return credentials === null ? {} : { authorization: `Bearer ${credentials.secretKey}` };
 }

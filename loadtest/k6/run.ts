@@ -10,22 +10,22 @@ import { SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { mergeThresholds, type Thresholds } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
 import { PREPARED_LINE } from '../lib/log-lines.ts';
-import { operationKey } from '../lib/operation-key.ts';
+import { createIdempotencyKey } from '../lib/idempotency-key.ts';
 import type { ScenarioName } from '../lib/profile.ts';
-import { makeReport, type Environment, type K6Summary, type ReportOptions } from '../lib/report.ts';
+import { buildReport, type Environment, type K6Summary, type ReportOptions } from '../lib/report.ts';
 import { formatReport } from '../lib/report-text.ts';
 import {
   adminUrls,
   api,
   baseUrls,
-  isAckedLogged,
+  shouldLogAcks,
   profile,
   profileName,
   seed,
   summaryFile,
   readRunnerEnvironment,
 } from './config.ts';
-import { bearerHeader, buildRequest, generationHeader, type ApiRequest } from './requests.ts';
+import { buildBearerHeader, buildRequest, buildGenerationHeader, type ApiRequest } from './requests.ts';
 import { toHttpResponse, logAcked } from './store.ts';
 
 const READY_TIMEOUT_SECONDS = 60;
@@ -96,7 +96,7 @@ export function prepare(keys: KeySpace, count: number, size: number = profile.bo
     );
   }
   const runnerEnvironment = readRunnerEnvironment();
-  if (isAckedLogged) console.log(PREPARED_LINE);
+  if (shouldLogAcks) console.log(PREPARED_LINE);
   const environment: Environment = {
     target: baseUrls.join(', '),
     version: versions.length === 0 ? null : [...new Set(versions)].join(' and '),
@@ -115,10 +115,10 @@ export function summarize(
   data: unknown,
   extraOptions: Partial<ReportOptions> = {},
 ): Record<string, string> {
-  const measured = data as K6Summary;
-  const setupData = measured.setup_data as SetupData | undefined;
+  const summary = data as K6Summary;
+  const setupData = summary.setup_data as SetupData | undefined;
   if (setupData === undefined) return { stdout: `\n${name}: setup failed; see the errors above\n` };
-  const report = makeReport(measured, {
+  const report = buildReport(summary, {
     scenario: name,
     profile: profileName,
     seed,
@@ -165,19 +165,23 @@ function ensureBucket(url: string): HttpResponse {
 }
 
 function fetchVersion(url: string): string | null {
-  const response = http.get(`${url}/v1/openapi.json`, { headers: { ...bearerHeader() }, timeout: '5s', tags: TAGS });
+  const response = http.get(`${url}/v1/openapi.json`, {
+    headers: { ...buildBearerHeader() },
+    timeout: '5s',
+    tags: TAGS,
+  });
   return response.status === 200 ? (response.json('info.version') as string) : null;
 }
 
 function fetchReplicationFactor(key: string): number | null {
-  const request = { method: 'PUT', key, body: payload(key, 0, 16), headers: generationHeader(0) } as const;
+  const request = { method: 'PUT', key, body: payload(key, 0, 16), headers: buildGenerationHeader(0) } as const;
   const match = /"replicationFactor":\s*(\d+)/.exec(call(baseUrls[0] ?? '', request).text());
   return match === null ? null : Number(match[1]);
 }
 
 function preloadKeys(names: readonly string[], size: number): void {
   const random = new SeededRandom(seed);
-  const operations = new Map(names.map((name) => [name, operationKey(Date.now(), random)]));
+  const idempotencyKeys = new Map(names.map((name) => [name, createIdempotencyKey(Date.now(), random)]));
   let remaining = names;
   for (let attempt = 1; remaining.length > 0; attempt++) {
     if (attempt > MAX_PRELOAD_ATTEMPTS)
@@ -187,8 +191,8 @@ function preloadKeys(names: readonly string[], size: number): void {
       remaining.map((name, i) => {
         const body = payload(name, 0, size);
         const putHeaders = {
-          ...generationHeader(0),
-          ...(api === 'v1' && { 'idempotency-key': operations.get(name) ?? '' }),
+          ...buildGenerationHeader(0),
+          ...(api === 'v1' && { 'idempotency-key': idempotencyKeys.get(name) ?? '' }),
         };
         const origin = baseUrls[i % baseUrls.length] ?? '';
         const { url, headers } = buildRequest(origin, { method: 'PUT', key: name, headers: putHeaders, body });
@@ -210,14 +214,14 @@ function preloadKeys(names: readonly string[], size: number): void {
 function computeEndSeconds(scenarios: Record<string, Scenario>): number {
   let last = 1;
   for (const scenario of Object.values(scenarios)) {
-    const start = seconds(scenario.startTime);
-    if ('duration' in scenario) last = Math.max(last, start + seconds(scenario.duration));
+    const start = parseSeconds(scenario.startTime);
+    if ('duration' in scenario) last = Math.max(last, start + parseSeconds(scenario.duration));
     if ('stages' in scenario)
-      last = Math.max(last, start + scenario.stages.reduce((sum, { duration }) => sum + seconds(duration), 0));
+      last = Math.max(last, start + scenario.stages.reduce((sum, { duration }) => sum + parseSeconds(duration), 0));
   }
   return last;
 }
 
-function seconds(duration: string | undefined): number {
+function parseSeconds(duration: string | undefined): number {
   return Number((duration ?? '0s').replace(/s$/, ''));
 }

@@ -14,7 +14,7 @@ export interface SignableRequest {
   readonly origin: string;
   /** Already URI-encoded. */
   readonly path: string;
-  /** From `canonicalQuery`. */
+  /** From `buildCanonicalQuery`. */
   readonly query: string;
   /** Lower-case names. All of them are signed. */
   readonly headers: Readonly<Record<string, string>>;
@@ -56,7 +56,7 @@ export function signRequest(request: SignableRequest, credentials: Credentials):
 }
 
 /** Sorted and URI-encoded, without the leading "?". */
-export function canonicalQuery(parameters: Readonly<Record<string, string>>): string {
+export function buildCanonicalQuery(parameters: Readonly<Record<string, string>>): string {
   return Object.keys(parameters)
     .sort()
     .map((name) => `${uriEncode(name)}=${uriEncode(parameters[name] ?? '')}`)

@@ -20,9 +20,9 @@ import {
 } from '../lib/responses.ts';
 import type { StoreClient } from '../lib/journeys.ts';
 import { checkVersionRead, type ExpectedDigest, type WrittenVersion } from '../lib/key-checker.ts';
-import { ackedLine, rejectedLine, removedLine } from '../lib/log-lines.ts';
-import { payload, textHash } from '../lib/payload.ts';
-import { api, baseUrls, isAckedLogged, profile } from './config.ts';
+import { formatAckedLine, formatRejectedLine, formatRemovedLine } from '../lib/log-lines.ts';
+import { payload, hashText } from '../lib/payload.ts';
+import { api, baseUrls, shouldLogAcks, profile } from './config.ts';
 import {
   ackedPuts,
   failuresWithoutRetryAfter,
@@ -32,7 +32,7 @@ import {
   unknownWrites,
   versionReads,
 } from './metrics.ts';
-import { buildRequest, generationHeader, routeName, type Fields, type Method } from './requests.ts';
+import { buildRequest, buildGenerationHeader, getRouteName, type Fields, type Method } from './requests.ts';
 
 /** The minimum size of every part but the last. */
 const PART_BYTES = 5 * 1024 * 1024;
@@ -68,7 +68,7 @@ export const expectedDigest: ExpectedDigest = (key, generation, size) => {
 
 export class GatewayStore implements StoreClient {
   /** Time on the wire of the last `put` (all its requests) or `get`. */
-  lastMilliseconds = 0;
+  lastDurationMs = 0;
   /** Set during retries, so that only first attempts count toward `unavailable`. */
   isRetrying = false;
   #requestCount = 0;
@@ -76,17 +76,17 @@ export class GatewayStore implements StoreClient {
   readonly #timeoutMs: number;
   readonly #skipUntil = new Map<string, number>();
   /** Oldest first. Includes delete markers, which have no generation. Empty with /v1. */
-  #written: (WrittenVersion | (Omit<WrittenVersion, 'generation'> & { readonly generation: null }))[] = [];
+  #trackedVersions: (WrittenVersion | (Omit<WrittenVersion, 'generation'> & { readonly generation: null }))[] = [];
 
   constructor(timeoutMs: number = profile.timeout) {
     this.#timeoutMs = timeoutMs;
   }
 
   put(name: string, generation: number, body: ArrayBuffer, extraHeaders: Fields = {}): Promise<WriteResult> {
-    const headers = { ...extraHeaders, ...generationHeader(generation) };
+    const headers = { ...extraHeaders, ...buildGenerationHeader(generation) };
     const isMultipart =
-      api === 's3' && (body.byteLength > PART_BYTES || (textHash(name) + generation) % MULTIPART_EVERY === 0);
-    this.lastMilliseconds = 0;
+      api === 's3' && (body.byteLength > PART_BYTES || (hashText(name) + generation) % MULTIPART_EVERY === 0);
+    this.lastDurationMs = 0;
     const result = isMultipart
       ? this.#putMultipart(name, body, headers)
       : toWriteResult(this.#recordResponse('put', this.send('put', 'PUT', name, body, headers)));
@@ -99,13 +99,13 @@ export class GatewayStore implements StoreClient {
   }
 
   get(name: string): Promise<ReadResult> {
-    this.lastMilliseconds = 0;
+    this.lastDurationMs = 0;
     return Promise.resolve(this.#read('get', name, {}));
   }
 
   remove(name: string): Promise<WriteResult> {
     const result = toWriteResult(this.#recordResponse('delete', this.send('delete', 'DELETE', name, null)));
-    if (isAckedLogged && result.kind !== 'not-applied') console.log(removedLine(name));
+    if (shouldLogAcks && result.kind !== 'not-applied') console.log(formatRemovedLine(name));
     if (result.kind === 'acknowledged') this.#trackVersion(name, null, result.version);
     else if (result.kind === 'unknown') unknownWrites.add(1);
     return Promise.resolve(result);
@@ -113,13 +113,14 @@ export class GatewayStore implements StoreClient {
 
   /** Verifies the oldest tracked write by version ID, and stops tracking it once it has been read. */
   verifyOldestVersion(): void {
-    const [oldest] = this.#written;
-    if (oldest !== undefined && (oldest.generation === null || this.#verifyVersion(oldest))) this.#written.shift();
+    const [oldest] = this.#trackedVersions;
+    if (oldest !== undefined && (oldest.generation === null || this.#verifyVersion(oldest)))
+      this.#trackedVersions.shift();
   }
 
-  retireNoncurrent(name: string): void {
-    const noncurrent = this.#written.filter(({ key }) => key === name).slice(0, -1);
-    this.#written = this.#written.filter((written) => !noncurrent.includes(written));
+  verifyAndPruneNoncurrent(name: string): void {
+    const noncurrent = this.#trackedVersions.filter(({ key }) => key === name).slice(0, -1);
+    this.#trackedVersions = this.#trackedVersions.filter((written) => !noncurrent.includes(written));
     for (const written of noncurrent) {
       if (written.generation !== null) this.#verifyVersion(written);
       this.#deleteVersion(name, written.version);
@@ -131,9 +132,9 @@ export class GatewayStore implements StoreClient {
     if (api !== 's3') return;
     const query = { versions: '', prefix: name, 'max-keys': '20' };
     const listing = this.#recordResponse('list', this.send('list', 'GET', '', null, {}, { query }));
-    for (const version of xmlValues(listing.text(), 'Version')) {
-      if (xmlValues(version, 'Key')[0] === name && xmlValues(version, 'IsLatest')[0] === 'false')
-        this.#deleteVersion(name, xmlValues(version, 'VersionId')[0] ?? '');
+    for (const version of extractXmlValues(listing.text(), 'Version')) {
+      if (extractXmlValues(version, 'Key')[0] === name && extractXmlValues(version, 'IsLatest')[0] === 'false')
+        this.#deleteVersion(name, extractXmlValues(version, 'VersionId')[0] ?? '');
     }
   }
 
@@ -147,7 +148,7 @@ export class GatewayStore implements StoreClient {
     { query = {}, responseType = 'text' }: { readonly query?: Fields; readonly responseType?: ResponseType } = {},
   ): Response {
     const params: Params = {
-      tags: { op: operation, name: routeName(name) },
+      tags: { op: operation, name: getRouteName(name) },
       timeout: this.#timeoutMs,
       redirects: 0,
       responseType,
@@ -171,7 +172,7 @@ export class GatewayStore implements StoreClient {
     ): HttpResponse =>
       this.#recordResponse('multipart', this.send('multipart', method, name, content, requestHeaders, { query }));
     const created = call('POST', { uploads: '' }, null, headers);
-    const [uploadId] = xmlValues(created.text(), 'UploadId');
+    const [uploadId] = extractXmlValues(created.text(), 'UploadId');
     if (created.status !== 200 || uploadId === undefined)
       return { kind: 'not-applied', detail: describeResponse(created) };
     let manifest = '';
@@ -217,8 +218,8 @@ export class GatewayStore implements StoreClient {
 
   #trackVersion(key: string, generation: number | null, version: string | null): void {
     if (api !== 's3' || version === null) return;
-    this.#written.push({ key, generation, version });
-    if (this.#written.length > MAX_TRACKED_VERSIONS) this.#written.shift();
+    this.#trackedVersions.push({ key, generation, version });
+    if (this.#trackedVersions.length > MAX_TRACKED_VERSIONS) this.#trackedVersions.shift();
   }
 
   #nextUrl(): string {
@@ -232,16 +233,16 @@ export class GatewayStore implements StoreClient {
 
   #recordResponse(operation: Operation, response: Response): HttpResponse {
     const result = toHttpResponse(response);
-    this.lastMilliseconds += response.timings.duration;
+    this.lastDurationMs += response.timings.duration;
     if (!this.isRetrying) unavailable.add(isUnavailable(result));
     if (isFailureWithoutRetryAfter(result)) failuresWithoutRetryAfter.add(1);
     if (
       isUnavailable(result) &&
-      isAckedLogged &&
+      shouldLogAcks &&
       result.error !== CANCELED_ERROR &&
       this.#rejectionCount++ < MAX_LOGGED_REJECTIONS
     )
-      console.log(rejectedLine(operation, describeResponse(result)));
+      console.log(formatRejectedLine(operation, describeResponse(result)));
     return result;
   }
 }
@@ -266,7 +267,7 @@ export function toHttpResponse(response: Response): HttpResponse {
 }
 
 /** Returns the raw content of every element with this name. Sufficient for the keys and IDs that the load uses. */
-export function xmlValues(xml: string, element: string): readonly string[] {
+export function extractXmlValues(xml: string, element: string): readonly string[] {
   return xml
     .split(`<${element}>`)
     .slice(1)
@@ -275,7 +276,7 @@ export function xmlValues(xml: string, element: string): readonly string[] {
 
 /** Logs an acknowledged write. The runner collects these lines as input for `verify`. */
 export function logAcked(key: string, generation: number, version: string | null): void {
-  if (isAckedLogged && version !== null) console.log(ackedLine(key, generation, version));
+  if (shouldLogAcks && version !== null) console.log(formatAckedLine(key, generation, version));
 }
 
 /** Converts to Go's canonical header form, which k6 uses for response headers. */

@@ -8,7 +8,7 @@ export interface StoreClient {
   get(name: string): Promise<ReadResult>;
   remove(name: string): Promise<WriteResult>;
   /** Verifies and then deletes the noncurrent versions of a key that only this client writes. */
-  retireNoncurrent(name: string): void;
+  verifyAndPruneNoncurrent(name: string): void;
 }
 
 /** Receives read check results and timings. */
@@ -27,12 +27,12 @@ export async function runSmokeJourney(
   key: string,
   size: number,
 ): Promise<void> {
-  const checker = new KeyChecker(key, digest, { isOwn: true, initial: null });
+  const checker = new KeyChecker(key, digest, { isExclusive: true, initial: null });
   checker.recordWrite(1, await client.put(key, 1, payload(key, 1, size)));
   recorder.recordCheck(checker.checkRead(await client.get(key)));
   checker.recordWrite('absent', await client.remove(key));
   recorder.recordCheck(checker.checkRead(await client.get(key)));
-  client.retireNoncurrent(key);
+  client.verifyAndPruneNoncurrent(key);
 }
 
 /** Runs PUT, GET, PUT, GET, DELETE, GET on a key that only this client writes. `round` is the zero-based iteration. */
@@ -50,7 +50,7 @@ export async function runReadYourWritesJourney(
   }
   checker.recordWrite('absent', await client.remove(key));
   await readBack(client, recorder, checker);
-  client.retireNoncurrent(key);
+  client.verifyAndPruneNoncurrent(key);
 }
 
 async function readBack(client: StoreClient, recorder: ResultRecorder, checker: KeyChecker): Promise<void> {

@@ -43,7 +43,7 @@ export function checkVersionRead(written: WrittenVersion, result: ReadResult, di
 
 export class KeyChecker {
   readonly key: string;
-  readonly #isOwn: boolean;
+  readonly #isExclusive: boolean;
   readonly #digest: ExpectedDigest;
   /** The newest version seen. */
   #minVersion: string | null = null;
@@ -52,17 +52,17 @@ export class KeyChecker {
   readonly #unknownWrites = new Set<KeyState>();
 
   /**
-   * @param options - `isOwn` is true if only this client writes the key. `initial` is the key's known state, if any;
+   * @param options - `isExclusive` is true if only this client writes the key. `initial` is its known state, if any;
    *   for a shared key it only asserts that the key exists.
    */
   constructor(
     key: string,
     digest: ExpectedDigest,
-    options: { readonly isOwn: boolean; readonly initial: KeyState | null },
+    options: { readonly isExclusive: boolean; readonly initial: KeyState | null },
   ) {
     this.key = key;
     this.#digest = digest;
-    this.#isOwn = options.isOwn;
+    this.#isExclusive = options.isExclusive;
     this.#lastAcknowledged = options.initial;
   }
 
@@ -108,7 +108,7 @@ export class KeyChecker {
     if (this.#minVersion !== null && compareVersions(version, this.#minVersion) < 0)
       return { kind: 'stale', detail: `${this.key}: version ${version} after ${this.#minVersion}` };
     if (
-      this.#isOwn &&
+      this.#isExclusive &&
       this.#lastAcknowledged !== null &&
       this.#lastAcknowledged !== generation &&
       !this.#unknownWrites.has(generation)

@@ -14,7 +14,7 @@ export class KeySpace {
   }
 
   /** Returns a key that only this virtual user writes. */
-  own(user: number, index: number): string {
+  exclusive(user: number, index: number): string {
     return `${this.prefix}u${user}/${index}`;
   }
 }
@@ -76,7 +76,7 @@ export const MAX_BODY_BYTES = 8 * 1024 * 1024;
 const SIZE_LOG_MEAN = Math.log(32 * 1024);
 const SIZE_LOG_DEVIATION = 2;
 
-export function logNormalSize(random: SeededRandom): number {
+export function sampleLogNormalSize(random: SeededRandom): number {
   const size = Math.round(Math.exp(SIZE_LOG_MEAN + SIZE_LOG_DEVIATION * random.normal()));
   return Math.min(MAX_BODY_BYTES, Math.max(MIN_BODY_BYTES, size));
 }
@@ -85,7 +85,7 @@ export function logNormalSize(random: SeededRandom): number {
 export const SIZE_CLASSES = ['1k-16k', '16k-128k', '128k-1m', '1m-8m'] as const;
 export type SizeClass = (typeof SIZE_CLASSES)[number];
 
-export function sizeClass(bytes: number): SizeClass {
+export function getSizeClass(bytes: number): SizeClass {
   if (bytes <= 16 * 1024) return '1k-16k';
   if (bytes <= 128 * 1024) return '16k-128k';
   return bytes <= 1024 * 1024 ? '128k-1m' : '1m-8m';

@@ -9,16 +9,16 @@ export const PREPARED_LINE = 'prepared';
 
 export type AcknowledgedWrite = readonly [key: string, generation: number, version: string];
 
-export function ackedLine(key: string, generation: number, version: string): string {
+export function formatAckedLine(key: string, generation: number, version: string): string {
   return `acked ${key} ${generation} ${version}`;
 }
 
-export function removedLine(key: string): string {
+export function formatRemovedLine(key: string): string {
   return `removed ${key}`;
 }
 
 /** Formats a request that got a 503 or no response. */
-export function rejectedLine(operation: string, reason: string): string {
+export function formatRejectedLine(operation: string, reason: string): string {
   return `rejected ${operation} ${reason.replace(/\s+/g, ' ')}`;
 }
 
@@ -53,12 +53,12 @@ export class AcknowledgedWrites {
   /** Consumes a write, delete or setup line. Returns false for any other line. */
   read(line: string): boolean {
     if (line === PREPARED_LINE || line === '') return true;
-    const [word, key = '', generation = '', version = ''] = line.split(' ');
-    if (word === 'removed') {
+    const [kind, key = '', generation = '', version = ''] = line.split(' ');
+    if (kind === 'removed') {
       this.#removed.add(key);
       return true;
     }
-    if (word !== 'acked' || version === '') return false;
+    if (kind !== 'acked' || version === '') return false;
     const existing = this.#newest.get(key);
     if (existing === undefined || compareVersions(version, existing[2]) > 0)
       this.#newest.set(key, [key, Number(generation), version]);

@@ -16,10 +16,10 @@ let noise: Uint8Array | null = null;
 
 /** Returns the body for one generation of a key. */
 export function payload(key: string, generation: number, size: number): ArrayBuffer {
-  const pattern = (noise ??= makeNoise());
+  const pattern = (noise ??= generateNoise());
   const bytes = new Uint8Array(size);
-  const first = textHash(key, FNV_OFFSET);
-  const second = textHash(key, SECOND_OFFSET);
+  const first = hashText(key, FNV_OFFSET);
+  const second = hashText(key, SECOND_OFFSET);
   const offset = (first ^ Math.imul(generation, FNV_PRIME)) >>> 20;
   const block = pattern.subarray(offset, offset + BLOCK_BYTES);
   const view = new DataView(bytes.buffer);
@@ -34,7 +34,7 @@ export function payload(key: string, generation: number, size: number): ArrayBuf
 }
 
 /** Computes FNV-1a with the given offset basis. */
-export function textHash(text: string, start: number = FNV_OFFSET): number {
+export function hashText(text: string, start: number = FNV_OFFSET): number {
   let hash = start;
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), FNV_PRIME);
   return hash >>> 0;
@@ -44,7 +44,7 @@ export function textHash(text: string, start: number = FNV_OFFSET): number {
  * Generates two blocks of noise, so that a full block starts at each of 4096 offsets. Source: Marsaglia, "Xorshift
  * RNGs".
  */
-function makeNoise(): Uint8Array {
+function generateNoise(): Uint8Array {
   const words = new Uint32Array((2 * BLOCK_BYTES) / 4);
   let state = FNV_OFFSET;
   for (let i = 0; i < words.length; i++) {

@@ -47,7 +47,7 @@ export interface ScenarioProfiles {
   readonly spike: {
     readonly rate: number;
     readonly peakRate: number;
-    readonly calmSeconds: number;
+    readonly baselineSeconds: number;
     readonly peakSeconds: number;
     readonly recoverySeconds: number;
     readonly p95AfterMax: number;
@@ -79,7 +79,7 @@ export interface ScenarioProfiles {
   };
   readonly 'read-your-writes': { readonly users: number; readonly iterations: number; readonly p95Max: number };
   readonly 'list-head-conditional': { readonly users: number; readonly seconds: number };
-  readonly 'during-chaos': Arrivals & { readonly unavailableShareMax: number; readonly refusedMax: number };
+  readonly 'during-chaos': Arrivals & { readonly unavailableShareMax: number; readonly outageMax: number };
   readonly 'scale-out': Arrivals & {
     readonly baselineSeconds: number;
     readonly failedShareMax: number;
@@ -109,7 +109,7 @@ export interface Overrides {
 }
 
 /** Returns a scenario's settings with the RATE and DURATION overrides applied where the scenario supports them. */
-export function scenarioProfile<N extends ScenarioName>(
+export function getScenarioSettings<N extends ScenarioName>(
   profile: Profile,
   name: N,
   overrides: Overrides,

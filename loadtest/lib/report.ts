@@ -31,13 +31,16 @@ export interface Environment {
 
 /** The result of one threshold or comparison. The field names are part of the JSON report. */
 export interface Check {
+  /** Description. */
   readonly what: string;
+  /** Whether the check passed. */
   readonly isKept: boolean;
 }
 
 /** One step of the `ramp` scenario. */
 export interface Step {
   readonly rate: number;
+  /** Achieved requests per second. */
   readonly reached: number;
   readonly p99: number;
   readonly failedShare: number;
@@ -71,7 +74,7 @@ export interface ReportOptions {
   readonly steps?: readonly Step[];
 }
 
-export function makeReport(summary: K6Summary, options: ReportOptions): Report {
+export function buildReport(summary: K6Summary, options: ReportOptions): Report {
   const limits: Check[] = [];
   for (const [metric, { thresholds }] of Object.entries(summary.metrics)) {
     if (options.isAbortOnly?.(metric) === true) continue;
@@ -121,7 +124,7 @@ export function compareP99(
 const MIN_SERVED_SHARE = 0.95;
 
 /** Returns the ramp steps that ran, in order. */
-export function rampSteps(
+export function computeRampSteps(
   summary: K6Summary,
   options: {
     readonly rates: readonly number[];

@@ -33,14 +33,14 @@ export async function createClusterTarget(release: string, namespace: string, al
     ...(adminUrls[0] !== undefined && (await fetchBuildInfo(adminUrls[0]))),
   };
   const token = await client.namedToken(release);
-  const faults = allowFaults ? clusterFaults(client, release, replicas) : null;
+  const faults = allowFaults ? createClusterFaults(client, release, replicas) : null;
   if (isReachable)
     return { baseUrls: [serviceUrl], adminUrls, token, environment, faults, stop: () => Promise.resolve() };
   const { url, stop } = await portForward(release, namespace);
   return { baseUrls: [url], adminUrls: [], token, environment, faults, stop };
 }
 
-function clusterFaults(client: KubeClient, release: string, replicas: number): Faults {
+function createClusterFaults(client: KubeClient, release: string, replicas: number): Faults {
   return {
     async kill() {
       const victim = (await client.pods(release)).at(-1)?.name ?? '';

@@ -4,13 +4,13 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { SCENARIOS, type Overrides, type ScenarioName } from '../lib/profile.ts';
 
-export const PROFILES = path.resolve(import.meta.dirname, '../profiles');
+export const PROFILES_DIR = path.resolve(import.meta.dirname, '../profiles');
 
 export const USAGE = `npm run loadtest -- SCENARIO [options]
 
   SCENARIO                 ${SCENARIOS.slice(0, 6).join(', ')},
                            ${SCENARIOS.slice(6).join(', ')}
-  --profile NAME           ${profileNames().join(', ')} (default ci)
+  --profile NAME           ${listProfileNames().join(', ')} (default ci)
   --api s3|v1              signed S3 with multipart upload and versioning (default), or /v1
   --nodes COUNT            size of the local cluster (default 3)
   --url URL                existing gateways to use instead of a local cluster; repeatable or comma-separated
@@ -73,7 +73,7 @@ export function parseCommandLine(args: readonly string[], defaultSeed: number): 
   const scenario = SCENARIOS.find((name) => name === positionals[0]);
   if (scenario === undefined || positionals.length !== 1)
     return positionals[0] === undefined ? 'Missing scenario.' : `Unknown scenario "${positionals.join(' ')}".`;
-  if (!profileNames().includes(values.profile)) return `Unknown profile "${values.profile}".`;
+  if (!listProfileNames().includes(values.profile)) return `Unknown profile "${values.profile}".`;
   if (values.api !== 's3' && values.api !== 'v1') return `Invalid --api "${values.api}": expected s3 or v1.`;
   const numbers = { nodes: values.nodes, rate: values.rate, seconds: values.seconds, seed: values.seed };
   for (const [name, text] of Object.entries(numbers))
@@ -99,8 +99,8 @@ export function parseCommandLine(args: readonly string[], defaultSeed: number): 
   };
 }
 
-export function profileNames(): readonly string[] {
-  return readdirSync(PROFILES)
+export function listProfileNames(): readonly string[] {
+  return readdirSync(PROFILES_DIR)
     .map((file) => path.basename(file, '.json'))
     .sort();
 }

@@ -5,28 +5,28 @@
  */
 import { readFile } from 'node:fs/promises';
 import { PREPARED_LINE } from '../lib/log-lines.ts';
-import { scenarioProfile, type Overrides, type Profile, type ScenarioName } from '../lib/profile.ts';
+import { getScenarioSettings, type Overrides, type Profile, type ScenarioName } from '../lib/profile.ts';
 import type { Faults } from './target.ts';
 
 interface PlannedFault {
   readonly afterSeconds: number;
-  readonly act: (faults: Faults) => Promise<string>;
+  readonly inject: (faults: Faults) => Promise<string>;
 }
 
 export function planFaults(scenario: ScenarioName, profile: Profile, overrides: Overrides): readonly PlannedFault[] {
   const { warmupSeconds } = profile;
   if (scenario === 'during-chaos') {
-    const { seconds } = scenarioProfile(profile, scenario, overrides);
+    const { seconds } = getScenarioSettings(profile, scenario, overrides);
     return [
-      { afterSeconds: warmupSeconds + seconds / 4, act: (faults) => faults.kill() },
-      { afterSeconds: warmupSeconds + seconds / 2, act: (faults) => faults.restart() },
+      { afterSeconds: warmupSeconds + seconds / 4, inject: (faults) => faults.kill() },
+      { afterSeconds: warmupSeconds + seconds / 2, inject: (faults) => faults.restart() },
     ];
   }
   if (scenario === 'scale-out')
     return [
       {
-        afterSeconds: warmupSeconds + scenarioProfile(profile, scenario, overrides).baselineSeconds,
-        act: (faults) => faults.scaleOut(),
+        afterSeconds: warmupSeconds + getScenarioSettings(profile, scenario, overrides).baselineSeconds,
+        inject: (faults) => faults.scaleOut(),
       },
     ];
   return [];
@@ -47,12 +47,12 @@ export async function injectFaults(
     await sleep(POLL_MS);
   }
   const startMs = performance.now();
-  for (const { afterSeconds, act } of plan) {
+  for (const { afterSeconds, inject } of plan) {
     while (performance.now() - startMs < 1000 * afterSeconds) {
       if (isFinished()) return;
       await sleep(POLL_MS);
     }
-    const description = await act(faults);
+    const description = await inject(faults);
     print(`${((performance.now() - startMs) / 1000).toFixed(1)} s: ${description}`);
   }
 }

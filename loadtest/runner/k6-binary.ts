@@ -71,7 +71,7 @@ export function runK6(options: K6Options): Promise<number | null> {
     },
   );
   child.stderr.on('data', (bytes: Buffer) => {
-    process.stderr.write(withoutFailedRequests(bytes.toString()));
+    process.stderr.write(filterFailedRequests(bytes.toString()));
   });
   return new Promise((resolve, reject) => {
     child.on('error', reject);
@@ -79,7 +79,7 @@ export function runK6(options: K6Options): Promise<number | null> {
   });
 }
 
-export type Outcome = 'passed' | 'limits-broken' | 'not-run';
+export type Outcome = 'passed' | 'failed' | 'not-run';
 
 /**
  * Exit code 99 (thresholds crossed) is a valid result; any other nonzero code means that the test did not run. The
@@ -87,7 +87,7 @@ export type Outcome = 'passed' | 'limits-broken' | 'not-run';
  */
 export function toOutcome(exitCode: number | null, isReportPassed: boolean | null): Outcome {
   if (isReportPassed === null) return 'not-run';
-  if (exitCode === 0 || exitCode === 99) return isReportPassed ? 'passed' : 'limits-broken';
+  if (exitCode === 0 || exitCode === 99) return isReportPassed ? 'passed' : 'failed';
   return 'not-run';
 }
 
@@ -106,7 +106,7 @@ export function describeExitCode(exitCode: number | null): string {
   }
 }
 
-function withoutFailedRequests(text: string): string {
+function filterFailedRequests(text: string): string {
   return text
     .split('\n')
     .filter((line) => line !== 'Request Failed')

@@ -12,13 +12,13 @@ import { AcknowledgedWrites, RejectionCounter } from '../lib/log-lines.ts';
 import type { Profile, ScenarioName } from '../lib/profile.ts';
 import type { Report } from '../lib/report.ts';
 import { createClusterTarget } from './cluster-target.ts';
-import { parseCommandLine, PROFILES, USAGE, type CommandLine } from './command-line.ts';
+import { parseCommandLine, PROFILES_DIR, USAGE, type CommandLine } from './command-line.ts';
 import { planFaults, injectFaults } from './fault-plan.ts';
 import { describeExitCode, findK6, toOutcome, runK6, type Outcome } from './k6-binary.ts';
 import { startLocalTarget } from './local-target.ts';
 import { createExternalTarget, type Target } from './target.ts';
 
-const LOADTEST = path.resolve(import.meta.dirname, '..');
+const LOADTEST_DIR = path.resolve(import.meta.dirname, '..');
 /** Limits printed script output. The console log file has all of it. */
 const MAX_LOGGED_ERRORS = 50;
 
@@ -36,7 +36,7 @@ process.exitCode = await run(command, k6.program);
 
 async function run(options: CommandLine, program: string): Promise<number> {
   const directory = path.join(
-    LOADTEST,
+    LOADTEST_DIR,
     'reports',
     `${new Date().toISOString().slice(0, 19).replace(/[:T]/g, '-')}-${options.scenario}`,
   );
@@ -55,7 +55,7 @@ async function run(options: CommandLine, program: string): Promise<number> {
     const verifyOutcome =
       keysFile === null ? 'passed' : await runScenario(options, program, target, directory, 'verify', keysFile);
     const outcomes = [outcome, verifyOutcome];
-    return outcomes.includes('not-run') ? 2 : outcomes.includes('limits-broken') ? 1 : 0;
+    return outcomes.includes('not-run') ? 2 : outcomes.includes('failed') ? 1 : 0;
   } finally {
     await target.stop();
   }
@@ -89,7 +89,7 @@ async function runScenario(
   );
   const exitCode = await runK6({
     program,
-    script: path.join(LOADTEST, 'scenarios', `${scenario}.ts`),
+    script: path.join(LOADTEST_DIR, 'scenarios', `${scenario}.ts`),
     consoleFile,
     htmlFile: isVerify ? null : path.join(directory, `${scenario}.html`),
     environment: {
@@ -127,7 +127,7 @@ async function runFaultPlan(
   consoleFile: string,
   isFinished: () => boolean,
 ): Promise<void> {
-  const profile = JSON.parse(await readFile(path.join(PROFILES, `${options.profile}.json`), 'utf8')) as Profile;
+  const profile = JSON.parse(await readFile(path.join(PROFILES_DIR, `${options.profile}.json`), 'utf8')) as Profile;
   const plan = planFaults(scenario, profile, options.overrides);
   if (target.faults !== null && plan.length > 0)
     await injectFaults(plan, target.faults, consoleFile, isFinished, (line) => {

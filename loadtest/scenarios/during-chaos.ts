@@ -17,7 +17,7 @@ export const options = buildOptions(
   reportTrends('http_req_waiting{scenario:main}'),
   {
     'unavailable{scenario:main}': [`rate<${settings.unavailableShareMax}`],
-    refused_ms: [`max<=${settings.refusedMax}`],
+    refused_ms: [`max<=${settings.outageMax}`],
   },
 );
 

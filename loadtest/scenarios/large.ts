@@ -40,8 +40,8 @@ export const setup = (): SetupData => prepare(keys, 0);
 
 export async function transfer(): Promise<void> {
   const generation = exec.vu.iterationInScenario + 1;
-  const key = keys.own(exec.vu.idInTest, generation % KEYS_PER_USER);
-  const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isOwn: true, initial: null });
+  const key = keys.exclusive(exec.vu.idInTest, generation % KEYS_PER_USER);
+  const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
   checkers.set(key, checker);
   const body = payload(key, generation, settings.mib * 1024 * 1024);
   await recordThroughput('put', async () => {
@@ -54,12 +54,12 @@ export async function transfer(): Promise<void> {
     recorder.recordCheck(checker.checkRead(result));
     return result.kind === 'found';
   });
-  store.retireNoncurrent(key);
+  store.verifyAndPruneNoncurrent(key);
 }
 
 /** Records throughput from request time only, excluding payload generation and hashing. */
 async function recordThroughput(operation: string, run: () => Promise<boolean>): Promise<void> {
-  if (await run()) mibPerSecond.add((1000 * settings.mib) / store.lastMilliseconds, { op: operation });
+  if (await run()) mibPerSecond.add((1000 * settings.mib) / store.lastDurationMs, { op: operation });
 }
 
 export { observe } from '../k6/observer.ts';

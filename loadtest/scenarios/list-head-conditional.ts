@@ -5,9 +5,9 @@ import type { RefinedResponse, ResponseType } from 'k6/http';
 import { reportRequests, reportOperations } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
 import { api, profile, loadScenario } from '../k6/config.ts';
-import { generationHeader } from '../k6/requests.ts';
+import { buildGenerationHeader } from '../k6/requests.ts';
 import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
-import { expectedDigest, GatewayStore, toHttpResponse, sha256, xmlValues } from '../k6/store.ts';
+import { expectedDigest, GatewayStore, toHttpResponse, sha256, extractXmlValues } from '../k6/store.ts';
 
 const { settings, keys } = loadScenario('list-head-conditional');
 const store = new GatewayStore();
@@ -32,13 +32,13 @@ export const options = buildOptions(
 export const setup = (): SetupData => prepare(keys, 0);
 
 export function journey(): void {
-  const key = keys.own(exec.vu.idInTest, exec.vu.iterationInScenario);
+  const key = keys.exclusive(exec.vu.idInTest, exec.vu.iterationInScenario);
   const size = profile.bodyBytes;
   const firstBody = payload(key, 1, size);
   const put = (generation: number, headers: Record<string, string>): RefinedResponse<ResponseType> =>
     store.send('put', 'PUT', key, payload(key, generation, size), {
       ...headers,
-      ...generationHeader(generation),
+      ...buildGenerationHeader(generation),
     });
   const get = (headers: Record<string, string> = {}): RefinedResponse<ResponseType> =>
     store.send('get', 'GET', key, null, headers, { responseType: 'binary' });
@@ -113,7 +113,7 @@ function listFirst(prefix: string): string | null {
   const text = toHttpResponse(response).text();
   const fields =
     api === 's3'
-      ? [...xmlValues(text, 'Key'), ...xmlValues(text, 'ETag')]
+      ? [...extractXmlValues(text, 'Key'), ...extractXmlValues(text, 'ETag')]
       : (JSON.parse(text) as { objects: { name: string; etag: string }[] }).objects.flatMap((o) => [o.name, o.etag]);
   return fields.join(' ').replace(/"|&quot;|&#34;/g, '');
 }

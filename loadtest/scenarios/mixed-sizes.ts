@@ -1,6 +1,6 @@
 /** Log-normally distributed body sizes from 1 KiB to 8 MiB, with a latency threshold per size class. */
 import exec from 'k6/execution';
-import { logNormalSize, SeededRandom, SIZE_CLASSES, sizeClass } from '../lib/keys.ts';
+import { sampleLogNormalSize, SeededRandom, SIZE_CLASSES, getSizeClass } from '../lib/keys.ts';
 import { KeyChecker } from '../lib/key-checker.ts';
 import { failedShare, latency, reportRequests } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
@@ -46,15 +46,15 @@ export const setup = (): SetupData => prepare(keys, 0);
 
 export async function journey(): Promise<void> {
   random ??= new SeededRandom(seed * 1_000_003 + exec.vu.idInTest);
-  const size = logNormalSize(random);
+  const size = sampleLogNormalSize(random);
   const generation = exec.vu.iterationInInstance + 1;
-  const key = keys.own(exec.vu.idInTest, random.below(KEYS_PER_USER));
-  const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isOwn: true, initial: null });
+  const key = keys.exclusive(exec.vu.idInTest, random.below(KEYS_PER_USER));
+  const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
   checkers.set(key, checker);
-  exec.vu.metrics.tags['size'] = sizeClass(size);
+  exec.vu.metrics.tags['size'] = getSizeClass(size);
   checker.recordWrite(generation, await store.put(key, generation, payload(key, generation, size)));
   recorder.recordCheck(checker.checkRead(await store.get(key)));
-  store.retireNoncurrent(key);
+  store.verifyAndPruneNoncurrent(key);
 }
 
 export { observe } from '../k6/observer.ts';

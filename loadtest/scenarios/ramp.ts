@@ -5,7 +5,7 @@
  */
 import exec from 'k6/execution';
 import { reportRequests, type Threshold, type Thresholds } from '../lib/thresholds.ts';
-import { rampSteps, type K6Summary } from '../lib/report.ts';
+import { computeRampSteps, type K6Summary } from '../lib/report.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
 import { afterWarmup, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
@@ -70,7 +70,7 @@ export { observe } from '../k6/observer.ts';
 export const handleSummary = (data: unknown): Record<string, string> =>
   summarize('ramp', data, {
     isAbortOnly: (metric) => metric.includes('{step:'),
-    steps: rampSteps(data as K6Summary, {
+    steps: computeRampSteps(data as K6Summary, {
       rates: settings.rates,
       tag,
       seconds: (1 - SETTLING_SHARE) * settings.stepSeconds,

@@ -32,7 +32,10 @@ export const setup = (): SetupData => prepare(keys, 0);
 
 /** Each user reuses one key, so every iteration writes over the previous iteration's delete. */
 export async function journey(): Promise<void> {
-  checker ??= new KeyChecker(keys.own(exec.vu.idInTest, 0), expectedDigest, { isOwn: true, initial: 'absent' });
+  checker ??= new KeyChecker(keys.exclusive(exec.vu.idInTest, 0), expectedDigest, {
+    isExclusive: true,
+    initial: 'absent',
+  });
   await runReadYourWritesJourney(store, recorder, checker, exec.vu.iterationInScenario, profile.bodyBytes);
 }
 

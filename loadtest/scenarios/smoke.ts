@@ -28,7 +28,13 @@ export const options = buildOptions(
 export const setup = (): SetupData => prepare(keys, 0);
 
 export async function journey(): Promise<void> {
-  await runSmokeJourney(store, recorder, expectedDigest, keys.own(1, exec.scenario.iterationInTest), profile.bodyBytes);
+  await runSmokeJourney(
+    store,
+    recorder,
+    expectedDigest,
+    keys.exclusive(1, exec.scenario.iterationInTest),
+    profile.bodyBytes,
+  );
 }
 
 export { observe } from '../k6/observer.ts';

@@ -11,7 +11,7 @@ import { afterWarmup, prepare, buildOptions, summarize, warmup, type SetupData }
 const { settings, keys } = loadScenario('spike');
 const load = new MixedLoad(keys);
 const RAMP_SECONDS = 2;
-const PEAK_END_SECONDS = settings.calmSeconds + settings.peakSeconds + 2 * RAMP_SECONDS;
+const PEAK_END_SECONDS = settings.baselineSeconds + settings.peakSeconds + 2 * RAMP_SECONDS;
 
 export const options = buildOptions(
   {
@@ -25,11 +25,11 @@ export const options = buildOptions(
       exec: 'phasedRequest',
       gracefulStop: '30s',
       stages: [
-        { target: settings.rate, duration: `${settings.calmSeconds}s` },
+        { target: settings.rate, duration: `${settings.baselineSeconds}s` },
         { target: settings.peakRate, duration: `${RAMP_SECONDS}s` },
         { target: settings.peakRate, duration: `${settings.peakSeconds}s` },
         { target: settings.rate, duration: `${RAMP_SECONDS}s` },
-        { target: settings.rate, duration: `${settings.recoverySeconds + settings.calmSeconds}s` },
+        { target: settings.rate, duration: `${settings.recoverySeconds + settings.baselineSeconds}s` },
       ],
       ...afterWarmup(),
     },
@@ -52,7 +52,7 @@ export async function request(): Promise<void> {
 export async function phasedRequest(): Promise<void> {
   const seconds = (Date.now() - exec.scenario.startTime) / 1000;
   exec.vu.metrics.tags['part'] =
-    seconds < settings.calmSeconds
+    seconds < settings.baselineSeconds
       ? 'before'
       : seconds < PEAK_END_SECONDS
         ? 'spike'

@@ -9,7 +9,7 @@ import { KeyChecker, type CheckResult } from '../lib/key-checker.ts';
 import { reportRequests } from '../lib/thresholds.ts';
 import type { AcknowledgedWrite } from '../lib/log-lines.ts';
 import { loadScenario } from '../k6/config.ts';
-import { recorder, unreadObjects } from '../k6/metrics.ts';
+import { recorder, unavailableObjects } from '../k6/metrics.ts';
 import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
@@ -44,7 +44,7 @@ export async function verify(): Promise<void> {
   const entry = acknowledged[exec.scenario.iterationInTest];
   if (entry === undefined) return;
   const [key, generation, version] = entry;
-  const checker = new KeyChecker(key, expectedDigest, { isOwn: false, initial: generation });
+  const checker = new KeyChecker(key, expectedDigest, { isExclusive: false, initial: generation });
   checker.expectAtLeast(version);
   let result: CheckResult = { kind: 'unavailable', detail: '' };
   for (let attempt = 0; attempt < MAX_ATTEMPTS && result.kind === 'unavailable'; attempt++) {
@@ -52,7 +52,7 @@ export async function verify(): Promise<void> {
     result = checker.checkRead(await store.get(key));
   }
   // An unavailable object is not counted as lost, but it still fails verification.
-  unreadObjects.add(result.kind === 'unavailable' ? 1 : 0);
+  unavailableObjects.add(result.kind === 'unavailable' ? 1 : 0);
   recorder.recordCheck(result);
 }
 

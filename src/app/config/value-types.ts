@@ -38,7 +38,7 @@ export function matching(placeholder: string, pattern: RegExp, allowed: string):
   return { schema: z.string().regex(pattern), placeholder, allowed };
 }
 
-function listOf<T>({ schema, placeholder, allowed }: ValueType<T>): ValueType<readonly T[]> {
+function list<T>({ schema, placeholder, allowed }: ValueType<T>): ValueType<readonly T[]> {
   return {
     schema: z
       .string()
@@ -77,7 +77,7 @@ export const ADDRESS: ValueType<NodeAddress> = {
 
 /** Ignores duplicates and empty items, such as the trailing comma that scripts often produce. */
 export const SEED_ADDRESSES: ValueType<readonly NodeAddress[]> = {
-  ...listOf({ ...ADDRESS, allowed: 'host:port with a port from 1 to 65535' }),
+  ...list({ ...ADDRESS, allowed: 'host:port with a port from 1 to 65535' }),
   schema: z
     .string()
     .transform((text) => text.split(',').flatMap((item) => item.trim() || []))
@@ -120,15 +120,15 @@ export const KUBERNETES_NAME = matching(
   'a Kubernetes object name (lowercase letters, digits, hyphens and dots)',
 );
 
-export const BUCKET_NAMES = listOf(
+export const BUCKET_NAMES = list(
   matching('NAME', /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/, '3 to 63 lowercase letters, digits, dots or hyphens'),
 );
 
-export const HOST_PATTERNS = listOf(
+export const HOST_PATTERNS = list(
   matching('HOST', /^(?:\*|(?:\*\.)?\w[\w.-]{0,252})$/, 'a host name without a port, "*.example.org" or "*"'),
 );
 
-export const IP_RANGES = listOf({
+export const IP_RANGES = list({
   // A range is well-formed if and only if it contains its own base address.
   schema: z.string().refine((range) => isInRange(range.split('/')[0] ?? '', range)),
   placeholder: 'CIDR',

@@ -127,9 +127,9 @@ export async function watchInstallationTokens(
   deps: FileReloaderDeps,
   tokens: GatewayTokens,
 ): Promise<void> {
-  let last: Buffer = Buffer.from(await installation.ensureTokens(true));
+  let latestTokens: Buffer = Buffer.from(await installation.ensureTokens(true));
   const read = async (path: string, bytesMax: number): Promise<Buffer> =>
-    (last = (await readIfPresent(deps.files, path, bytesMax)) ?? last);
+    (latestTokens = (await readIfPresent(deps.files, path, bytesMax)) ?? latestTokens);
   await watchTokensFile(settings, { ...deps, files: { read } }, tokens);
 }
 
@@ -169,8 +169,7 @@ export async function loadRootKey(settings: NodeSettings, files: SettingFiles): 
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
       `--root-key-file must contain ACCESS_KEY:SECRET_KEY (access key: ${ACCESS_KEY.allowed}; ` +
-        `secret key: ${SECRET_KEY.allowed})` +
-        SECRET_KEY.allowed,
+        `secret key: ${SECRET_KEY.allowed})`,
     );
   return { ...settings, rootAccessKey, rootSecretKey };
 }

@@ -45,8 +45,8 @@ export class GracefulShutdown {
 
   #decide(): Promise<ReturnType<typeof decideShutdown>> {
     const { node, installation } = this.#deps;
-    const { arcs, members } = node.ring();
-    const ring = { isEveryRangeAvailable: arcs.total > 0 && arcs.unavailable === 0, memberCount: members.length };
+    const { arcs: ranges, members } = node.ring();
+    const ring = { isEveryRangeAvailable: ranges.total > 0 && ranges.unavailable === 0, memberCount: members.length };
     if (installation !== null) return installation.decide(ring);
     const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;
     const { leavePolicy: policy } = this.#settings;

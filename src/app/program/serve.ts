@@ -36,7 +36,7 @@ import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { toNodeOptions } from './node-options.ts';
-import { createGatewayServices, type GatewayServices } from './object-service.ts';
+import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
 import { openAudit, type Audit } from './audit.ts';
 import { isAuthDisabled, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
@@ -75,7 +75,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   const state: ServerState = { ...INITIAL_STATE, tokens };
   let secret: ClusterSecret | null = null;
   const audit = openAudit(settings, clock, log);
-  const objects = createGatewayServices(settings, {
+  const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
     tokens: () => tokens.current ?? [],
     node: () => state.node,
@@ -86,7 +86,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   });
   const servers = await openServers(
     settings,
-    { clock, random, log, meter, connections, version, tls, objects, audit: audit?.log ?? null },
+    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null },
     state,
   );
   const { gateway, ports } = servers;
@@ -109,7 +109,10 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   state.waitReason = null;
   if (secret !== null) state.operatorToken = deriveAdminToken(secret);
   const bootstrapExpect = (await installation?.readBootstrapCount()) ?? settings.bootstrapExpect;
-  warnIfInsecure(settings, log, { isOpen: isAuthDisabled(settings, tokens, objects.closedRing), hasTls: tls !== null });
+  warnIfInsecure(settings, log, {
+    allowsAnonymous: isAuthDisabled(settings, tokens, services.authRequirement),
+    hasTls: tls !== null,
+  });
 
   const node = await startNode(
     { ...settings, bootstrapExpect },
@@ -128,18 +131,13 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   // gateway unauthenticated.
   if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
-  startBackgroundWork(
-    settings,
-    node,
-    { objects, firstUsers: initialUsers, hasSecret: secret !== null },
-    { clock, log },
-  );
+  startBackgroundWork(settings, node, { services, initialUsers, hasSecret: secret !== null }, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
     shutdown.begin(signal);
   };
-  await exitWhenStopped(node, { installation, stopping: shutdown, servers, audit, log });
+  await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
 }
 
 async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly InitialUser[]> {
@@ -152,17 +150,17 @@ function startBackgroundWork(
   { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
   {
-    objects,
-    firstUsers: initialUsers,
+    services,
+    initialUsers,
     hasSecret,
-  }: { readonly objects: GatewayServices; readonly firstUsers: readonly InitialUser[]; readonly hasSecret: boolean },
+  }: { readonly services: GatewayServices; readonly initialUsers: readonly InitialUser[]; readonly hasSecret: boolean },
   { clock, log }: { readonly clock: NodeClock; readonly log: Log },
 ): void {
-  const { store, vault, identities, closedRing } = objects;
+  const { store, keyring, identities, authRequirement } = services;
   const provision = async (): Promise<void> => {
-    await vault.rewrap();
+    await keyring.rewrap();
     if (rootAccessKey !== null)
-      await closedRing.enable(rootAccessKey, async (previousId) => {
+      await authRequirement.enable(rootAccessKey, async (previousId) => {
         // Other nodes need the cluster secret to decrypt the shared root key.
         if (hasSecret) await identities.shareRootKey(previousId);
       });
@@ -180,7 +178,7 @@ function startBackgroundWork(
   // Another node may enable authentication later by starting with a root key.
   const pollAuthMode = (): void => {
     clock.after(AUTH_POLL_MS, () => {
-      closedRing
+      authRequirement
         .refresh()
         .catch(() => undefined)
         .finally(pollAuthMode);
@@ -194,7 +192,7 @@ function startBackgroundWork(
 
 interface ExitDeps {
   readonly installation: Installation | null;
-  readonly stopping: GracefulShutdown;
+  readonly shutdown: GracefulShutdown;
   readonly servers: Servers;
   readonly audit: Audit | null;
   readonly log: Log;
@@ -203,16 +201,16 @@ interface ExitDeps {
 /** Waits for the node to stop, closes the servers and exits the process. */
 async function exitWhenStopped(
   node: DhtNode,
-  { installation, stopping: shutdown, servers, audit, log }: ExitDeps,
+  { installation, shutdown, servers, audit, log }: ExitDeps,
 ): Promise<void> {
-  const end = await node.ended;
+  const termination = await node.ended;
   installation?.stop();
   // Skip the graceful stop after a disk failure, because the disk may never respond.
-  if (end.kind !== 'failed') await shutdown.stop();
+  if (termination.kind !== 'failed') await shutdown.stop();
   await servers.close();
   await audit?.flush();
-  logExitReason(end, log);
-  exitProcess(end.kind === 'stopped' || end.kind === 'left' ? EXIT.OK : EXIT.ERROR);
+  logExitReason(termination, log);
+  exitProcess(termination.kind === 'stopped' || termination.kind === 'left' ? EXIT.OK : EXIT.ERROR);
 }
 
 interface StartDeps {
@@ -263,12 +261,12 @@ function monitorStartup(
 function warnIfInsecure(
   settings: NodeSettings,
   log: Log,
-  { isOpen, hasTls }: { readonly isOpen: boolean; readonly hasTls: boolean },
+  { allowsAnonymous, hasTls }: { readonly allowsAnonymous: boolean; readonly hasTls: boolean },
 ): void {
   if (settings.insecureTransport)
     log.warn('Traffic between nodes is neither encrypted nor authenticated', { reason: '--insecure-transport' });
   if (isLoopback(getBindInterfaces(settings).httpListen)) return;
-  if (isOpen) log.warn('Gateway allows anonymous reads and writes', { reason: 'authentication is disabled' });
+  if (allowsAnonymous) log.warn('Gateway allows anonymous reads and writes', { reason: 'authentication is disabled' });
   else if (!hasTls) log.warn('Gateway tokens are sent unencrypted', { reason: '--tls-cert-file is not set' });
 }
 
@@ -278,19 +276,19 @@ function logWhenReady(node: DhtNode, clock: NodeClock, log: Log): void {
   else clock.after(READY_POLL_MS, () => logWhenReady(node, clock, log));
 }
 
-function logExitReason(end: NodeTermination, log: Log): void {
-  switch (end.kind) {
+function logExitReason(termination: NodeTermination, log: Log): void {
+  switch (termination.kind) {
     case 'stopped':
       return log.info('Node stopped');
     case 'left':
       return log.info('Node left the cluster');
     case 'identity-lost':
       return log.error('Node identity lost; restart to rejoin as a new node', {
-        detail: end.detail,
+        detail: termination.detail,
       });
     case 'failed':
-      return log.error('Node failed', { code: end.code, detail: end.detail });
+      return log.error('Node failed', { code: termination.code, detail: termination.detail });
     default:
-      return assertNever(end);
+      return assertNever(termination);
   }
 }

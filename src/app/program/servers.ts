@@ -32,7 +32,7 @@ import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import type { GatewayTokens } from './credentials.ts';
 import { getProgramCommand } from './commands.ts';
 import { createHosting } from './hosting.ts';
-import type { GatewayServices } from './object-service.ts';
+import type { GatewayServices } from './gateway-services.ts';
 import { ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
 
 /** Mutable process state that the HTTP apps read. */
@@ -73,7 +73,7 @@ export interface ServersDeps {
   readonly version: string;
   /** Null for plain HTTP. */
   readonly tls: TlsIdentity | null;
-  readonly objects: GatewayServices;
+  readonly services: GatewayServices;
   /** Null if auditing is off. */
   readonly audit: AuditLog | null;
 }
@@ -164,10 +164,10 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
   };
 }
 
-function createAccess({
+function createAuthenticator({
   settings,
   state,
-  objects,
+  services,
   clock,
   log,
   audit,
@@ -175,15 +175,17 @@ function createAccess({
   throttle,
   servers,
 }: AppContext): Authenticator {
-  const { closedRing } = objects;
-  const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, closedRing);
+  const { authRequirement } = services;
+  const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, authRequirement);
   return new Authenticator(log, {
     hosts: { own: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
     isOpen: allowsAnonymous,
     resolveAuthMode: () =>
-      closedRing.isRequired === null && !settings.anonymous && allowsAnonymous() ? closedRing.refresh() : null,
+      authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous()
+        ? authRequirement.refresh()
+        : null,
     gatewayTokens: () => state.tokens.current ?? [],
-    key: (id) => objects.accessKey(id),
+    key: (id) => services.accessKey(id),
     wallNow: () => clock.wallNow(),
     hostBucket,
     throttle,
@@ -208,18 +210,18 @@ function createApps(
     startupDelayReason: () => state.blockedReason,
     drainReason: () => state.drainReason,
   };
-  const common = { node: () => state.node, clock, log, requestIds, access: createAccess(context) };
+  const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
   const gateway = createGateway(context, common.access);
   const signInLinks = new SignInLinks({ clock, random: random.fork('sign-in links') });
-  const findRootKeyId = (): string | null =>
+  const findAdminKeyId = (): string | null =>
     settings.rootAccessKey ??
     (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
   const hosting = createHosting(settings, getProgramCommand(), () => state.node?.view().port ?? settings.port);
   const admin = createAdminApp(
-    { ...health, ...common, metrics: meter, hosting, signInLinks, adminKeyId: findRootKeyId },
+    { ...health, ...common, metrics: meter, hosting, signInLinks, adminKeyId: findAdminKeyId },
     { version },
   );
-  const { documents } = context.objects.store;
+  const { documents } = context.services.store;
   const consoleApp = createConsoleApp(
     { ...common, random: random.fork('console sessions'), documents, gateway, admin, signInLinks },
     {
@@ -236,8 +238,8 @@ function createApps(
 }
 
 function createGateway(context: AppContext, access: Authenticator): App {
-  const { settings, state, objects, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
-  const service = { ...objects, throttle };
+  const { settings, state, services, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
+  const service = { ...services, throttle };
   return createGatewayApp(
     {
       clock,
@@ -247,7 +249,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       access,
       hostBucket,
       service: () => (state.node === null ? null : service),
-      identities: () => (state.node === null ? null : objects.identities),
+      identities: () => (state.node === null ? null : services.identities),
       // The console forwards requests to this app, so the socket may belong to either server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },

@@ -36,7 +36,7 @@ import {
   type Expectation,
 } from './expectation.ts';
 import { formatContentDigest, generatePayload, choosePayloadSize, verifyPayload } from './payload.ts';
-import { PART_BYTES_MIN } from './s3-client.ts';
+import { MIN_PART_BYTES } from './s3-client.ts';
 import { S3Requests, type S3RequestOptions } from './s3-requests.ts';
 import { CanaryStateStore, type StateSaveResult } from './state-store.ts';
 import { addVersion, VersionAuditor } from './version-auditor.ts';
@@ -313,7 +313,7 @@ export class Canary {
       return;
     }
     slot.isCorrupt = false;
-    const { expectation, verdict: check } = checkRead(slot.expectation, observedVersion, now, ANOMALY_THRESHOLDS);
+    const { expectation, check } = checkRead(slot.expectation, observedVersion, now, ANOMALY_THRESHOLDS);
     slot.expectation = expectation;
     slot.etag = response.kind === 'absent' ? null : response.etag;
     slot.isFresh = true;
@@ -342,7 +342,7 @@ export class Canary {
   async #write(slot: Slot): Promise<void> {
     const name = this.#getKey(slot);
     const isDelete = slot.expectation.confirmed !== ABSENT && this.#deps.random.below(100) < DELETE_PERCENT;
-    const { expectation, write } = beginWrite(slot.expectation, isDelete ? 'delete' : 'store');
+    const { expectation, write } = beginWrite(slot.expectation, isDelete ? 'delete' : 'put');
     const condition: CanaryPrecondition = slot.etag === null ? { kind: 'absent' } : { kind: 'etag', etag: slot.etag };
     slot.expectation = expectation;
     const saveResult = await this.#save();
@@ -384,7 +384,7 @@ export class Canary {
     const hasTwoParts = this.#s3 !== null && slot.index === 0 && version % TWO_PART_INTERVAL === 0;
     const body = generatePayload(
       name,
-      choosePayloadSize(name, this.#options.sizeMax) + (hasTwoParts ? PART_BYTES_MIN : 0),
+      choosePayloadSize(name, this.#options.sizeMax) + (hasTwoParts ? MIN_PART_BYTES : 0),
     );
     return this.#s3 === null
       ? this.#requests.put(name.object, body, formatContentDigest(body), condition)

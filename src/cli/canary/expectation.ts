@@ -24,7 +24,7 @@ export interface CanaryWrite {
 
 /** Consecutive anomalous reads since the last valid one. */
 interface Anomaly {
-  readonly seen: CanaryVersion;
+  readonly observedVersion: CanaryVersion;
   readonly reads: number;
   /** Monotonic time of the first anomalous read. */
   readonly sinceMs: number;
@@ -74,7 +74,7 @@ export function getValidVersions({ confirmed, pending }: Expectation): ReadonlyS
 /** Records a pending write. Call this before the write is sent. */
 export function beginWrite(
   expectation: Expectation,
-  kind: 'store' | 'delete',
+  kind: 'put' | 'delete',
 ): { readonly expectation: Expectation; readonly write: CanaryWrite } {
   const { confirmed, pending, next } = expectation;
   if (confirmed === null) throw new Error('Cannot write before the current version is known.');
@@ -101,7 +101,7 @@ export function checkRead(
   version: CanaryVersion,
   nowMs: number,
   thresholds: AnomalyThresholds,
-): { readonly expectation: Expectation; readonly verdict: ReadCheck } {
+): { readonly expectation: Expectation; readonly check: ReadCheck } {
   const { confirmed, pending, next, anomaly } = expectation;
   const validVersions = getValidVersions(expectation);
   if (version >= next) {
@@ -109,26 +109,26 @@ export function checkRead(
     const advanced = { ...expectation, next: version + 1 };
     return {
       expectation: confirmVersion(advanced, pending, version),
-      verdict: { kind: confirmed === null ? 'expected' : 'unexpected' },
+      check: { kind: confirmed === null ? 'expected' : 'unexpected' },
     };
   }
   if (validVersions === null || validVersions.has(version)) {
     return {
       expectation: confirmVersion(expectation, removeAppliedWrites(pending, version), version),
-      verdict: anomaly === null ? { kind: 'expected' } : { kind: 'stale', reads: anomaly.reads },
+      check: anomaly === null ? { kind: 'expected' } : { kind: 'stale', reads: anomaly.reads },
     };
   }
   const updatedAnomaly: Anomaly = {
-    seen: version,
+    observedVersion: version,
     reads: (anomaly?.reads ?? 0) + 1,
     sinceMs: anomaly?.sinceMs ?? nowMs,
   };
   if (updatedAnomaly.reads < thresholds.minReads || nowMs - updatedAnomaly.sinceMs < thresholds.minDurationMs)
-    return { expectation: { ...expectation, anomaly: updatedAnomaly }, verdict: { kind: 'anomalous' } };
+    return { expectation: { ...expectation, anomaly: updatedAnomaly }, check: { kind: 'anomalous' } };
   // Adopt the observed version, so that the violation is counted only once.
   return {
     expectation: confirmVersion(expectation, pending, version),
-    verdict: { kind: confirmed === ABSENT ? 'resurrected' : 'lost' },
+    check: { kind: confirmed === ABSENT ? 'resurrected' : 'lost' },
   };
 }
 

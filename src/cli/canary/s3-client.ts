@@ -9,7 +9,7 @@ import sax from 'sax';
 import { NoResponseError, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
 
 /** Minimum size in bytes of every part of a multipart upload except the last. */
-export const PART_BYTES_MIN = 5 * 2 ** 20;
+export const MIN_PART_BYTES = 5 * 2 ** 20;
 
 export interface AccessKey {
   readonly id: string;
@@ -145,9 +145,9 @@ export class S3Client {
     if (created.kind !== 'ok') return markUnsent(created);
     const uploadId = getChildText(created.root, 'UploadId');
     const etags: string[] = [];
-    for (let offset = 0; offset < body.length; offset += PART_BYTES_MIN) {
+    for (let offset = 0; offset < body.length; offset += MIN_PART_BYTES) {
       const query = { uploadId, partNumber: String(etags.length + 1) };
-      const part = await this.#send('PUT', key, query, {}, body.subarray(offset, offset + PART_BYTES_MIN));
+      const part = await this.#send('PUT', key, query, {}, body.subarray(offset, offset + MIN_PART_BYTES));
       if (part.kind !== 'ok') return markUnsent(part);
       etags.push(part.response.headers.get('etag') ?? '');
     }

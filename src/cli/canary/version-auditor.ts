@@ -47,7 +47,7 @@ export class VersionAuditor {
     for (const knownVersion of slot.history.live) {
       const status = await this.#checkLive(key, knownVersion, ids.includes(knownVersion.id));
       if (status === 'unavailable') return false;
-      if (status === 'broken')
+      if (status === 'violated')
         slot.history = { ...slot.history, live: slot.history.live.filter((v) => v !== knownVersion) };
     }
     const { deleted, live } = slot.history;
@@ -88,17 +88,17 @@ export class VersionAuditor {
     key: string,
     knownVersion: KnownVersion,
     isListed: boolean,
-  ): Promise<'intact' | 'broken' | 'unavailable'> {
+  ): Promise<'intact' | 'violated' | 'unavailable'> {
     const read = await this.#readVersion(key, knownVersion.id);
     if (read === 'unavailable') return read;
     const subject = `${key} version ${knownVersion.id}`;
     if (read !== 'missing' && read !== knownVersion.version) {
       this.#deps.report('corrupt', subject);
-      return 'broken';
+      return 'violated';
     }
     if (read === 'missing' && !isListed) {
       this.#deps.report('lost', subject);
-      return 'broken';
+      return 'violated';
     }
     if (read === 'missing' || !isListed) this.#deps.report('stale', subject);
     return 'intact';

@@ -54,7 +54,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .command('grant <name> <resource> <permissions>')
     .description(`set permissions (${PERMISSIONS.join(',')}) on BUCKET, BUCKET/PREFIX or "*"`)
     .action((name: string, target: string, permissions: string) =>
-      grant(context, name, target, permissions.split(',')),
+      grantPermissions(context, name, target, permissions.split(',')),
     );
   user
     .command('revoke <name> <resource>')
@@ -104,7 +104,12 @@ async function listUsers(context: CommandContext): Promise<void> {
   printResult(context, users, lines);
 }
 
-async function grant(context: CommandContext, user: string, target: string, permissions: string[]): Promise<void> {
+async function grantPermissions(
+  context: CommandContext,
+  user: string,
+  target: string,
+  permissions: string[],
+): Promise<void> {
   const invalid = permissions.find((permission) => !PERMISSIONS.includes(permission));
   if (invalid !== undefined)
     throw createUsageError(`invalid permission "${invalid}"; expected ${PERMISSIONS.join(', ')}`);

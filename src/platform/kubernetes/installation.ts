@@ -11,7 +11,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { ClusterAgreement } from './cluster-agreement.ts';
 import { parseOrdinal } from './ordinal.ts';
-import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanEvidence } from './orphan-members.ts';
+import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
 import { decideShutdown, type LeavePolicy, type ShutdownDecision } from './shutdown-decision.ts';
 
 export interface InstallationDeps {
@@ -110,7 +110,7 @@ export class Installation {
   }
 
   /** Checks for orphaned members periodically until `stop` is called. */
-  watchOrphans(members: () => OrphanEvidence['members'], onOrphans: (names: readonly string[]) => void): void {
+  watchOrphans(members: () => OrphanCheckInput['members'], onOrphans: (names: readonly string[]) => void): void {
     this.#timer = this.#deps.clock.after(ORPHAN_CHECK_INTERVAL_MS, () => {
       void this.#checkForOrphans(members, onOrphans).then(() => {
         if (this.#timer !== null) this.watchOrphans(members, onOrphans);
@@ -124,21 +124,21 @@ export class Installation {
   }
 
   async #checkForOrphans(
-    members: () => OrphanEvidence['members'],
+    members: () => OrphanCheckInput['members'],
     onOrphans: (names: readonly string[]) => void,
   ): Promise<void> {
     const { statefulSet, reapAfterMs } = this.#options;
-    const now = await this.#readDesired();
+    const latestRead = await this.#readDesired();
     const orphans = findOrphanMembers({
       statefulSet,
       reapAfterMs,
-      now,
-      before: this.#previousRead,
+      latestRead,
+      previousRead: this.#previousRead,
       uidAtStart: this.#uidAtStart,
       members: members(),
     });
-    this.#previousRead = now;
-    if (now.kind === 'known') this.#uidAtStart ??= now.uid;
+    this.#previousRead = latestRead;
+    if (latestRead.kind === 'known') this.#uidAtStart ??= latestRead.uid;
     if (orphans.length > 0) onOrphans(orphans);
   }
 

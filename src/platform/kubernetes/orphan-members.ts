@@ -11,20 +11,20 @@ import { parseOrdinal } from './ordinal.ts';
 /** Minimum interval between the two reads. */
 export const ORPHAN_CHECK_INTERVAL_MS = 60_000;
 
-export interface OrphanEvidence {
+export interface OrphanCheckInput {
   readonly statefulSet: string;
   readonly reapAfterMs: number;
-  /** The latest read. `before` is the read at least ORPHAN_CHECK_INTERVAL_MS earlier, or null if there is none yet. */
-  readonly now: DesiredNodes;
-  readonly before: DesiredNodes | null;
+  readonly latestRead: DesiredNodes;
+  /** At least ORPHAN_CHECK_INTERVAL_MS older than `latestRead`. Null if there has been only one read. */
+  readonly previousRead: DesiredNodes | null;
   readonly uidAtStart: string | null;
   readonly members: readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[];
 }
 
 /** Returns the names of the members that may be removed now. */
-export function findOrphanMembers(evidence: OrphanEvidence): readonly string[] {
-  const { now, before, uidAtStart, statefulSet, reapAfterMs, members } = evidence;
-  const ordinalLimits = [now, before].map((desired) => {
+export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
+  const { latestRead, previousRead, uidAtStart, statefulSet, reapAfterMs, members } = input;
+  const ordinalLimits = [latestRead, previousRead].map((desired) => {
     if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
     if (uidAtStart !== null && desired.uid !== uidAtStart) return null;
     return desired.firstOrdinal + desired.replicas;

@@ -15,7 +15,7 @@ import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
 
 export type LeavePolicy = 'auto' | 'never' | 'always';
 
-export interface ShutdownEvidence {
+export interface ShutdownInput {
   readonly policy: LeavePolicy;
   /** Null if the pod name has no ordinal. */
   readonly ordinal: number | null;
@@ -32,8 +32,8 @@ export interface ShutdownDecision {
   readonly reason: string;
 }
 
-export function decideShutdown(evidence: ShutdownEvidence): ShutdownDecision {
-  const { policy, ordinal, uidAtStart, desired, isEveryRangeAvailable, memberCount } = evidence;
+export function decideShutdown(input: ShutdownInput): ShutdownDecision {
+  const { policy, ordinal, uidAtStart, desired, isEveryRangeAvailable, memberCount } = input;
   if (policy === 'never') return restart('the leave policy is "never"');
   if (policy === 'auto') {
     if (ordinal === null) return restart('the pod name has no ordinal');

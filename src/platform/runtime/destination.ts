@@ -35,14 +35,14 @@ export async function resolveDestination(file: string): Promise<Destination> {
 
 /** Returns the absolute path of the final symlink target, which need not exist. */
 export async function followLinks(file: string): Promise<string> {
-  let at = path.resolve(file);
+  let current = path.resolve(file);
   for (let links = 0; links < MAX_SYMLINKS; links++) {
-    const directory = await fs.realpath(path.dirname(at));
-    at = path.join(directory, path.basename(at));
-    if (parseDescriptorPath(at) !== null) return at;
-    const stat = await fs.lstat(at).catch(nullIfAbsent);
-    if (stat?.isSymbolicLink() !== true) return at;
-    at = path.resolve(directory, await fs.readlink(at));
+    const directory = await fs.realpath(path.dirname(current));
+    current = path.join(directory, path.basename(current));
+    if (parseDescriptorPath(current) !== null) return current;
+    const stat = await fs.lstat(current).catch(nullIfAbsent);
+    if (stat?.isSymbolicLink() !== true) return current;
+    current = path.resolve(directory, await fs.readlink(current));
   }
   throw new Error(`${file}: too many levels of symbolic links`);
 }
@@ -58,8 +58,8 @@ const writeAsync = promisify(write);
 function createOutputStream(descriptor: number, close: () => Promise<void>): OutputStream {
   return {
     append: async (bytes) => {
-      for (let at = 0; at < bytes.length;)
-        at += (await writeAsync(descriptor, bytes, at, bytes.length - at, null)).bytesWritten;
+      for (let offset = 0; offset < bytes.length;)
+        offset += (await writeAsync(descriptor, bytes, offset, bytes.length - offset, null)).bytesWritten;
     },
     close,
   };

@@ -64,7 +64,7 @@ export class DiscardedBodies {
 }
 
 /** A queued request counts once, plus once for every 4 KiB of heap used by its target and headers. */
-function weigh({ req: { url = '', rawHeaders } }: HttpExchange): number {
+function getQueueWeight({ req: { url = '', rawHeaders } }: HttpExchange): number {
   const stringOverheadBytes = 64;
   return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);
 }
@@ -101,7 +101,7 @@ export class HttpConnection {
     // "clientError" event is no substitute: it does not report socket errors that follow a parse error.
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
-      for (const exchange of this.#queue.splice(0)) pipelined.add(-weigh(exchange));
+      for (const exchange of this.#queue.splice(0)) pipelined.add(-getQueueWeight(exchange));
     });
   }
 
@@ -119,7 +119,7 @@ export class HttpConnection {
       this.socket.destroy();
     } else {
       this.#queue.push(exchange);
-      this.#pipelined.add(weigh(exchange));
+      this.#pipelined.add(getQueueWeight(exchange));
       this.socket.pause();
     }
   }
@@ -152,7 +152,7 @@ export class HttpConnection {
     if (this.socket.destroyed || this.socket.writableEnded) return;
     const next = this.#queue.shift();
     if (next !== undefined) {
-      this.#pipelined.add(-weigh(next));
+      this.#pipelined.add(-getQueueWeight(next));
       if (this.#queue.length === 0) this.socket.resume();
       this.#begin(next);
       return;

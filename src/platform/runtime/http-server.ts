@@ -100,7 +100,7 @@ export class HttpServer {
     const discarded = new DiscardedBodies(options.discardedBodiesMax ?? MAX_DISCARDED_BODIES);
     const unmetExpectations = new WeakSet<http.IncomingMessage>();
     const serve = batchRequests((req, res) => {
-      // Node would send these two itself, bypassing the limit on pipelined requests.
+      // Node would send the 400 and 417 itself, bypassing the limit on pipelined requests.
       if (req.httpVersion === '1.1' && req.headers.host === undefined)
         return void res.writeHead(400, { connection: 'close' }).end();
       if (unmetExpectations.has(req)) return void res.writeHead(417, { connection: 'close' }).end();

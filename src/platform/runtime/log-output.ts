@@ -1,7 +1,7 @@
 /**
  * A log sink that never blocks the node.
  *
- * If the output is a file on a full volume, lines are dropped. One may be truncated, so the next starts on a new line.
+ * If the output is a file on a full volume, lines are dropped. After a truncated line, output resumes on a new line.
  * If it is a terminal or pipe with a stalled reader (Ctrl-S, a hung SSH session), lines are buffered up to
  * MAX_BUFFER_BYTES and then dropped. The number of dropped lines is reported once the output recovers.
  */

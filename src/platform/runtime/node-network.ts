@@ -140,9 +140,9 @@ export class NodeNetwork implements ByteNetwork {
         socket.destroy();
         return;
       }
-      const remote = getConnectionKey(socket);
-      handshakes.set(remote, slot);
-      socket.on('close', () => handshakes.delete(remote));
+      const connectionKey = getConnectionKey(socket);
+      handshakes.set(connectionKey, slot);
+      socket.on('close', () => handshakes.delete(connectionKey));
     });
     server.on('secureConnection', (socket) => handshakes.get(getConnectionKey(socket))?.release());
     server.on('tlsClientError', (error, socket) => {

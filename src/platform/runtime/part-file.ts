@@ -38,19 +38,19 @@ export function isPartName(name: string): boolean {
 
 export class NodeFileTarget implements FileTarget {
   readonly path: string;
-  readonly #locate: ResolveTargetPath;
-  readonly #saved: SavedFiles;
+  readonly #resolvePath: ResolveTargetPath;
+  readonly #savedFiles: SavedFiles;
   /** Common prefix of this target's part file names. */
   readonly #prefix: string;
 
   /**
    * @param displayPath - The path as shown to the user.
-   * @param saved - The files saved by the same command.
+   * @param savedFiles - The files saved by the same command.
    */
-  constructor(displayPath: string, locate: ResolveTargetPath, saved = new SavedFiles()) {
+  constructor(displayPath: string, resolvePath: ResolveTargetPath, savedFiles = new SavedFiles()) {
     this.path = displayPath;
-    this.#locate = locate;
-    this.#saved = saved;
+    this.#resolvePath = resolvePath;
+    this.#savedFiles = savedFiles;
     const base = path.basename(displayPath);
     const shortBase =
       base.length <= MAX_BASE_LENGTH
@@ -70,19 +70,19 @@ export class NodeFileTarget implements FileTarget {
   async begin(tag: string): Promise<PartFile> {
     const file = (await this.#resolveTarget('create')) ?? this.path;
     const directory = path.dirname(file);
-    return await this.#saved.runExclusive(async () => {
+    return await this.#savedFiles.runExclusive(async () => {
       for (const other of await this.#listTags(directory)) {
         if (other !== tag) await fs.rm(path.join(directory, this.#formatPartName(other)), { force: true });
       }
       let part = path.join(directory, this.#formatPartName(tag));
-      if (!TAG_PATTERN.test(tag) || (await this.#saved.findDisplayPath(part)) !== null)
+      if (!TAG_PATTERN.test(tag) || (await this.#savedFiles.findDisplayPath(part)) !== null)
         part = path.join(directory, this.#formatPartName(UNTAGGED_PREFIX + randomBytes(6).toString('hex')));
-      return await NodePartFile.open(part, { file, displayPath: this.path, saved: this.#saved });
+      return await NodePartFile.open(part, { file, displayPath: this.path, savedFiles: this.#savedFiles });
     });
   }
 
   async #resolveTarget(mode: 'lookup' | 'create'): Promise<string | null> {
-    const file = await this.#locate(mode);
+    const file = await this.#resolvePath(mode);
     const name = path.basename(file ?? '');
     if (isPartName(name)) throw new Error(`${name} is reserved for partial downloads; use -o with another name`);
     return file;
@@ -98,7 +98,7 @@ export class NodeFileTarget implements FileTarget {
     for (const name of await fs.readdir(directory)) {
       if (!name.startsWith(this.#prefix) || !name.endsWith(PART_SUFFIX)) continue;
       const tag = name.slice(this.#prefix.length, -PART_SUFFIX.length);
-      if (TAG_PATTERN.test(tag) && (await this.#saved.findDisplayPath(path.join(directory, name))) === null)
+      if (TAG_PATTERN.test(tag) && (await this.#savedFiles.findDisplayPath(path.join(directory, name))) === null)
         tags.push(tag);
     }
     return tags;
@@ -110,7 +110,7 @@ interface Target {
   readonly file: string;
   /** The path as shown to the user. */
   readonly displayPath: string;
-  readonly saved: SavedFiles;
+  readonly savedFiles: SavedFiles;
 }
 
 class NodePartFile implements PartFile {
@@ -118,15 +118,15 @@ class NodePartFile implements PartFile {
   readonly #part: string;
   readonly #file: string;
   readonly #displayPath: string;
-  readonly #saved: SavedFiles;
+  readonly #savedFiles: SavedFiles;
   readonly #handle: fs.FileHandle;
   #offset: number;
 
-  private constructor(part: string, { file, displayPath, saved }: Target, handle: fs.FileHandle, size: number) {
+  private constructor(part: string, { file, displayPath, savedFiles }: Target, handle: fs.FileHandle, size: number) {
     this.#part = part;
     this.#file = file;
     this.#displayPath = displayPath;
-    this.#saved = saved;
+    this.#savedFiles = savedFiles;
     this.#handle = handle;
     this.size = size;
     this.#offset = size;
@@ -144,7 +144,7 @@ class NodePartFile implements PartFile {
       partStats === null ? 'wx+' : 'r+',
       (targetStats?.mode ?? 0o666) & PERMISSION_MASK,
     );
-    await target.saved.add(part, target.displayPath);
+    await target.savedFiles.add(part, target.displayPath);
     return new NodePartFile(part, target, handle, (await handle.stat()).size);
   }
 
@@ -159,14 +159,14 @@ class NodePartFile implements PartFile {
 
   async finish(): Promise<void> {
     try {
-      await this.#saved.runExclusive(() => this.#replace());
+      await this.#savedFiles.runExclusive(() => this.#replace());
     } finally {
       await this.#handle.close();
     }
   }
 
   async #replace(): Promise<void> {
-    const other = await this.#saved.findDisplayPath(this.#file);
+    const other = await this.#savedFiles.findDisplayPath(this.#file);
     if (other !== null) {
       await this.#delete();
       throw new Error(
@@ -176,7 +176,7 @@ class NodePartFile implements PartFile {
     const targetStats = await statIfExists(this.#file);
     if ((targetStats === null || (await this.#copyAttributes(targetStats))) && (await this.#renameIntoPlace())) return;
     await this.#overwriteInPlace();
-    await this.#saved.add(this.#file, this.#displayPath);
+    await this.#savedFiles.add(this.#file, this.#displayPath);
     await this.#delete();
   }
 
@@ -226,12 +226,12 @@ class NodePartFile implements PartFile {
   async abandon(mode: 'keep' | 'drop'): Promise<void> {
     await this.#handle.close();
     if (mode === 'drop') await this.#delete();
-    else await this.#saved.remove(this.#part);
+    else await this.#savedFiles.remove(this.#part);
   }
 
   /** Unregisters the file first, because its inode may be reused. */
   async #delete(): Promise<void> {
-    await this.#saved.remove(this.#part);
+    await this.#savedFiles.remove(this.#part);
     await fs.rm(this.#part, { force: true });
   }
 }

@@ -29,7 +29,7 @@ export function withFileTimeout<T>(promise: Promise<T>, clock: Clock, timeoutMs:
   return new Promise((resolve, reject) => {
     const timer = clock.after(timeoutMs, () => {
       const detail =
-        `${failure}: timed out after ${timeoutMs / 1000} s. Check the volume or, for a pipe, that it has a ` + 'writer';
+        `${failure}: timed out after ${timeoutMs / 1000} s. ` + 'Check the volume or, for a pipe, that it has a writer';
       reject(Object.assign(new Error(detail), { code: 'ETIMEDOUT' }));
     });
     promise.then(resolve, reject).finally(() => {

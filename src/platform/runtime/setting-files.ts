@@ -17,9 +17,9 @@ export class SettingFiles {
   /** Caches pipe contents, because a pipe can be read only once and files are reread to detect changes. */
   readonly #pipeCache = new Map<string, Buffer>();
 
-  constructor(files: Pick<LocalFiles, 'read'>, named: readonly SettingFile[]) {
+  constructor(files: Pick<LocalFiles, 'read'>, entries: readonly SettingFile[]) {
     this.#files = files;
-    this.#entries = named;
+    this.#entries = entries;
   }
 
   /** @throws DhtError DHT_ERR_SETTING_INVALID if the file cannot be read. */
@@ -31,7 +31,7 @@ export class SettingFiles {
       if ((await stat(file)).isFIFO()) this.#pipeCache.set(file, bytes);
       return bytes;
     } catch (cause) {
-      const flag = this.#entries.find((named) => named.file === file)?.flag ?? '';
+      const flag = this.#entries.find((entry) => entry.file === file)?.flag ?? '';
       const reason = cause instanceof Error ? cause.message : String(cause);
       throw new DhtError('DHT_ERR_SETTING_INVALID', `cannot read ${flag}: ${reason}`, { cause });
     }

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
-  PART_BYTES_MIN,
+  MIN_PART_BYTES,
   type S3Client,
   type S3Failure,
   type S3WriteResult,
@@ -94,7 +94,7 @@ export class VersionedClient implements WorkloadClient {
   async put(key: string, condition: ModelCondition): Promise<void> {
     const value = `${this.#name}.${this.#puts++}`;
     const isMultipart = chance(this.#random, MULTIPART_SHARE);
-    const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_SHARE) ? PART_BYTES_MIN + 1 : 0;
+    const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_SHARE) ? MIN_PART_BYTES + 1 : 0;
     const body = encodeWorkloadBody(value, firstPartBytes + drawBodySize(this.#random));
     const headers = buildConditionHeaders(condition, this.#known.get(key));
     const call = { f: 'put', value, condition, ...(isMultipart && { isMultipart }) } as const;

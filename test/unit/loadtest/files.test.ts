@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { CORRECTNESS } from '../../../loadtest/lib/thresholds.ts';
-import { SCENARIOS, scenarioProfile, type Profile } from '../../../loadtest/lib/profile.ts';
+import { SCENARIOS, getScenarioSettings, type Profile } from '../../../loadtest/lib/profile.ts';
 
 const LOADTEST = path.resolve(import.meta.dirname, '../../../loadtest');
 const listBaseNames = (directory: string): string[] =>
@@ -48,9 +48,9 @@ test('every scenario applies the correctness thresholds and hard-codes no latenc
 
 test('RATE and DURATION override only the matching profile fields', () => {
   const profile = profiles[0]?.[1] as Profile;
-  expect(scenarioProfile(profile, 'steady', { rate: 3, seconds: null })).toEqual({
+  expect(getScenarioSettings(profile, 'steady', { rate: 3, seconds: null })).toEqual({
     ...profile.scenarios.steady,
     rate: 3,
   });
-  expect(scenarioProfile(profile, 'smoke', { rate: 3, seconds: 4 })).toEqual(profile.scenarios.smoke);
+  expect(getScenarioSettings(profile, 'smoke', { rate: 3, seconds: 4 })).toEqual(profile.scenarios.smoke);
 });

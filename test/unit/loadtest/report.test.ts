@@ -2,8 +2,8 @@ import { describe, expect, test } from '@jest/globals';
 import {
   compareP99,
   findKnee,
-  makeReport,
-  rampSteps,
+  buildReport,
+  computeRampSteps,
   type Environment,
   type K6Summary,
   type K6Metric,
@@ -37,10 +37,10 @@ const options = { scenario: 'steady', profile: 'ci', seed: 1, beganAt: '2026-01-
 test('a run passes only if every threshold is met', () => {
   const passingRun = createSummary({ lost_objects: counter(0, { 'count==0': { ok: true } }) });
   const failingRun = createSummary({ lost_objects: counter(1, { 'count==0': { ok: false } }) });
-  expect(makeReport(passingRun, options).isPassed).toBe(true);
-  expect(makeReport(failingRun, options).isPassed).toBe(false);
-  expect(formatReport(makeReport(failingRun, options))).toContain('FAILED  lost_objects count==0');
-  expect(makeReport(passingRun, { ...options, comparisons: [{ what: 'x', isKept: false }] }).isPassed).toBe(false);
+  expect(buildReport(passingRun, options).isPassed).toBe(true);
+  expect(buildReport(failingRun, options).isPassed).toBe(false);
+  expect(formatReport(buildReport(failingRun, options))).toContain('FAILED  lost_objects count==0');
+  expect(buildReport(passingRun, { ...options, comparisons: [{ what: 'x', isKept: false }] }).isPassed).toBe(false);
 });
 
 test('abort-only and display-only thresholds do not affect the result', () => {
@@ -49,7 +49,7 @@ test('abort-only and display-only thresholds do not affect the result', () => {
     stale_reads: counter(0, { 'count==0': { ok: true } }),
     'http_reqs{a:b}': counter(1, { 'count>=0': { ok: true } }),
   });
-  const report = makeReport(abortedRun, { ...options, isAbortOnly: (metric) => metric.includes('{step:') });
+  const report = buildReport(abortedRun, { ...options, isAbortOnly: (metric) => metric.includes('{step:') });
   expect(report.isPassed).toBe(true);
   expect(report.limits).toEqual([{ what: 'stale_reads count==0', isKept: true }]);
 });
@@ -60,8 +60,8 @@ describe('the saturation point (knee)', () => {
     [`http_req_duration{step:${rate}}`]: trend(p99),
     [`http_req_failed{step:${rate}}`]: { type: 'rate', contains: 'default', values: { rate: failed } },
   });
-  const computeSteps = (metrics: K6Summary['metrics']): ReturnType<typeof rampSteps> =>
-    rampSteps(createSummary(metrics), {
+  const computeSteps = (metrics: K6Summary['metrics']): ReturnType<typeof computeRampSteps> =>
+    computeRampSteps(createSummary(metrics), {
       rates: [10, 20, 40, 80],
       tag: String,
       seconds: 10,

@@ -1,11 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
 import {
-  ackedLine,
+  formatAckedLine,
   AcknowledgedWrites,
   PREPARED_LINE,
-  rejectedLine,
+  formatRejectedLine,
   RejectionCounter,
-  removedLine,
+  formatRemovedLine,
 } from '../../../loadtest/lib/log-lines.ts';
 import { parseCommandLine } from '../../../loadtest/runner/command-line.ts';
 import { findK6, toOutcome } from '../../../loadtest/runner/k6-binary.ts';
@@ -37,8 +37,8 @@ describe('command-line parsing', () => {
 
 test('distinguishes failed thresholds from a run that did not complete', () => {
   expect(toOutcome(0, true)).toBe('passed');
-  expect(toOutcome(0, false)).toBe('limits-broken');
-  expect(toOutcome(99, false)).toBe('limits-broken');
+  expect(toOutcome(0, false)).toBe('failed');
+  expect(toOutcome(99, false)).toBe('failed');
   // A ramp aborts by design when it reaches the saturation point.
   expect(toOutcome(99, true)).toBe('passed');
   for (const exitCode of [107, 110, 1, null]) expect(toOutcome(exitCode, true)).toBe('not-run');
@@ -57,12 +57,12 @@ describe('AcknowledgedWrites', () => {
     const writes = new AcknowledgedWrites();
     for (const line of [
       PREPARED_LINE,
-      ackedLine('a', 1, version(16)),
-      ackedLine('a', 3, version(17)),
-      ackedLine('a', 2, version(9)),
-      ackedLine('b', 1, version(1)),
-      removedLine('b'),
-      ackedLine('c', 1, version(1)),
+      formatAckedLine('a', 1, version(16)),
+      formatAckedLine('a', 3, version(17)),
+      formatAckedLine('a', 2, version(9)),
+      formatAckedLine('b', 1, version(1)),
+      formatRemovedLine('b'),
+      formatAckedLine('c', 1, version(1)),
       '',
     ]) {
       expect(writes.read(line)).toBe(true);
@@ -83,10 +83,10 @@ test('counts rejections by operation and reason', () => {
   const problem = (code: string): string =>
     `503 {"code":"${code}","detail":"12 requests\nare being served","outcome":"not-applied"}`;
   for (const line of [
-    rejectedLine('put', problem('A')),
-    rejectedLine('put', problem('B')),
-    rejectedLine('put', problem('B')),
-    rejectedLine('get', 'dial: connection refused'),
+    formatRejectedLine('put', problem('A')),
+    formatRejectedLine('put', problem('B')),
+    formatRejectedLine('put', problem('B')),
+    formatRejectedLine('get', 'dial: connection refused'),
   ])
     expect(rejections.read(line)).toBe(true);
   expect(rejections.read('lost: a')).toBe(false);

@@ -5,7 +5,7 @@ import type { ConnectionLimits } from '../../../../src/platform/runtime/connecti
 
 const TLS = ['--tls-cert-file', 'tls.crt', '--tls-key-file', 'tls.key'];
 
-function limitsFor(args: readonly string[]): ConnectionLimits {
+function getLimits(args: readonly string[]): ConnectionLimits {
   const outcome = parseSettings(args, {});
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
   return getConfiguredConnectionLimits(outcome.settings);
@@ -14,14 +14,14 @@ function limitsFor(args: readonly string[]): ConnectionLimits {
 test("by default, stalled TLS handshakes on all ports fit in half of the chart's 1 GiB", () => {
   // Measured: the resident memory of a connection that has sent all but the end of a 128 KiB ClientHello.
   const handshakeKiB = 250;
-  const { gateway, console, handshakes } = limitsFor(TLS);
+  const { gateway, console, handshakes } = getLimits(TLS);
   expect((gateway + console + handshakes) * handshakeKiB).toBeLessThanOrEqual(512 * 1024);
 });
 
 test('the default limit is higher without TLS', () => {
-  expect(limitsFor([]).gateway).toBeGreaterThan(limitsFor(TLS).gateway);
+  expect(getLimits([]).gateway).toBeGreaterThan(getLimits(TLS).gateway);
 });
 
 test.each([[[]], [TLS]])('--http-connections-max overrides the default (%j)', (args) => {
-  expect(limitsFor([...args, '--http-connections-max', '20000']).gateway).toBe(20_000);
+  expect(getLimits([...args, '--http-connections-max', '20000']).gateway).toBe(20_000);
 });

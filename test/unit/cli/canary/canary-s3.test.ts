@@ -115,16 +115,16 @@ test('removes a version from its saved state before deleting it', async () => {
 });
 
 test('does not abort an upload that is in flight', async () => {
-  const { promise: isPartSent, resolve } = Promise.withResolvers<void>();
-  const isListed = Promise.withResolvers<void>();
+  const { promise: partSent, resolve } = Promise.withResolvers<void>();
+  const listingDone = Promise.withResolvers<void>();
   intercept = async (request) => {
     if (request.url.includes('?uploads') && request.method === 'GET') {
-      await isPartSent;
-      return await sendRequest(request).finally(() => setTimeout(isListed.resolve, 100));
+      await partSent;
+      return await sendRequest(request).finally(() => setTimeout(listingDone.resolve, 100));
     }
     if (request.url.includes('partNumber=')) {
       resolve();
-      await isListed.promise;
+      await listingDone.promise;
     }
     return await sendRequest(request);
   };

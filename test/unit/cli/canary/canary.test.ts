@@ -22,7 +22,7 @@ const OPTIONS: CanaryOptions = {
   sizeMax: 2000,
 };
 
-interface World {
+interface TestContext {
   readonly simulation: Simulation;
   readonly cluster: FakeCanaryCluster;
   readonly logLines: string[];
@@ -30,7 +30,7 @@ interface World {
   waitMinutes(count: number): Promise<void>;
 }
 
-async function runInWorld(seed: number, scenario: (world: World) => Promise<void>): Promise<void> {
+async function runSimulation(seed: number, scenario: (context: TestContext) => Promise<void>): Promise<void> {
   const simulation = new Simulation({ seed, durationMsMax: 100 * 3_600_000, eventsMax: 10_000_000, linesMax: 100 });
   const cluster = new FakeCanaryCluster(simulation.clock, simulation.random.fork('ring'));
   const logLines: string[] = [];
@@ -73,7 +73,7 @@ async function runInWorld(seed: number, scenario: (world: World) => Promise<void
 /** Runs for five minutes, injects the bug, and returns the findings after five more minutes. */
 async function collectFindings(seed: number, injectBug: (cluster: FakeCanaryCluster) => void): Promise<Findings> {
   let findings = NO_FINDINGS;
-  await runInWorld(seed, async ({ cluster, start, waitMinutes }) => {
+  await runSimulation(seed, async ({ cluster, start, waitMinutes }) => {
     const { canary } = start();
     await waitMinutes(5);
     injectBug(cluster);
@@ -92,7 +92,7 @@ function pickObject(cluster: FakeCanaryCluster): readonly [string, FakeStoredObj
 
 describe('a canary', () => {
   test.each([1, 2, 3, 4])('reports nothing for rejections, timeouts and delayed writes (seed %d)', async (seed) => {
-    await runInWorld(seed, async ({ cluster, start, waitMinutes }) => {
+    await runSimulation(seed, async ({ cluster, start, waitMinutes }) => {
       cluster.faultRate = [0, 0.05, 0.2, 0.5][seed % 4] ?? 0;
       const { canary, meter } = start();
       for (let i = 0; i < 3; i++) {
@@ -108,7 +108,7 @@ describe('a canary', () => {
   });
 
   test('reports nothing across restarts at random times', async () => {
-    await runInWorld(7, async ({ simulation, cluster, start, waitMinutes, logLines }) => {
+    await runSimulation(7, async ({ simulation, cluster, start, waitMinutes, logLines }) => {
       cluster.faultRate = 0.1;
       for (let i = 0; i < 25; i++) {
         const { canary } = start();
@@ -123,7 +123,7 @@ describe('a canary', () => {
   });
 
   test.each([1, 2, 3])('reports nothing when killed right after a write was applied (seed %d)', async (seed) => {
-    await runInWorld(seed, async ({ simulation, cluster, start, logLines }) => {
+    await runSimulation(seed, async ({ simulation, cluster, start, logLines }) => {
       cluster.faultRate = 0.4;
       for (let i = 0; i < 60; i++) {
         let isKilled = false;
@@ -218,7 +218,7 @@ describe('a canary', () => {
   });
 
   test('detects a loss during its downtime and keeps the count across restarts', async () => {
-    await runInWorld(13, async ({ simulation, cluster, start, waitMinutes }) => {
+    await runSimulation(13, async ({ simulation, cluster, start, waitMinutes }) => {
       const first = start();
       await waitMinutes(5);
       first.canary.stop();
@@ -239,7 +239,7 @@ describe('a canary', () => {
   });
 
   test('stops writing when another canary takes over', async () => {
-    await runInWorld(14, async ({ cluster, start, waitMinutes }) => {
+    await runSimulation(14, async ({ cluster, start, waitMinutes }) => {
       const first = start();
       await waitMinutes(2);
       const second = start();
@@ -255,7 +255,7 @@ describe('a canary', () => {
   });
 
   test('respects its rate and object count, and sends its token', async () => {
-    await runInWorld(15, async ({ cluster, start, waitMinutes }) => {
+    await runSimulation(15, async ({ cluster, start, waitMinutes }) => {
       const { canary } = start({ rate: 2, objects: 3 });
       await waitMinutes(10);
       canary.stop();
@@ -269,7 +269,7 @@ describe('a canary', () => {
   });
 
   test('initializes all metrics and label sets at startup', async () => {
-    await runInWorld(16, async ({ start }) => {
+    await runSimulation(16, async ({ start }) => {
       const { canary, meter } = start();
       const text = await meter.text();
       for (const line of [
@@ -286,7 +286,7 @@ describe('a canary', () => {
   });
 
   test('exits when cleanup deletes its objects', async () => {
-    await runInWorld(17, async ({ simulation, cluster, start, waitMinutes }) => {
+    await runSimulation(17, async ({ simulation, cluster, start, waitMinutes }) => {
       cluster.objects.set('other', { body: Buffer.from('x'), etag: '"x"' });
       const { canary } = start();
       await waitMinutes(2);

@@ -22,21 +22,21 @@ const confirmedAt = (version: number, next = version + 1): Expectation => ({
   next,
 });
 
-function read(expectation: Expectation, seen: number, nowMs = 0): readonly [Expectation, ReadCheck['kind']] {
-  const { expectation: after, verdict } = checkRead(expectation, seen, nowMs, THRESHOLDS);
-  return [after, verdict.kind];
+function read(expectation: Expectation, version: number, nowMs = 0): readonly [Expectation, ReadCheck['kind']] {
+  const { expectation: after, check } = checkRead(expectation, version, nowMs, THRESHOLDS);
+  return [after, check.kind];
 }
 
 /** Repeats an anomalous read until it is confirmed, and returns its classification. */
-function confirmAnomaly(expectation: Expectation, seen: number): ReadCheck['kind'] {
-  const [afterOneRead, first] = read(expectation, seen, 0);
-  const [afterTwoReads, second] = read(afterOneRead, seen, 500);
+function confirmAnomaly(expectation: Expectation, version: number): ReadCheck['kind'] {
+  const [afterOneRead, first] = read(expectation, version, 0);
+  const [afterTwoReads, second] = read(afterOneRead, version, 500);
   expect([first, second]).toEqual(['anomalous', 'anomalous']);
-  return read(afterTwoReads, seen, 1000)[1];
+  return read(afterTwoReads, version, 1000)[1];
 }
 
 function beginPut(expectation: Expectation): readonly [Expectation, CanaryWrite] {
-  const { expectation: after, write } = beginWrite(expectation, 'store');
+  const { expectation: after, write } = beginWrite(expectation, 'put');
   return [after, write];
 }
 
@@ -58,11 +58,11 @@ describe('the expectation for an object', () => {
   test('allows the old or new version until a write with an unknown outcome is observed', () => {
     const [unknown] = beginPut(confirmedAt(1));
     expect(getValidVersions(unknown)).toEqual(new Set([1, 2]));
-    const [seen] = read(unknown, 2);
-    expect(getValidVersions(seen)).toEqual(new Set([2]));
+    const [afterNewRead] = read(unknown, 2);
+    expect(getValidVersions(afterNewRead)).toEqual(new Set([2]));
     // After reading the old version, the write may still apply.
-    const [unseen] = read(unknown, 1);
-    expect(getValidVersions(unseen)).toEqual(new Set([1, 2]));
+    const [afterOldRead] = read(unknown, 1);
+    expect(getValidVersions(afterOldRead)).toEqual(new Set([1, 2]));
   });
 
   test('drops a pending write once another write has replaced its base version', () => {
@@ -99,8 +99,8 @@ describe('the expectation for an object', () => {
     const { expectation: deleting, write } = beginWrite(created, 'delete');
     const deleted = acknowledgeWrite(deleting, write);
     expect(getValidVersions(deleted)).toEqual(new Set([ABSENT, 1]));
-    const [late, verdict] = read(deleted, 1);
-    expect(verdict).toBe('expected');
+    const [late, check] = read(deleted, 1);
+    expect(check).toBe('expected');
     const { expectation: deletingAgain, write: secondDelete } = beginWrite(late, 'delete');
     expect(confirmAnomaly(acknowledgeWrite(deletingAgain, secondDelete), 1)).toBe('resurrected');
   });
@@ -108,7 +108,7 @@ describe('the expectation for an object', () => {
   test('classifies anomalous reads as stale when a valid read follows', () => {
     const [afterOneRead] = read(confirmedAt(5), 4, 0);
     const [afterTwoReads] = read(afterOneRead, ABSENT, 200);
-    expect(checkRead(afterTwoReads, 5, 400, THRESHOLDS).verdict).toEqual({ kind: 'stale', reads: 2 });
+    expect(checkRead(afterTwoReads, 5, 400, THRESHOLDS).check).toEqual({ kind: 'stale', reads: 2 });
   });
 
   test('confirms an anomaly only after the minimum duration, and counts it once', () => {
@@ -116,20 +116,20 @@ describe('the expectation for an object', () => {
     for (let i = 0; i < 10; i++) expectation = checkRead(expectation, ABSENT, i * 10, THRESHOLDS).expectation;
     expect(expectation.anomaly?.reads).toBe(10);
     expect(isWritable(expectation)).toBe(false);
-    const [after, verdict] = read(expectation, ABSENT, 1000);
-    expect(verdict).toBe('lost');
+    const [after, check] = read(expectation, ABSENT, 1000);
+    expect(check).toBe('lost');
     expect(read(after, ABSENT, 1001)[1]).toBe('expected');
   });
 
   test('reports a version that it never wrote as unexpected, and continues from it', () => {
-    const [after, verdict] = read(confirmedAt(5), 9);
-    expect(verdict).toBe('unexpected');
-    expect(beginWrite(after, 'store').write).toEqual({ result: 10, replaces: 9 });
+    const [after, check] = read(confirmedAt(5), 9);
+    expect(check).toBe('unexpected');
+    expect(beginWrite(after, 'put').write).toEqual({ result: 10, replaces: 9 });
   });
 
   test('blocks writes at the limit of pending writes', () => {
     let expectation: Expectation = { ...confirmedAt(ABSENT), next: 1 };
-    for (let i = 0; i < MAX_PENDING_WRITES; i++) expectation = beginWrite(expectation, 'store').expectation;
+    for (let i = 0; i < MAX_PENDING_WRITES; i++) expectation = beginWrite(expectation, 'put').expectation;
     expect(isWritable(expectation)).toBe(false);
   });
 });

@@ -25,7 +25,7 @@ class TestClient {
     return this.#requests.read('x');
   }
 
-  store(): Promise<CanaryWriteResult> {
+  put(): Promise<CanaryWriteResult> {
     return this.#requests.put('x', Buffer.from('1'), 'sha-256=:x:', { kind: 'none' });
   }
 
@@ -42,7 +42,7 @@ describe('a response from a proxy', () => {
     [502, 'unavailable', 'unknown', 'unknown'],
   ])('with status %d is not treated as object state', async (status, read, stored, removed) => {
     const client = new TestClient([htmlResponse(status)]);
-    expect([(await client.read()).kind, (await client.store()).kind, (await client.remove()).kind]).toEqual([
+    expect([(await client.read()).kind, (await client.put()).kind, (await client.remove()).kind]).toEqual([
       read,
       stored,
       removed,

@@ -10,14 +10,14 @@ const QUOTA = {
   used: { bytes: 2 ** 29, objects: 3, counted: '2026-12-20T10:00:00Z' },
 };
 
-async function run(response: object, ...args: string[]): Promise<{ code: number; printed: string; sent: unknown }> {
+async function run(response: object, ...args: string[]): Promise<{ code: number; stdout: string; request: unknown }> {
   const adapters = new FakeAdapters();
   adapters.responses = [jsonResponse(200, response)];
   const options = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
   const code = await runCommandLine(['bucket', 'quota', 'photos', ...args], adapters.createDeps(), options);
   const [request] = adapters.requests;
   const body = request?.body instanceof Uint8Array ? (JSON.parse(request.body.toString()) as unknown) : null;
-  return { code, printed: adapters.stdout, sent: request && [request.method, new URL(request.url).pathname, body] };
+  return { code, stdout: adapters.stdout, request: request && [request.method, new URL(request.url).pathname, body] };
 }
 
 test.each([
@@ -27,8 +27,8 @@ test.each([
   ['2 TiB', 2 * 2 ** 40],
   ['4096', 4096],
 ])('--size %s is %d bytes', async (size, bytes) => {
-  const { code, sent } = await run(QUOTA, '--size', size);
-  expect([code, sent]).toEqual([EXIT.OK, ['PUT', '/v1/buckets/photos/quota', { bytes, objects: null }]]);
+  const { code, request } = await run(QUOTA, '--size', size);
+  expect([code, request]).toEqual([EXIT.OK, ['PUT', '/v1/buckets/photos/quota', { bytes, objects: null }]]);
 });
 
 test.each([
@@ -36,15 +36,15 @@ test.each([
   ['--size', '-1'],
   ['--objects', '1.5'],
 ])('rejects %s %s', async (flag, value) => {
-  expect(await run(QUOTA, `${flag}=${value}`)).toMatchObject({ code: EXIT.USAGE, sent: undefined });
+  expect(await run(QUOTA, `${flag}=${value}`)).toMatchObject({ code: EXIT.USAGE, request: undefined });
 });
 
 test('shows the quota with its usage, and clears it', async () => {
   expect(await run(QUOTA)).toMatchObject({
-    printed: '512.0 MiB of 10.0 GiB, 3 of 5 objects, as of 2026-12-20T10:00:00Z\n',
-    sent: ['GET', '/v1/buckets/photos/quota', null],
+    stdout: '512.0 MiB of 10.0 GiB, 3 of 5 objects, as of 2026-12-20T10:00:00Z\n',
+    request: ['GET', '/v1/buckets/photos/quota', null],
   });
-  expect((await run({ ...QUOTA, objects: null, used: null })).printed).toBe('10.0 GiB, usage not measured yet\n');
-  expect((await run({ bytes: null, objects: null, used: null })).printed).toBe('no quota\n');
-  expect((await run({}, '--clear')).sent).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
+  expect((await run({ ...QUOTA, objects: null, used: null })).stdout).toBe('10.0 GiB, usage not measured yet\n');
+  expect((await run({ bytes: null, objects: null, used: null })).stdout).toBe('no quota\n');
+  expect((await run({}, '--clear')).request).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
 });

@@ -397,7 +397,7 @@ Warning: A two-node cluster cannot tolerate a failure.
   });
 
   test('explain prints each replica with its version and placement reason', async () => {
-    const holds = { version: 'a-b-c', kind: 'object', size: 5, sha256: 'f'.repeat(64), durable: true };
+    const replica = { version: 'a-b-c', kind: 'object', size: 5, sha256: 'f'.repeat(64), durable: true };
     adapters.responses = [
       jsonResponse(200, {
         name: 'a b',
@@ -407,7 +407,7 @@ Warning: A two-node cluster cannot tolerate a failure.
         epoch: 4,
         owner: 'x:1',
         preferenceList: [
-          { node: 'x:1', nodeId: 'x', reason: 'first token clockwise', liveness: 'alive', holds },
+          { node: 'x:1', nodeId: 'x', reason: 'first token clockwise', liveness: 'alive', holds: replica },
           { node: 'y:1', nodeId: 'y', reason: 'next node', liveness: 'down', holds: null },
         ],
         nextOwner: 'y:1',

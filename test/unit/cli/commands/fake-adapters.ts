@@ -18,7 +18,7 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 export interface FakeChild {
   readonly options: ChildProcessOptions;
   readonly signals: string[];
-  end(mode: ChildExitStatus): void;
+  end(status: ChildExitStatus): void;
 }
 
 /** If `failAfterBytes` is set, the download fails after that many bytes of the body. */
@@ -43,7 +43,7 @@ export class FakeAdapters {
   readonly metricsListeners: { readonly host: string; readonly port: number }[] = [];
   isInteractive = false;
   stop: () => void = () => undefined;
-  /** Queued responses. The last one repeats, and an Error is thrown. */
+  /** Queued responses. The last one repeats. An Error entry makes the request fail. */
   responses: (FakeResponse | Error)[] = [];
   /** Overrides `responses`. */
   handler: ((request: HttpRequest) => FakeResponse | Error) | null = null;
@@ -93,7 +93,7 @@ export class FakeAdapters {
       : Promise.resolve(response);
   }
 
-  #createPlace(path: string): FileTarget {
+  #createFileTarget(path: string): FileTarget {
     const parseTag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
     return {
       path,
@@ -177,19 +177,19 @@ export class FakeAdapters {
           Promise.resolve(
             this.streams.has(path)
               ? { kind: 'stream', open: () => Promise.resolve(this.#createStream(path)) }
-              : { kind: 'file', target: this.#createPlace(path) },
+              : { kind: 'file', target: this.#createFileTarget(path) },
           ),
         resolveTarget: (segments) =>
           segments.some((segment) => ['', '.', '..'].includes(segment))
             ? Promise.reject(new Error(`"${segments.join('/')}" is not a valid path`))
-            : Promise.resolve(this.#createPlace(segments.join('/'))),
+            : Promise.resolve(this.#createFileTarget(segments.join('/'))),
         makeDirectory: () => Promise.resolve(),
         createSecret: (path, text) => Promise.resolve(void this.outputFiles.set(path, Buffer.from(text))),
       },
       ports: { busy: () => Promise.resolve(this.busyPorts) },
       processes: {
         start: (options) => {
-          let end: (mode: ChildExitStatus) => void = () => undefined;
+          let end: (status: ChildExitStatus) => void = () => undefined;
           const exited = new Promise<ChildExitStatus>((resolve) => (end = resolve));
           const child: FakeChild = { options, signals: [], end };
           this.children.push(child);
@@ -201,21 +201,24 @@ export class FakeAdapters {
         monotonicNow: () => nowMs as MonotonicMs,
         wallNow: () => nowMs as WallMs,
         after: (delayMs, fn) => {
-          let isCancelled = false;
+          let isCanceled = false;
           setImmediate(() => {
-            if (isCancelled) return;
+            if (isCanceled) return;
             nowMs += delayMs;
             fn();
           });
-          return { cancel: () => void (isCancelled = true) };
+          return { cancel: () => void (isCanceled = true) };
         },
       },
       random: new NodeRandom(),
       metricsServer: () => ({
         meter: SIM_METER,
-        listen: (offset) => {
-          this.metricsListeners.push(offset);
-          return Promise.resolve({ port: offset.port, close: () => Promise.resolve(void this.metricsListeners.pop()) });
+        listen: (address) => {
+          this.metricsListeners.push(address);
+          return Promise.resolve({
+            port: address.port,
+            close: () => Promise.resolve(void this.metricsListeners.pop()),
+          });
         },
       }),
       adminToken: (secret) => `token-of-${secret}`,

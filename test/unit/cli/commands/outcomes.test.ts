@@ -34,7 +34,7 @@ const UNKNOWN = json(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown',
 const NOT_APPLIED = json(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied', retryable: true });
 const FULL = json(507, { code: 'DHT_ERR_DISK_FULL', outcome: 'not-applied', retryable: false });
 const CONNECTION_RESET = new NoResponseError('no response from http://x (socket hang up)', true);
-const REFUSED = new NoResponseError('no response from http://x (connect ECONNREFUSED)', false);
+const CONNECTION_REFUSED = new NoResponseError('no response from http://x (connect ECONNREFUSED)', false);
 const getIdempotencyKeys = (): readonly (string | undefined)[] =>
   adapters.requests.map(({ headers }) => headers['idempotency-key']);
 
@@ -111,12 +111,12 @@ describe('a write', () => {
   test.each<readonly [string, readonly (FakeResponse | Error)[], number]>([
     ['unknown, then not applied', [UNKNOWN, NOT_APPLIED], EXIT.UNKNOWN],
     ['unknown, then a permanent rejection', [UNKNOWN, FULL], EXIT.UNKNOWN],
-    ['unknown, then connection refused', [UNKNOWN, REFUSED], EXIT.UNKNOWN],
+    ['unknown, then connection refused', [UNKNOWN, CONNECTION_REFUSED], EXIT.UNKNOWN],
     ['a broken connection, then not applied', [CONNECTION_RESET, NOT_APPLIED], EXIT.UNKNOWN],
     ['a proxy timeout, then not applied', [htmlResponse(504), NOT_APPLIED], EXIT.UNKNOWN],
     ['not applied, then unknown', [NOT_APPLIED, UNKNOWN], EXIT.UNKNOWN],
     ['never applied', [NOT_APPLIED], EXIT.UNAVAILABLE],
-    ['connection refused', [REFUSED], EXIT.UNAVAILABLE],
+    ['connection refused', [CONNECTION_REFUSED], EXIT.UNAVAILABLE],
     ['unknown, then stored', [UNKNOWN, CREATED], EXIT.OK],
     ['a broken connection, then stored', [CONNECTION_RESET, CREATED], EXIT.OK],
   ])('reuses its idempotency key and reports the overall outcome: %s', async (_scenario, responses, exitCode) => {
@@ -194,22 +194,22 @@ describe("an idempotency key that is ahead of the node's clock", () => {
 });
 
 describe('an idempotency key rejected with DHT_ERR_EARLIER_TRY_UNKNOWN', () => {
-  const REFUSED = jsonResponse(409, { code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', outcome: 'unknown', retryable: false });
+  const KEY_REJECTED = jsonResponse(409, { code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', outcome: 'unknown', retryable: false });
 
   test('is omitted on retry if there was no earlier attempt', async () => {
-    adapters.handler = ({ headers }) => (headers['idempotency-key'] === undefined ? CREATED : REFUSED);
+    adapters.handler = ({ headers }) => (headers['idempotency-key'] === undefined ? CREATED : KEY_REJECTED);
     expect(await run('put', 'a')).toBe(EXIT.OK);
     expect(adapters.requests).toHaveLength(2);
   });
 
   test('is kept after an attempt with an unknown outcome', async () => {
-    adapters.responses = [UNKNOWN, REFUSED];
+    adapters.responses = [UNKNOWN, KEY_REJECTED];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
   test('is followed by at most one attempt with an unknown outcome', async () => {
-    adapters.responses = [REFUSED, UNKNOWN];
+    adapters.responses = [KEY_REJECTED, UNKNOWN];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(adapters.requests).toHaveLength(2);
   });

@@ -1,43 +1,43 @@
 import { describe, expect, test } from '@jest/globals';
-import { findOrphanMembers, type OrphanEvidence } from '../../../../src/platform/kubernetes/orphan-members.ts';
+import { findOrphanMembers, type OrphanCheckInput } from '../../../../src/platform/kubernetes/orphan-members.ts';
 import { parseOrdinal } from '../../../../src/platform/kubernetes/ordinal.ts';
 import type { DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
 
 const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
-const member = (ordinal: number, downMs: number | null): OrphanEvidence['members'][number] => ({
+const member = (ordinal: number, downMs: number | null): OrphanCheckInput['members'][number] => ({
   host: `dht-${ordinal}`,
   name: `dht-${ordinal}:7400`,
   downMs,
 });
-const evidence = (overrides: Partial<OrphanEvidence> = {}): OrphanEvidence => ({
+const createInput = (overrides: Partial<OrphanCheckInput> = {}): OrphanCheckInput => ({
   statefulSet: 'dht',
   reapAfterMs: 600_000,
-  now: THREE_REPLICAS,
-  before: THREE_REPLICAS,
+  latestRead: THREE_REPLICAS,
+  previousRead: THREE_REPLICAS,
   uidAtStart: 'u',
   members: [member(0, 900_000), member(2, null), member(3, 900_000), member(4, 1_000), member(5, null)],
   ...overrides,
 });
 
 test('only a member beyond the replica count that has been down long enough is an orphan', () => {
-  expect(findOrphanMembers(evidence())).toEqual(['dht-3:7400']);
+  expect(findOrphanMembers(createInput())).toEqual(['dht-3:7400']);
 });
 
 describe('no member is an orphan if', () => {
-  test.each<[string, Partial<OrphanEvidence>]>([
-    ['there was only one read', { before: null }],
-    ['the previous read had more replicas', { before: { ...THREE_REPLICAS, replicas: 5 } }],
-    ['the latest read has more replicas', { now: { ...THREE_REPLICAS, replicas: 5 } }],
-    ['the StatefulSet was deleted', { now: { kind: 'gone' } }],
-    ['the API did not respond', { now: { kind: 'unknown', detail: '' } }],
-    ['the StatefulSet is being deleted', { now: { ...THREE_REPLICAS, isDeleting: true } }],
+  test.each<[string, Partial<OrphanCheckInput>]>([
+    ['there was only one read', { previousRead: null }],
+    ['the previous read had more replicas', { previousRead: { ...THREE_REPLICAS, replicas: 5 } }],
+    ['the latest read has more replicas', { latestRead: { ...THREE_REPLICAS, replicas: 5 } }],
+    ['the StatefulSet was deleted', { latestRead: { kind: 'gone' } }],
+    ['the API did not respond', { latestRead: { kind: 'unknown', detail: '' } }],
+    ['the StatefulSet is being deleted', { latestRead: { ...THREE_REPLICAS, isDeleting: true } }],
     [
       'the StatefulSet is scaled to zero',
-      { now: { ...THREE_REPLICAS, replicas: 0 }, before: { ...THREE_REPLICAS, replicas: 0 } },
+      { latestRead: { ...THREE_REPLICAS, replicas: 0 }, previousRead: { ...THREE_REPLICAS, replicas: 0 } },
     ],
-    ['the StatefulSet was recreated', { now: { ...THREE_REPLICAS, uid: 'other' } }],
+    ['the StatefulSet was recreated', { latestRead: { ...THREE_REPLICAS, uid: 'other' } }],
   ])('%s', (_name, overrides) => {
-    expect(findOrphanMembers(evidence(overrides))).toEqual([]);
+    expect(findOrphanMembers(createInput(overrides))).toEqual([]);
   });
 });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { decideShutdown, type ShutdownEvidence } from '../../../../src/platform/kubernetes/shutdown-decision.ts';
+import { decideShutdown, type ShutdownInput } from '../../../../src/platform/kubernetes/shutdown-decision.ts';
 import type { DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
 
 const knownStatefulSet = (overrides: Partial<DesiredNodes & { kind: 'known' }> = {}): DesiredNodes => ({
@@ -10,7 +10,7 @@ const knownStatefulSet = (overrides: Partial<DesiredNodes & { kind: 'known' }> =
   isDeleting: false,
   ...overrides,
 });
-const evidence = (overrides: Partial<ShutdownEvidence> = {}): ShutdownEvidence => ({
+const createInput = (overrides: Partial<ShutdownInput> = {}): ShutdownInput => ({
   policy: 'auto',
   ordinal: 4,
   uidAtStart: 'u1',
@@ -22,15 +22,15 @@ const evidence = (overrides: Partial<ShutdownEvidence> = {}): ShutdownEvidence =
 
 describe('decideShutdown', () => {
   test('leaves if the ordinal is beyond the desired replicas', () => {
-    expect(decideShutdown(evidence()).kind).toBe('leave');
-    expect(decideShutdown(evidence({ ordinal: 3 })).kind).toBe('leave');
-    expect(decideShutdown(evidence({ ordinal: 12, desired: knownStatefulSet({ firstOrdinal: 9 }) })).kind).toBe(
+    expect(decideShutdown(createInput()).kind).toBe('leave');
+    expect(decideShutdown(createInput({ ordinal: 3 })).kind).toBe('leave');
+    expect(decideShutdown(createInput({ ordinal: 12, desired: knownStatefulSet({ firstOrdinal: 9 }) })).kind).toBe(
       'leave',
     );
-    expect(decideShutdown(evidence({ uidAtStart: null })).kind).toBe('leave');
+    expect(decideShutdown(createInput({ uidAtStart: null })).kind).toBe('leave');
   });
 
-  test.each<[string, Partial<ShutdownEvidence>]>([
+  test.each<[string, Partial<ShutdownInput>]>([
     ['the ordinal is within the replica count', { ordinal: 2 }],
     [
       'the ordinal is within the replica count and ordinals start above 0',
@@ -48,15 +48,17 @@ describe('decideShutdown', () => {
     ['the policy is "always" but this is the last member', { policy: 'always', memberCount: 1 }],
     ['the policy is "always" but a token range has no quorum', { policy: 'always', isEveryRangeAvailable: false }],
   ])('restarts when %s', (_name, overrides) => {
-    expect(decideShutdown(evidence(overrides)).kind).toBe('restart');
+    expect(decideShutdown(createInput(overrides)).kind).toBe('restart');
   });
 
   test('leaves regardless of the StatefulSet if the policy is "always"', () => {
-    expect(decideShutdown(evidence({ policy: 'always', ordinal: null, desired: { kind: 'gone' } })).kind).toBe('leave');
+    expect(decideShutdown(createInput({ policy: 'always', ordinal: null, desired: { kind: 'gone' } })).kind).toBe(
+      'leave',
+    );
   });
 
   test('restarts on any inconclusive StatefulSet state, for any ordinal and cluster size', () => {
-    const inconclusiveStates: Partial<ShutdownEvidence>[] = [
+    const inconclusiveStates: Partial<ShutdownInput>[] = [
       { desired: { kind: 'gone' } },
       { desired: { kind: 'unknown', detail: '' } },
       { desired: knownStatefulSet({ replicas: 0 }) },
@@ -65,7 +67,7 @@ describe('decideShutdown', () => {
     for (const state of inconclusiveStates) {
       for (const ordinal of [0, 3, 99, null])
         for (const memberCount of [1, 2, 9])
-          expect(decideShutdown(evidence({ ...state, ordinal, memberCount })).kind).toBe('restart');
+          expect(decideShutdown(createInput({ ...state, ordinal, memberCount })).kind).toBe('restart');
     }
   });
 });

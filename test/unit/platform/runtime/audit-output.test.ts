@@ -8,7 +8,7 @@ import { openAuditOutput, createBufferedOutput } from '../../../../src/platform/
 const recordEvents = (): { onFailure: jest.Mock; onLost: jest.Mock } => ({ onFailure: jest.fn(), onLost: jest.fn() });
 
 test.each(['EAGAIN', 'ENOSPC'])(
-  'after %s, buffered entries are written whole and dropped ones are counted',
+  'after %s, buffered entries are written in full and dropped ones are counted',
   async (code) => {
     let [written, space] = ['', 2];
     const write = (bytes: Buffer): number => {

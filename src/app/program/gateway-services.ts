@@ -36,8 +36,8 @@ const HOUR_MS = 3600_000;
 
 export interface GatewayServices extends S3Service {
   readonly identities: Identities;
-  readonly closedRing: AuthRequirement;
-  readonly vault: Keyring;
+  readonly authRequirement: AuthRequirement;
+  readonly keyring: Keyring;
 }
 
 export function createGatewayServices(
@@ -51,6 +51,7 @@ export function createGatewayServices(
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
   const wrappingKeys = (): readonly Buffer[] => {
     const secrets = clusterSecret()?.accepted ?? (rootKey === null ? [] : [Buffer.from(rootKey.secret)]);
+    // 'vault' is the keyring's key-derivation label. Stored keys depend on it.
     return secrets.map((secret) => deriveSecret(secret, 'vault'));
   };
   const documents = new Documents(registers);
@@ -85,8 +86,8 @@ export function createGatewayServices(
   return {
     store,
     identities,
-    closedRing: new AuthRequirement(documents),
-    vault: keyring,
+    authRequirement: new AuthRequirement(documents),
+    keyring,
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
     accessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
