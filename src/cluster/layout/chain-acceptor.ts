@@ -34,7 +34,7 @@ export type ChainReply =
   | { readonly kind: 'promised'; readonly ballot: Ballot; readonly accepted: ChainVote | null }
   | { readonly kind: 'accepted'; readonly ballot: Ballot }
   /** Rejects a prepare or accept because the slot holds an equal or higher promise. */
-  | { readonly kind: 'refused'; readonly promised: Ballot }
+  | { readonly kind: 'rejected'; readonly promised: Ballot }
   /** Returns the local layout, which is newer than the request's or does not list this node as a voter. */
   | { readonly kind: 'layout'; readonly layout: Layout };
 
@@ -78,5 +78,5 @@ function vote(slot: LayoutSlot, reply: ChainReply): AcceptorStep {
 }
 
 function reject(slot: LayoutSlot): AcceptorStep {
-  return { kind: 'reply', reply: { kind: 'refused', promised: slot.promised } };
+  return { kind: 'reply', reply: { kind: 'rejected', promised: slot.promised } };
 }

@@ -4,7 +4,7 @@
  * ```
  *   start --prepare--> preparing --majority promised--> accepting --majority accepted--> decided
  *                        |   nothing to propose: idle       |
- *                        +--- rejected / newer layout ------+--> refused / superseded
+ *                        +--- rejected / newer layout ------+--> rejected / superseded
  * ```
  * The proposer uses the highest-ballot accepted value reported by the majority in preference to its own. A value is
  * decided only when a majority of voters accepts it under the same ballot. A round without a proposal is a probe: it
@@ -38,7 +38,7 @@ export type ProposerEffect =
   /** A peer returned a newer layout. Adopt it; the round is over. */
   | { readonly kind: 'superseded'; readonly layout: Layout }
   /** A voter promised a higher ballot. Retry later above it. */
-  | { readonly kind: 'refused'; readonly promised: Ballot }
+  | { readonly kind: 'rejected'; readonly promised: Ballot }
   /** The probe found no accepted value. */
   | { readonly kind: 'idle' };
 
@@ -69,10 +69,10 @@ export function stepChainProposer(state: ProposerState, from: NodeId, reply: Cha
   }
   if (!state.layout.voters.includes(from)) return { state, effects: [] };
   switch (reply.kind) {
-    case 'refused':
+    case 'rejected':
       // A promise that is not higher is the reply to a duplicate of this round's own request.
       return compareBallots(reply.promised, state.ballot) > 0
-        ? endRound(state, { kind: 'refused', promised: reply.promised })
+        ? endRound(state, { kind: 'rejected', promised: reply.promised })
         : { state, effects: [] };
     case 'promised':
       return onPromise(state, from, reply);

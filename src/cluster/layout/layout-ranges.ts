@@ -66,7 +66,7 @@ export function buildRanges(
   );
 }
 
-/** A range's old replica set after a recovery (recovery.ts). With `skipsDiscard`, its members discard nothing there. */
+/** A range's old replica set after a recovery (recovery.ts). If `skipsDiscard` is set, all existing data is kept. */
 export interface RecoveredSets {
   readonly old: readonly NodeId[];
   readonly skipsDiscard: boolean;

@@ -163,7 +163,7 @@ function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): rea
 
 /** Describes the data loss that a recovery would cause, and the lossless alternative. */
 export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId>): string {
-  const { hasVoterQuorum, lostShare, atRiskShare, membersToRestart: toRestart } = assessRecovery(layout, lostIds);
+  const { hasVoterQuorum, lostShare, atRiskShare, membersToRestart } = assessRecovery(layout, lostIds);
   const getName = (nodeId: NodeId): string => findMember(layout, nodeId)?.name ?? nodeId;
   const formatPercent = (share: number): string => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
   const sentences = [`Members to remove permanently: ${[...lostIds].map(getName).sort().join(', ')}.`];
@@ -178,8 +178,8 @@ export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId
     sentences.push('No object is lost: every token range has a majority of its replicas.');
   if (!hasVoterQuorum) sentences.push('The voters have no majority, so the latest layout change may be lost.');
   sentences.push(
-    `To avoid data loss, start ${toRestart.map(getName).sort().join(' and ')} with ` +
-      `${toRestart.length === 1 ? 'its disk' : 'their disks'} instead.`,
+    `To avoid data loss, start ${membersToRestart.map(getName).sort().join(' and ')} with ` +
+      `${membersToRestart.length === 1 ? 'its disk' : 'their disks'} instead.`,
   );
   return sentences.join(' ');
 }

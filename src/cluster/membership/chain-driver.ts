@@ -37,7 +37,7 @@ export interface ChainDriverDeps {
   readonly self: NodeId;
   readonly boot: number;
   readonly exchange: Exchange;
-  readonly keeper: LayoutState;
+  readonly layoutState: LayoutState;
   readonly random: Random;
   readonly times: MembershipTimes;
   readonly rules: Rules;
@@ -67,7 +67,7 @@ export class ChainDriver {
 
   /** Handles layout-prepare and layout-accept. */
   serve(id: number, from: NodeId, request: LayoutPrepareRequest | LayoutAcceptRequest, now: MonotonicMs): void {
-    const { exchange, keeper: layoutState, rules } = this.#deps;
+    const { exchange, layoutState, rules } = this.#deps;
     const localLayout = layoutState.layout;
     if (localLayout !== null && localLayout.clusterId !== request.layout.clusterId)
       return this.#reject(id, 'DHT_ERR_CLUSTER_FOREIGN', 'vote request is for another cluster');
@@ -117,14 +117,14 @@ export class ChainDriver {
   canPropose(now: MonotonicMs): boolean {
     return (
       this.#round === null &&
-      !this.#deps.keeper.isChanging &&
+      !this.#deps.layoutState.isChanging &&
       (this.#backoffUntil === null || isAtOrAfter(now, this.#backoffUntil))
     );
   }
 
   /** Proposes the next layout. A null proposal is a probe that completes another proposer's unfinished round. */
   propose(proposal: Layout | null, now: MonotonicMs): void {
-    const { layout } = this.#deps.keeper;
+    const { layout } = this.#deps.layoutState;
     if (layout === null || !this.canPropose(now)) return;
     this.#roundNumber += 1;
     const hlc = this.#roundNumber * BOOT_RANGE + (this.#deps.boot % BOOT_RANGE);
@@ -152,13 +152,13 @@ export class ChainDriver {
         case 'decided':
           this.#round = null;
           this.#announce(round.proposer.layout, effect.layout);
-          this.#deps.keeper.offer(effect.layout, this.#deps.self);
+          this.#deps.layoutState.offer(effect.layout, this.#deps.self);
           break;
         case 'superseded':
           this.#round = null;
-          this.#deps.keeper.offer(effect.layout, null);
+          this.#deps.layoutState.offer(effect.layout, null);
           break;
-        case 'refused':
+        case 'rejected':
           this.#roundNumber = Math.max(this.#roundNumber, Math.floor(effect.promised.hlc / BOOT_RANGE));
           this.#backOff(now);
           break;
@@ -214,7 +214,7 @@ export class ChainDriver {
   }
 
   #announce(current: Layout, decided: Layout): void {
-    const { exchange, keeper: layoutState, self, times } = this.#deps;
+    const { exchange, layoutState, self, times } = this.#deps;
     for (const member of listAllMembers(current, decided)) {
       if (member.nodeId === self) continue;
       exchange.request<'layout-announce'>(
@@ -252,7 +252,7 @@ function toPeerReply(requestKind: 'layout-prepare' | 'layout-accept', reply: Cha
       return { kind: 'layout-prepare-reply', state: 'promised', promised: reply.ballot, accepted: reply.accepted };
     case 'accepted':
       return { kind: 'layout-accept-reply', state: 'accepted', promised: reply.ballot };
-    case 'refused':
+    case 'rejected':
       return buildRejection(requestKind, reply.promised);
     case 'layout':
       return { kind: 'layout-reply', layout: reply.layout };
@@ -276,11 +276,11 @@ function toChainReply(
     case 'layout-prepare-reply':
       return reply.state === 'promised'
         ? { kind: 'promised', ballot: reply.promised, accepted: reply.accepted }
-        : { kind: 'refused', promised: reply.promised };
+        : { kind: 'rejected', promised: reply.promised };
     case 'layout-accept-reply':
       return reply.state === 'accepted'
         ? { kind: 'accepted', ballot: reply.promised }
-        : { kind: 'refused', promised: reply.promised };
+        : { kind: 'rejected', promised: reply.promised };
     default:
       return assertNever(reply);
   }

@@ -25,8 +25,8 @@ type RawResult = { readonly kind: 'reply'; readonly from: NodeId; readonly reply
 type ResultCallback = (result: RawResult, now: MonotonicMs) => void;
 
 interface PendingWrite {
-  readonly done: (now: MonotonicMs) => void;
-  readonly refused: (now: MonotonicMs) => void;
+  readonly onDurable: (now: MonotonicMs) => void;
+  readonly onRejected: (now: MonotonicMs) => void;
 }
 
 export class Exchange {
@@ -85,7 +85,7 @@ export class Exchange {
     onRejected: (now: MonotonicMs) => void = () => undefined,
   ): void {
     const tag = this.#nextTag++;
-    this.#pendingWrites.set(tag, { done: onDurable, refused: onRejected });
+    this.#pendingWrites.set(tag, { onDurable, onRejected });
     this.#lastWriteTag = tag;
     this.emit(effect(tag));
   }
@@ -100,12 +100,12 @@ export class Exchange {
       return;
     }
     this.#pendingWrites.set(this.#lastWriteTag, {
-      done: (at) => {
-        write.done(at);
+      onDurable: (at) => {
+        write.onDurable(at);
         callback(at);
       },
-      refused: (at) => {
-        write.refused(at);
+      onRejected: (at) => {
+        write.onRejected(at);
         callback(at);
       },
     });
@@ -120,11 +120,11 @@ export class Exchange {
   }
 
   onPersisted(tag: number, now: MonotonicMs): void {
-    this.#takeWrite(tag).done(now);
+    this.#takeWrite(tag).onDurable(now);
   }
 
   onWriteRejected(tag: number, now: MonotonicMs): void {
-    this.#takeWrite(tag).refused(now);
+    this.#takeWrite(tag).onRejected(now);
   }
 
   #settle(tag: number, result: RawResult, now: MonotonicMs): void {

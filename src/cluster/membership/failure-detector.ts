@@ -45,7 +45,7 @@ export interface FailureDetectorDeps {
   readonly self: NodeRef;
   readonly boot: number;
   readonly exchange: Exchange;
-  readonly keeper: LayoutState;
+  readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
   readonly times: MembershipTimes;
@@ -162,7 +162,7 @@ export class FailureDetector {
   /** Recomputes the monitored nodes when the layout or the unreachable set has changed. */
   #updateMonitoredNodes(now: MonotonicMs): void {
     const {
-      keeper: { layout },
+      layoutState: { layout },
       self,
       times,
     } = this.#deps;
@@ -171,13 +171,15 @@ export class FailureDetector {
     const watched =
       layout === null
         ? []
-        : selectPingTargets(layout, self.nodeId, this.#unreachable, times.watchedMax).map((member) => member.nodeId);
+        : selectPingTargets(layout, self.nodeId, this.#unreachable, times.pingTargetsMax).map(
+            (member) => member.nodeId,
+          );
     this.#pingDetector.watch(watched);
     this.#contacts.watch(watched, now);
   }
 
   /** Whether all members are healthy and no gossip is queued. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return (
       this.#unreachable.size === 0 &&
       this.#gossip.queueLength === 0 &&
@@ -249,7 +251,7 @@ export class FailureDetector {
   }
 
   servePing(id: number, request: PingRequest, now: MonotonicMs): void {
-    const { exchange, keeper: layoutState, self } = this.#deps;
+    const { exchange, layoutState, self } = this.#deps;
     this.#recordPeerPosition(request.from.nodeId, request.boot);
     this.#recordPeerHealth(request.from.nodeId, request.health, now);
     this.#recordContact(request.from.nodeId, now);

@@ -30,15 +30,15 @@ const FORK_EXPIRY_POLLS = 4;
 export interface ForkDetectorDeps {
   readonly self: NodeRef;
   readonly exchange: Exchange;
-  readonly keeper: LayoutState;
+  readonly layoutState: LayoutState;
   readonly times: MembershipTimes;
 }
 
 interface MemberCheck {
   /** The member replied and is still on this node's side of the fork. */
-  readonly isThere: boolean;
+  readonly isPresent: boolean;
   /** Consecutive checks without such a reply. */
-  readonly silent: number;
+  readonly failures: number;
 }
 
 export interface ClusterFork {
@@ -86,7 +86,7 @@ export class ForkDetector {
     if (
       !hasQuorumWithout(
         current,
-        selectWithSelf((check) => (check?.silent ?? 0) < MAX_FAILED_CHECKS),
+        selectWithSelf((check) => (check?.failures ?? 0) < MAX_FAILED_CHECKS),
         recoveredIds,
       )
     )
@@ -94,7 +94,7 @@ export class ForkDetector {
     if (
       hasQuorumWithout(
         current,
-        selectWithSelf((check) => check?.isThere === true),
+        selectWithSelf((check) => check?.isPresent === true),
         recoveredIds,
       )
     )
@@ -116,10 +116,10 @@ export class ForkDetector {
     this.#checkedAt = this.#now;
     for (const member of others) {
       exchange.request<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
-        const failures = this.#checks.get(member.nodeId)?.silent ?? 0;
+        const failures = this.#checks.get(member.nodeId)?.failures ?? 0;
         const layout = result.kind === 'reply' ? result.reply.layout : null;
         const isPresent = layout !== null && ['older', 'follows'].includes(compareLineage(layout, current));
-        this.#checks.set(member.nodeId, { isThere: isPresent, silent: isPresent ? 0 : failures + 1 });
+        this.#checks.set(member.nodeId, { isPresent, failures: isPresent ? 0 : failures + 1 });
       });
     }
   }
@@ -137,7 +137,7 @@ export class ForkDetector {
       level: 'warn',
       message: 'Cluster fork detected: another cluster was recovered from the same members and cannot be merged',
       fields: {
-        ownEpoch: this.#deps.keeper.layout?.epoch,
+        ownEpoch: this.#deps.layoutState.layout?.epoch,
         otherEpoch: incoming.epoch,
         otherMembers: this.#fork.members.join(', '),
       },
@@ -156,7 +156,7 @@ export class ForkDetector {
       this.#fork = null;
     if (this.#polledAt !== null && elapsedMs(this.#polledAt, now) < forkPollMs) return;
     this.#polledAt = now;
-    const { layout } = this.#deps.keeper;
+    const { layout } = this.#deps.layoutState;
     if (layout === null || layout.recoveries.length === 0) return;
     const lostAddresses = new Set(layout.recoveries.flatMap((recovery) => recovery.lost));
     for (const member of layout.members) if (member.state !== 'lost') lostAddresses.delete(member.advertise);
@@ -165,7 +165,7 @@ export class ForkDetector {
   }
 
   #pollAddress(advertise: string, layout: Layout): void {
-    const { exchange, keeper: layoutState, times } = this.#deps;
+    const { exchange, layoutState, times } = this.#deps;
     exchange.request<'layout-fetch'>(
       { advertise, nodeId: null },
       { kind: 'layout-fetch' },

@@ -50,7 +50,7 @@ const MAX_KNOWN_MEMBERS = 8;
 export interface JoinDeps {
   readonly options: MembershipOptions;
   readonly exchange: Exchange;
-  readonly keeper: LayoutState;
+  readonly layoutState: LayoutState;
   readonly bootstrap: Bootstrap;
   readonly failureDetector: FailureDetector;
   readonly table: MemberTable;
@@ -101,7 +101,7 @@ export class Join {
   constructor(deps: JoinDeps) {
     this.#deps = deps;
     const {
-      keeper: { layout },
+      layoutState: { layout },
       options: { self },
     } = deps;
     const ownEntry = layout === null ? undefined : findMember(layout, self.nodeId);
@@ -109,7 +109,7 @@ export class Join {
   }
 
   /** Whether this node is a member and is not trying to join another cluster. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return this.#hasServed && (this.#task === null || this.#task.whenMember === 'stay');
   }
 
@@ -134,7 +134,7 @@ export class Join {
   }
 
   begin(command: JoinCommand, now: MonotonicMs): void {
-    const { keeper: layoutState } = this.#deps;
+    const { layoutState } = this.#deps;
     if (layoutState.isMember && command.whenMember === 'stay') {
       this.#deps.exchange.emit({ kind: 'joined' });
       return;
@@ -155,7 +155,7 @@ export class Join {
 
   /** Bootstraps a single-node cluster. */
   bootstrapSingleNode(now: MonotonicMs): void {
-    const { bootstrap, exchange, keeper: layoutState } = this.#deps;
+    const { bootstrap, exchange, layoutState } = this.#deps;
     if (layoutState.isMember) exchange.emit({ kind: 'joined' });
     else if (layoutState.layout !== null)
       this.#fail('DHT_ERR_CONFLICT', 'this node previously belonged to a cluster and can only rejoin it');
@@ -195,13 +195,13 @@ export class Join {
     else if (ownEntry.state === 'member' && this.#task !== null) {
       this.#task = null;
       this.#hasServed = true;
-      metrics.joinAttempted('ok');
+      metrics.recordJoinAttempt('ok');
       exchange.emit({ kind: 'joined' });
     }
   }
 
   tick(now: MonotonicMs): void {
-    const { keeper: layoutState, options } = this.#deps;
+    const { layoutState, options } = this.#deps;
     this.#hasServed ||= this.#isServing();
     if (layoutState.isMember && !this.#hasServed) this.#probeKnownAddresses(now);
     const task = this.#task;
@@ -228,7 +228,7 @@ export class Join {
     if (
       this.#hasWarned ||
       this.#hasSeenCluster ||
-      this.#deps.keeper.layout !== null ||
+      this.#deps.layoutState.layout !== null ||
       !isAtOrAfter(now, plusMs(task.startedAt, NO_CLUSTER_WARN_MS))
     )
       return;
@@ -260,7 +260,7 @@ export class Join {
           if (result.kind === 'reply') this.#onSeedReply(advertise, result.reply);
           else {
             this.#failedSeeds.set(advertise, result.detail);
-            metrics.joinAttempted(result.failure === 'wrong-node' ? 'rejected' : 'unreachable');
+            metrics.recordJoinAttempt(result.failure === 'wrong-node' ? 'rejected' : 'unreachable');
             if (result.failure === 'wrong-node') this.#onForeignCluster(advertise);
           }
           if (this.#outstandingQueries === 0) this.#onRoundEnd(at);
@@ -271,7 +271,7 @@ export class Join {
   }
 
   #onRoundEnd(now: MonotonicMs): void {
-    const { bootstrap, keeper: layoutState } = this.#deps;
+    const { bootstrap, layoutState } = this.#deps;
     if (this.#hasSeenCluster || layoutState.layout !== null || layoutState.isChanging) return;
     const initialLayout = bootstrap.tryCreateLayout();
     if (initialLayout === null) return;
@@ -280,7 +280,7 @@ export class Join {
   }
 
   #adoptInitialLayout(initialLayout: Layout, now: MonotonicMs): void {
-    const { exchange, keeper: layoutState, options } = this.#deps;
+    const { exchange, layoutState, options } = this.#deps;
     layoutState.offer(initialLayout, options.self.nodeId);
     layoutState.whenSettled(() => {
       for (const { nodeId, advertise } of initialLayout.members) {
@@ -296,13 +296,13 @@ export class Join {
   }
 
   #onSeedReply(address: string, reply: WhoAreYouReply): void {
-    const { bootstrap, keeper: layoutState, options } = this.#deps;
+    const { bootstrap, layoutState, options } = this.#deps;
     if (reply.from.nodeId === options.self.nodeId) {
       this.#selfAlias = address;
       return;
     }
     if (reply.state === 'empty' || reply.clusterId === null) {
-      this.#deps.metrics.joinAttempted('no_ring');
+      this.#deps.metrics.recordJoinAttempt('no_ring');
       if (layoutState.layout === null) bootstrap.recordEmptyReply(address, reply);
       return;
     }
@@ -316,11 +316,11 @@ export class Join {
 
   /** Resolves the join for a node that already has a layout. Returns false if it must rejoin the seed's cluster. */
   #resolveWithExistingLayout(layout: Layout, reply: WhoAreYouReply): boolean {
-    const { exchange, keeper: layoutState, metrics } = this.#deps;
+    const { exchange, layoutState, metrics } = this.#deps;
     if (reply.clusterId === layout.clusterId) {
       if (!layoutState.isMember) return false;
       this.#task = null;
-      metrics.joinAttempted('ok');
+      metrics.recordJoinAttempt('ok');
       exchange.emit({ kind: 'joined' });
       return true;
     }
@@ -330,7 +330,7 @@ export class Join {
 
   /** Handles a seed in another cluster. Abandons the local cluster if requested and if it is an empty single node. */
   #onForeignCluster(address: string): void {
-    const { keeper: layoutState } = this.#deps;
+    const { layoutState } = this.#deps;
     const { layout } = layoutState;
     this.#hasSeenCluster = true;
     if (layout === null || layoutState.isChanging || this.#task === null || this.#task.whenMember === 'stay') return;
@@ -357,7 +357,7 @@ export class Join {
       { kind: 'find-successor', position, hops: 0 },
       options.times.requestTimeoutMs,
       (result, now) => {
-        if (result.kind === 'none') this.#deps.metrics.joinAttempted('unreachable');
+        if (result.kind === 'none') this.#deps.metrics.recordJoinAttempt('unreachable');
         if (result.kind === 'none' || this.#task === null || this.#contact !== null) return;
         const { node } = result.reply;
         const target = bootstrap.isSelf(node.advertise) || bootstrap.isSelf(node.name) ? seed : node;
@@ -385,7 +385,7 @@ export class Join {
       (result) => {
         if (this.#contact !== contact || this.#task === null) return;
         if (result.kind === 'none') {
-          metrics.joinAttempted('unreachable');
+          metrics.recordJoinAttempt('unreachable');
           this.#contact = null;
           return;
         }
@@ -396,7 +396,7 @@ export class Join {
             this.#fetch(contact.layoutSource);
             return;
           case 'refused':
-            metrics.joinAttempted('rejected');
+            metrics.recordJoinAttempt('rejected');
             this.#fail('DHT_ERR_CONFLICT', result.reply.detail);
             return;
         }
@@ -405,7 +405,7 @@ export class Join {
   }
 
   #fetch(layoutSource: PeerTarget): void {
-    const { exchange, keeper: layoutState, options } = this.#deps;
+    const { exchange, layoutState, options } = this.#deps;
     exchange.request<'layout-fetch'>(
       layoutSource,
       { kind: 'layout-fetch' },
@@ -420,7 +420,7 @@ export class Join {
   // ------------------------------------------------------------------------------------------------------- helpers
 
   #start(task: JoinTask, now: MonotonicMs): void {
-    const { keeper: layoutState } = this.#deps;
+    const { layoutState } = this.#deps;
     this.#failure = null;
     this.#contact = null;
     this.#task = task;
@@ -453,7 +453,7 @@ export class Join {
   /** Whether this node is a member and a majority of voters is at its epoch, which rules out a stale layout. */
   #isServing(): boolean {
     const {
-      keeper: { layout },
+      layoutState: { layout },
       options: { self },
       table,
     } = this.#deps;
@@ -471,7 +471,7 @@ export class Join {
   #probeKnownAddresses(now: MonotonicMs): void {
     const {
       exchange,
-      keeper: { layout },
+      layoutState: { layout },
       options: { self, times },
     } = this.#deps;
     if (this.#nextProbeAt !== null && !isAtOrAfter(now, this.#nextProbeAt)) return;
@@ -501,7 +501,7 @@ export class Join {
   }
 
   #listKnownMembers(): readonly string[] {
-    const { keeper: layoutState } = this.#deps;
+    const { layoutState } = this.#deps;
     if (layoutState.layout === null || layoutState.isMember) return [];
     return layoutState.layout.members.slice(0, MAX_KNOWN_MEMBERS).map((member) => member.advertise);
   }

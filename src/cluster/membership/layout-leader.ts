@@ -50,7 +50,7 @@ const NO_NODES: ReadonlySet<NodeId> = new Set();
 export interface LayoutLeaderDeps {
   readonly self: NodeRef;
   readonly exchange: Exchange;
-  readonly keeper: LayoutState;
+  readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly chain: ChainDriver;
   readonly random: Random;
@@ -61,7 +61,7 @@ export interface LayoutLeaderDeps {
 }
 
 interface PendingJoin {
-  readonly joiner: JoiningNode;
+  readonly joiningNode: JoiningNode;
   lastRequestAt: MonotonicMs;
 }
 
@@ -83,28 +83,28 @@ export class LayoutLeader {
   }
 
   /** Whether no joins or leaves are pending. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return this.#joins.size + this.#leaves.size === 0;
   }
 
   /** Names of the nodes waiting to join or leave. */
   get pending(): { readonly joins: readonly string[]; readonly leaves: readonly string[] } {
     return {
-      joins: [...this.#joins.values()].map(({ joiner: joiningNode }) => joiningNode.name),
+      joins: [...this.#joins.values()].map(({ joiningNode }) => joiningNode.name),
       leaves: [...this.#leaves.keys()].map((nodeId) => this.#deps.table.ref(nodeId)?.name ?? nodeId),
     };
   }
 
   /** The automatic removal decision for each down member. */
   get removalDecisions(): ReadonlyMap<NodeId, RemovalDecision> {
-    const { layout } = this.#deps.keeper;
+    const { layout } = this.#deps.layoutState;
     return layout === null ? new Map() : decideRemovals(layout, this.#buildRemovalInput(layout), this.#deps.times);
   }
 
   // --------------------------------------------------------------------------------------- join and leave requests
 
   serveJoin(from: NodeId, request: JoinRequest, now: MonotonicMs): JoinReply {
-    const { keeper: layoutState } = this.#deps;
+    const { layoutState } = this.#deps;
     const { layout } = layoutState;
     if (layout === null) return buildJoinReply('refused', 'this node is not in a cluster');
     if (findMember(layout, request.node.nodeId) !== undefined) return buildJoinReply('member', '');
@@ -120,7 +120,7 @@ export class LayoutLeader {
     if (pendingJoin === undefined) {
       if (this.#joins.size >= MAX_PENDING_JOINS) return buildJoinReply('accepted', '');
       this.#joins.set(nodeId, {
-        joiner: { nodeId, name, advertise, zone: request.zone, weight: request.weight },
+        joiningNode: { nodeId, name, advertise, zone: request.zone, weight: request.weight },
         lastRequestAt: now,
       });
       this.#nextPlanAt = now;
@@ -138,7 +138,7 @@ export class LayoutLeader {
     request: LeaveRequest,
     now: MonotonicMs,
   ): LeaveReply {
-    const { layout } = this.#deps.keeper;
+    const { layout } = this.#deps.layoutState;
     if (layout === null) return { kind: 'leave-reply', state: 'refused' };
     if (findMember(layout, request.nodeId) === undefined) return { kind: 'leave-reply', state: 'gone' };
     if (layout.members.length === 1 || from.epoch < layout.epoch) return { kind: 'leave-reply', state: 'refused' };
@@ -150,7 +150,7 @@ export class LayoutLeader {
 
   /** Removes down members that the orchestrator has scaled away. The caller repeats the call while that holds. */
   removeOrphans(names: readonly string[], now: MonotonicMs): void {
-    const { exchange, keeper: layoutState, table } = this.#deps;
+    const { exchange, layoutState, table } = this.#deps;
     const { layout } = layoutState;
     if (layout === null) return;
     for (const { nodeId, name } of layout.members) {
@@ -170,7 +170,7 @@ export class LayoutLeader {
    */
   remove(nodeId: NodeId, now: MonotonicMs): void {
     const {
-      keeper: { layout },
+      layoutState: { layout },
       self,
     } = this.#deps;
     if (layout === null || findMember(layout, nodeId) === undefined) return;
@@ -201,11 +201,11 @@ export class LayoutLeader {
   }
 
   #recordCaughtUp(nodeId: NodeId, epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
-    const { layout } = this.#deps.keeper;
+    const { layout } = this.#deps.layoutState;
     if (
       layout === null ||
       layout.epoch !== epoch ||
-      this.#deps.keeper.isChanging ||
+      this.#deps.layoutState.isChanging ||
       findMember(layout, nodeId) === undefined
     )
       return;
@@ -216,7 +216,7 @@ export class LayoutLeader {
   }
 
   #report(now: MonotonicMs): void {
-    const { exchange, keeper: layoutState, self, times } = this.#deps;
+    const { exchange, layoutState, self, times } = this.#deps;
     this.#reportAt = plusMs(now, times.reportMs);
     const ends = [...(this.#caughtUp.get(self.nodeId) ?? [])];
     if (layoutState.layout === null || layoutState.layout.phase === 'stable' || ends.length === 0) return;
@@ -268,7 +268,7 @@ export class LayoutLeader {
 
   /** Proposes the next layout if there is work to do and this node is the leader or has taken over. */
   maybePropose(now: MonotonicMs): void {
-    const { chain, keeper: layoutState, rules, self, times } = this.#deps;
+    const { chain, layoutState, rules, self, times } = this.#deps;
     const { layout } = layoutState;
     if (layout === null || !layout.voters.includes(self.nodeId)) return;
     const hasPendingVote = layoutState.slot.accepted !== null;
@@ -303,9 +303,9 @@ export class LayoutLeader {
   }
 
   #buildPlanInput(layout: Layout, removals: ReadonlySet<NodeId>, now: MonotonicMs): LayoutPlanInput {
-    const { keeper: layoutState, self, table } = this.#deps;
+    const { layoutState, self, table } = this.#deps;
     return {
-      joins: [...this.#joins.values()].map((pending) => pending.joiner),
+      joins: [...this.#joins.values()].map((pending) => pending.joiningNode),
       leaves: new Set(this.#leaves.keys()),
       removals,
       live: this.#getLiveNodes(layout),

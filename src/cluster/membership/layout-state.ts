@@ -66,7 +66,7 @@ export class LayoutState {
   }
 
   /** Whether this node is a member and no layout change is in progress. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return this.isMember && !this.isChanging && this.#layout?.phase === 'stable' && this.slot.accepted === null;
   }
 

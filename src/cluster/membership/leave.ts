@@ -36,7 +36,7 @@ const LAST_MEMBER_WAIT_MS = 5_000;
 export interface LeaveDeps {
   readonly self: NodeRef;
   readonly exchange: Exchange;
-  readonly keeper: LayoutState;
+  readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly failureDetector: FailureDetector;
   readonly times: MembershipTimes;
@@ -54,7 +54,7 @@ export class Leave {
 
   constructor(deps: LeaveDeps) {
     this.#deps = deps;
-    if (deps.keeper.layout !== null) this.#resume(deps.keeper.layout);
+    if (deps.layoutState.layout !== null) this.#resume(deps.layoutState.layout);
   }
 
   get isRequested(): boolean {
@@ -67,7 +67,7 @@ export class Leave {
 
   /** Describes the progress of the leave. */
   get detail(): string {
-    const { keeper: layoutState, self } = this.#deps;
+    const { layoutState, self } = this.#deps;
     const ownEntry = layoutState.layout === null ? undefined : findMember(layoutState.layout, self.nodeId);
     if (this.#stage === 'left') return 'left the cluster';
     if (ownEntry === undefined) return 'removed from the layout; waiting for a majority of voters to persist it';
@@ -76,7 +76,7 @@ export class Leave {
 
   begin(now: MonotonicMs): void {
     if (this.#stage !== 'none') return;
-    const { keeper: layoutState } = this.#deps;
+    const { layoutState } = this.#deps;
     const { layout } = layoutState;
     // The layout being adopted may contain a joining node, in which case this node is not the last member.
     if (layout === null || (layout.members.length === 1 && layoutState.isMember && !layoutState.isChanging)) {
@@ -100,7 +100,7 @@ export class Leave {
   }
 
   tick(now: MonotonicMs): void {
-    const { keeper: layoutState, rules, self, times } = this.#deps;
+    const { layoutState, rules, self, times } = this.#deps;
     const { layout } = layoutState;
     if (this.#stage === 'none' || layout === null || layoutState.isChanging) return;
     if (this.#stage === 'left') {
@@ -145,7 +145,7 @@ export class Leave {
   }
 
   #fetch(target: LayoutMember): void {
-    const { exchange, keeper: layoutState, times } = this.#deps;
+    const { exchange, layoutState, times } = this.#deps;
     exchange.request<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
       if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
     });
@@ -170,7 +170,7 @@ export class Leave {
   }
 
   #announceToVoters(layout: Layout): void {
-    const { exchange, keeper: layoutState, times } = this.#deps;
+    const { exchange, layoutState, times } = this.#deps;
     for (const voter of layout.voters) {
       const target = findMember(layout, voter);
       if (target === undefined || this.#hasReported(layout, voter)) continue;

@@ -33,8 +33,8 @@ interface MemberEntry {
   observedForMs: number;
 }
 
-/** `updated`: disseminate the new state. `correction`: the sender's state is stale. `known`: no change. */
-export type RumorOutcome = 'updated' | 'correction' | 'known';
+/** `updated`: disseminate the new state. `correction`: the sender's state is stale. */
+export type RumorOutcome = 'updated' | 'correction' | 'unchanged';
 
 /** Caps the downtime added per tick. A paused process resumes with stale state and has observed nothing meanwhile. */
 const MAX_DOWNTIME_STEP_MS = 1_000;
@@ -89,7 +89,7 @@ export class MemberTable {
   /** Merges a gossip entry about another member. */
   merge(entry: GossipEntry, now: MonotonicMs): RumorOutcome {
     const member = this.#entries.get(entry.nodeId);
-    if (member === undefined) return 'known';
+    if (member === undefined) return 'unchanged';
     const merged = mergeRumors(member.rumor, {
       incarnation: entry.incarnation,
       state: entry.state,
@@ -101,7 +101,7 @@ export class MemberTable {
     if (merged.state === 'down' && entry.state === 'down' && entry.incarnation === merged.incarnation)
       member.downForMs = Math.max(member.downForMs, entry.downForMs);
     if (isUpdated) return 'updated';
-    return entry.incarnation < merged.incarnation && merged.state === 'alive' ? 'correction' : 'known';
+    return entry.incarnation < merged.incarnation && merged.state === 'alive' ? 'correction' : 'unchanged';
   }
 
   /** Records a local suspicion of the member. Returns true if its state changed. */

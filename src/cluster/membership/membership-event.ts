@@ -49,8 +49,7 @@ export type MembershipEvent =
    * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced log position sent in pings (R16).
    */
   | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number }
-  /** A peer request. Requires exactly one `reply` effect with the same ID. */
-  /** `epoch` is the sender's layout epoch at the time of sending. */
+  /** A peer request, sent in layout epoch `epoch`. Requires exactly one `reply` effect with the same ID. */
   | {
       readonly kind: 'request';
       readonly id: number;

@@ -22,7 +22,7 @@ export interface MembershipMetrics {
   recordDown(): void;
   /** A monitored member became unreachable, `latencyMs` after the last contact. */
   recordDetection(latencyMs: number): void;
-  joinAttempted(result: JoinAttempt): void;
+  recordJoinAttempt(result: JoinAttempt): void;
 }
 
 /** The failure detector's view of one peer, for the per-peer gauges. */
@@ -48,5 +48,5 @@ export const NOOP_MEMBERSHIP_METRICS: MembershipMetrics = {
   recordRefutation: noop,
   recordDown: noop,
   recordDetection: noop,
-  joinAttempted: noop,
+  recordJoinAttempt: noop,
 };

@@ -44,7 +44,7 @@ export interface MembershipTimes {
    */
   readonly probeTimeoutMs: number;
   /** Reachable successors that each node pings. More gives more independent detections at the cost of more messages. */
-  readonly watchedMax: number;
+  readonly pingTargetsMax: number;
   /** Nodes contacted per gossip round and per indirect probe round. */
   readonly fanOut: number;
   readonly gossipIntervalMs: number;
@@ -92,7 +92,7 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   pingMissesMax: MAX_PING_MISSES,
   probeAfterMisses: 2,
   probeTimeoutMs: 350,
-  watchedMax: 3,
+  pingTargetsMax: 3,
   fanOut: 3,
   gossipIntervalMs: 200,
   retransmitMultiplier: 4,

@@ -113,7 +113,7 @@ export class Membership {
     const layoutState = this.#layoutState;
     const table = this.#table;
     const { rules } = options;
-    const shared = { self, exchange, keeper: layoutState, table, times, rules };
+    const shared = { self, exchange, layoutState, table, times, rules };
     // The fork labels seed the random streams, so renaming one changes every simulated run.
     const failureDetector = new FailureDetector({ ...shared, boot, metrics, random: random.fork('failure-watch') });
     this.#failureDetector = failureDetector;
@@ -136,7 +136,7 @@ export class Membership {
     this.#join = new Join({
       options,
       exchange,
-      keeper: layoutState,
+      layoutState,
       bootstrap: this.#bootstrap,
       failureDetector,
       table,
@@ -163,18 +163,18 @@ export class Membership {
   /** Returns the delay until the next tick. */
   nextTickMs(now: MonotonicMs): number {
     const { tickMs } = this.#options.times;
-    return this.isAtRest ? Math.max(tickMs, this.#failureDetector.nextPingMs(now)) : tickMs;
+    return this.isIdle ? Math.max(tickMs, this.#failureDetector.nextPingMs(now)) : tickMs;
   }
 
   /** Whether only pings are due. An idle node ticks less often. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return (
-      this.#layoutState.isAtRest &&
-      this.#join.isAtRest &&
+      this.#layoutState.isIdle &&
+      this.#join.isIdle &&
       !this.#leave.isRequested &&
       this.#newerEpochPeers.size === 0 &&
-      this.#leader.isAtRest &&
-      this.#failureDetector.isAtRest
+      this.#leader.isIdle &&
+      this.#failureDetector.isIdle
     );
   }
 
@@ -220,7 +220,7 @@ export class Membership {
       : { kind: 'failed', detail: this.#join.detail };
   }
 
-  get pendingMoves(): PendingLayoutChanges {
+  get pendingChanges(): PendingLayoutChanges {
     const ranges = this.#layoutState.layout?.ranges.filter(isMovingRange).length ?? 0;
     return { ...this.#leader.pending, ranges };
   }

@@ -42,7 +42,7 @@ const EPOCH_JUMP_RANGE = 2 ** 25;
 export interface RecoveryCoordinatorDeps {
   readonly self: NodeRef;
   readonly exchange: Exchange;
-  readonly keeper: LayoutState;
+  readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
   readonly times: MembershipTimes;
@@ -84,7 +84,7 @@ export class RecoveryCoordinator {
   // --------------------------------------------------------------------------------------------------- coordinator
 
   begin(acceptDataLoss: boolean, atMs: number, now: MonotonicMs): void {
-    const { keeper: layoutState, self, table } = this.#deps;
+    const { layoutState, self, table } = this.#deps;
     const { layout } = layoutState;
     if (layout === null || layoutState.isChanging || findMember(layout, self.nodeId) === undefined)
       return this.#reject('this node is not a cluster member, or is currently adopting a layout');
@@ -131,7 +131,7 @@ export class RecoveryCoordinator {
   }
 
   #prepare(attempt: Attempt, member: LayoutMember, hasVoterQuorum: boolean): void {
-    const { exchange, keeper: layoutState, times } = this.#deps;
+    const { exchange, layoutState, times } = this.#deps;
     const request: RecoverPrepareRequest = {
       kind: 'recover-prepare',
       layout: attempt.layout,
@@ -153,7 +153,7 @@ export class RecoveryCoordinator {
   }
 
   #onPrepared(attempt: Attempt, now: MonotonicMs): void {
-    const { exchange, keeper: layoutState, random, self, times } = this.#deps;
+    const { exchange, layoutState, random, self, times } = this.#deps;
     if (attempt.hasPendingVote) return this.#reject('a layout change is being decided; retry in a few seconds');
     if (layoutState.layout !== attempt.layout || layoutState.isChanging || !this.#isPromised(attempt.ballot, now))
       return this.#reject('the layout changed during the recovery; check dht status');
@@ -185,7 +185,7 @@ export class RecoveryCoordinator {
   }
 
   #onDecided(attempt: Attempt, recovered: Layout, now: MonotonicMs): void {
-    const { exchange, keeper: layoutState } = this.#deps;
+    const { exchange, layoutState } = this.#deps;
     if (layoutState.layout === attempt.layout && !layoutState.isChanging && !this.#isPromised(attempt.ballot, now))
       return this.#reject('this node has since promised another recovery');
     layoutState.offer(recovered, this.#deps.self.nodeId);
@@ -208,7 +208,7 @@ export class RecoveryCoordinator {
 
   /** Handles recover-prepare. */
   servePrepare(id: number, from: NodeId, request: RecoverPrepareRequest, now: MonotonicMs): void {
-    const { exchange, keeper: layoutState } = this.#deps;
+    const { exchange, layoutState } = this.#deps;
     layoutState.offer(request.layout, from);
     const isQueued = layoutState.whenSettled((at) => {
       const reply = this.#tryPromise(request, at);
@@ -229,7 +229,7 @@ export class RecoveryCoordinator {
   }
 
   #tryPromise(request: RecoverPrepareRequest, now: MonotonicMs): PeerReply {
-    const { isUp, keeper: layoutState, table } = this.#deps;
+    const { isUp, layoutState, table } = this.#deps;
     const { layout } = layoutState;
     if (layout === null || !isSameLayout(layout, request.layout)) return { kind: 'layout-reply', layout };
     const reject = (detail: string): PeerReply => ({
@@ -253,7 +253,7 @@ export class RecoveryCoordinator {
 
   /** Handles recover-adopt. Replies once the layout is durable. */
   serveAdopt(id: number, from: NodeId, request: RecoverAdoptRequest, now: MonotonicMs): void {
-    const { exchange, keeper: layoutState } = this.#deps;
+    const { exchange, layoutState } = this.#deps;
     const reject = (detail: string): void => {
       exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'refused', detail } });
     };

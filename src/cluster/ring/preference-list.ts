@@ -27,14 +27,14 @@ export function walkPreferenceList(
   from: number,
   count: number,
 ): { readonly list: number[]; readonly steps: number } {
-  const { holders, zones, zoneCount } = ring;
+  const { tokenOwners, zones, zoneCount } = ring;
   const list: number[] = [];
   const skipped: number[] = [];
   const usedZones: number[] = [];
   const targetCount = Math.min(count, ring.nodeIds.length);
   let steps = 0;
-  for (; steps < holders.length && list.length < targetCount; steps++) {
-    const memberIndex = holders[(from + steps) % holders.length] as number;
+  for (; steps < tokenOwners.length && list.length < targetCount; steps++) {
+    const memberIndex = tokenOwners[(from + steps) % tokenOwners.length] as number;
     const zone = zones[memberIndex] as number;
     if (list.includes(memberIndex) || skipped.includes(memberIndex)) continue;
     if (usedZones.includes(zone) && usedZones.length < zoneCount) {

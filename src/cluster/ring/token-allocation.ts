@@ -157,22 +157,22 @@ class BalanceScore {
    * Recounts only the affected ranges: the token's own, the next one, and earlier ones whose walk reaches the token.
    */
   #change(position: Position, memberIndex: number, sign: 1 | -1): void {
-    const { positions, holders } = this.#ring;
+    const { positions, tokenOwners } = this.#ring;
     const next = findTokenIndex(this.#ring, position);
     const index = sign === -1 || (positions[next] as number) >= position ? next : positions.length;
     if (sign === 1) {
       positions.splice(index, 0, position);
-      holders.splice(index, 0, memberIndex);
+      tokenOwners.splice(index, 0, memberIndex);
     }
     const affected = this.#countAffectedRanges(index);
     const rangeCount = Math.min(affected + 2, positions.length);
     this.#addLoad(index - affected, rangeCount, sign);
     positions.splice(index, 1);
-    holders.splice(index, 1);
+    tokenOwners.splice(index, 1);
     this.#addLoad(index - affected, rangeCount - 1, sign === 1 ? -1 : 1);
     if (sign === 1) {
       positions.splice(index, 0, position);
-      holders.splice(index, 0, memberIndex);
+      tokenOwners.splice(index, 0, memberIndex);
     }
   }
 

@@ -22,7 +22,7 @@ export interface TokenRing {
   /** Positions of the tokens, ascending. */
   readonly positions: Position[];
   /** Member index of each token. */
-  readonly holders: number[];
+  readonly tokenOwners: number[];
 }
 
 export function buildTokenRing(members: readonly TokenOwner[]): TokenRing {
@@ -33,14 +33,14 @@ export function buildTokenRing(members: readonly TokenOwner[]): TokenRing {
     zoneIndexes.set(zone, zoneIndex);
     return zoneIndex;
   });
-  const tokens = sorted.flatMap((member, holder) => member.tokens.map((position) => ({ position, holder })));
-  tokens.sort((a, b) => a.position - b.position || a.holder - b.holder);
+  const tokens = sorted.flatMap((member, memberIndex) => member.tokens.map((position) => ({ position, memberIndex })));
+  tokens.sort((a, b) => a.position - b.position || a.memberIndex - b.memberIndex);
   return {
     nodeIds: sorted.map((member) => member.nodeId),
     zones,
     zoneCount: zoneIndexes.size,
     positions: tokens.map((token) => token.position),
-    holders: tokens.map((token) => token.holder),
+    tokenOwners: tokens.map((token) => token.memberIndex),
   };
 }
 

@@ -2,6 +2,9 @@
  * Response bodies of the JSON APIs, shared by the server, the CLI and the console. The OpenAPI document is generated
  * from these schemas. All field names are public. The console page must use `import type`, to keep zod out of its
  * bundle.
+ *
+ * Public names for standard terms: `arc` is a token range, `moves` a rebalance, `rights` and `may` are permissions,
+ * `refusal` is a rejection reason, `trouble` describes a down member, and `damaged` means corrupt or failed.
  */
 import { z } from 'zod';
 import { SPACE_LEVELS } from './space-level.ts';

@@ -21,7 +21,7 @@ export function hasher(text: string, keyBits: number): Position {
 
 /** Returns the ring position of an object name. Cached equivalent of `hasher`. */
 export function getNamePosition(name: string, keyBits: number): Position {
-  return lookUp(name, keyBits).position;
+  return getCacheEntry(name, keyBits).position;
 }
 
 /** Returns the node's key, which is also its token 0: `hasher(host + port)`. */
@@ -40,7 +40,7 @@ const SLOT_BITS = 10;
 /** Direct-mapped cache of recent names, because one operation needs its key several times. */
 const cache: (CacheEntry | undefined)[] = Array.from({ length: 2 ** SLOT_BITS }, () => undefined);
 
-function lookUp(name: string, keyBits: number): CacheEntry {
+function getCacheEntry(name: string, keyBits: number): CacheEntry {
   let slotHash = 0;
   for (let i = 0; i < name.length; i++) slotHash = Math.imul(slotHash ^ name.charCodeAt(i), 0x9e3779b1);
   const slot = slotHash >>> (32 - SLOT_BITS);
@@ -52,7 +52,7 @@ function lookUp(name: string, keyBits: number): CacheEntry {
 
 /** Returns the key under which replicas store the object. */
 export function objectKey(name: string, keyBits: number): ObjectKey {
-  return lookUp(name, keyBits).key;
+  return getCacheEntry(name, keyBits).key;
 }
 
 /** Computes an ObjectKey without the cache. Use it for bulk work. */

@@ -20,7 +20,7 @@ export type WriteCondition =
   | { readonly kind: 'unused' }
   /**
    * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
-   * be equivalent. The `kind` names are part of the stored write fingerprint and must not change.
+   * be equivalent. The name `judged` is part of the stored write fingerprint and must not change.
    */
   | { readonly kind: 'judged'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
 

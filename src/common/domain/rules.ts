@@ -1,6 +1,7 @@
 /**
  * One flag per protocol rule. Production always uses ALL_RULES, and no setting changes them. Tests disable one rule at
  * a time to prove that the simulator detects the resulting bug.
+ * The flag names are the identifiers used in docs/internals/protocol.md.
  * Source: protocol#layouts, protocol#registers, protocol#tests.
  */
 export interface Rules {

@@ -51,7 +51,7 @@ export type RetainedClaims =
 
 /** Whether a node may bootstrap its installation's cluster. */
 export type BootstrapAuthorization =
-  { readonly kind: 'permitted' } | { readonly kind: 'refused'; readonly detail: string };
+  { readonly kind: 'authorized' } | { readonly kind: 'denied'; readonly detail: string };
 
 /** Methods never reject and always complete within a bounded time. */
 export interface ClusterInfo {

@@ -18,7 +18,7 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
 
   function rejectIfNotReady(): NotReady<'not-applied'> | null {
     const view = parts().member.driver.current();
-    if (node.end() === null && view !== null) return null;
+    if (node.termination() === null && view !== null) return null;
     return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: status.state().detail });
   }
 

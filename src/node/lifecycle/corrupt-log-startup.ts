@@ -42,9 +42,10 @@ export interface CorruptNode {
 
 export type CorruptLogDecision =
   /**
-   * `rejoin` lists the addresses of the other members. `needed` means that the cluster may depend on this node's data.
+   * `rejoin` lists the addresses of the other members. `blocked` means that the cluster may depend on this node's data.
    */
-  { readonly kind: 'renew'; readonly rejoin: readonly string[] } | { readonly kind: 'needed'; readonly detail: string };
+  | { readonly kind: 'renew'; readonly rejoin: readonly string[] }
+  | { readonly kind: 'blocked'; readonly detail: string };
 
 const NO_MEMBER_REACHABLE = 'no cluster member is reachable';
 const CLUSTER_FORKED =
@@ -73,7 +74,7 @@ export async function decideCorruptLogStartup(
       };
     }
     for (const member of layout?.members ?? []) if (member.nodeId !== node.nodeId) addresses.add(member.advertise);
-    if (elapsedMs(startedAt, clock.monotonicNow()) >= options.waitMs) return { kind: 'needed', detail: blocker ?? '' };
+    if (elapsedMs(startedAt, clock.monotonicNow()) >= options.waitMs) return { kind: 'blocked', detail: blocker ?? '' };
     await new Promise<void>((resolve) => {
       clock.after(options.retryMs, resolve);
     });
@@ -121,9 +122,9 @@ async function fetchLayouts(
   let newest: Layout | null = null;
   let isForked = false;
   for (const layout of layouts) {
-    const descent = newest === null ? 'follows' : compareLineage(layout, newest);
-    if (descent === 'forked' || descent === 'foreign') isForked = true;
-    else if (descent !== 'older') newest = layout;
+    const lineage = newest === null ? 'follows' : compareLineage(layout, newest);
+    if (lineage === 'forked' || lineage === 'foreign') isForked = true;
+    else if (lineage !== 'older') newest = layout;
   }
   return { layout: newest, live, isForked };
 }

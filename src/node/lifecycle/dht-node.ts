@@ -66,7 +66,7 @@ export class DhtNode implements NodeService {
   /** Null during startup. */
   #assembledParts: NodeParts | null = null;
   readonly #resolveEnded: (end: NodeTermination) => void;
-  #end: NodeTermination | null = null;
+  #termination: NodeTermination | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
 
@@ -76,7 +76,7 @@ export class DhtNode implements NodeService {
     const { promise, resolve } = Promise.withResolvers<NodeTermination>();
     this.ended = promise;
     this.#resolveEnded = resolve;
-    const context: NodeContext = { deps, options, parts: () => this.#parts, end: () => this.#end };
+    const context: NodeContext = { deps, options, parts: () => this.#parts, termination: () => this.#termination };
     this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
     this.#commands = new MembershipCommands(context, this.#status, () => {
       this.#finish({ kind: 'left' });
@@ -301,7 +301,7 @@ export class DhtNode implements NodeService {
   }
 
   async #stop(): Promise<void> {
-    if (this.#end === null) {
+    if (this.#termination === null) {
       this.#parts.member.driver.dispatch({ kind: 'stopping' });
       await new Promise<void>((resolve) => {
         this.#deps.clock.after(this.#options.tuning.restartAnnounceMs, resolve);
@@ -310,7 +310,7 @@ export class DhtNode implements NodeService {
     this.#finish({ kind: 'stopped' });
     const layout = this.#parts.store.layout();
     await this.#parts.close();
-    if (this.#end?.kind !== 'identity-lost') return;
+    if (this.#termination?.kind !== 'identity-lost') return;
     const peerAddresses =
       layout?.members.filter((m) => m.nodeId !== this.#parts.store.nodeId).map((m) => m.advertise) ?? [];
     const { disk, random, log } = this.#deps;
@@ -357,8 +357,8 @@ export class DhtNode implements NodeService {
   }
 
   #finish(end: NodeTermination): void {
-    if (this.#end !== null) return;
-    this.#end = end;
+    if (this.#termination !== null) return;
+    this.#termination = end;
     this.#monitor.stop();
     this.#commands.settleJoin({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });

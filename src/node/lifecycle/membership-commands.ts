@@ -66,7 +66,7 @@ export class MembershipCommands {
     const { driver } = this.#parts.member;
     const { store } = this.#parts;
     const layout = driver.current()?.layout ?? null;
-    if (this.#node.end() !== null || this.#isLeaving)
+    if (this.#node.termination() !== null || this.#isLeaving)
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is leaving or stopped' };
     if (seeds.length === 0 && layout !== null) {
       if (isSoleMember(layout, store.nodeId)) return { kind: 'joined' };
@@ -105,7 +105,7 @@ export class MembershipCommands {
     if (this.#isLeaving) return { kind: 'leaving' };
     const layout = driver.current()?.layout ?? null;
     const member = layout === null ? undefined : findMember(layout, store.nodeId);
-    if (this.#node.end() !== null || layout === null || member === undefined) {
+    if (this.#node.termination() !== null || layout === null || member === undefined) {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
     }
     // Leaving could abort the join. If the join replaces a lost node, the lost node would then remain a member.
@@ -138,7 +138,7 @@ export class MembershipCommands {
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
     const { driver } = this.#parts.member;
     const { store } = this.#parts;
-    if (this.#node.end() !== null || this.#recoverWaiter !== null)
+    if (this.#node.termination() !== null || this.#recoverWaiter !== null)
       return Promise.resolve({
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',

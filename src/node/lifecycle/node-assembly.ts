@@ -27,7 +27,7 @@ import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.
 export interface NodeParts extends Omit<NodeCore, 'replication' | 'router'> {
   readonly address: NodeAddress;
   readonly store: LocalStore;
-  readonly diskWatch: DiskMonitor;
+  readonly diskMonitor: DiskMonitor;
   readonly scrub: Scrub;
   readonly coordinator: Coordinator;
   readonly caller: PeerCaller;
@@ -51,7 +51,7 @@ export async function assembleNode(
 
   const onCorrupt = (key: ObjectKey): void => lazy.core?.repair.onCorruption(key);
   const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
-  const { store, diskWatch, operations } = storage;
+  const { store, diskMonitor, operations } = storage;
   const handler: RequestHandler = {
     handle: (from, request, deadlineMs, epoch) =>
       must(lazy.core ?? null, 'node core').router.handle(from, request, deadlineMs, epoch),
@@ -72,7 +72,13 @@ export async function assembleNode(
   lazy.core = core;
   const { replication, repair } = core;
   const scrub = new Scrub(
-    { disk: diskWatch.disk, clock: deps.clock, store, onVerified: counters.onScrubbed, onCorrupt: repair.onCorruption },
+    {
+      disk: diskMonitor.disk,
+      clock: deps.clock,
+      store,
+      onVerified: counters.onScrubbed,
+      onCorrupt: repair.onCorruption,
+    },
     { ...options.tuning.scrub, directory },
   );
 
@@ -85,7 +91,7 @@ export async function assembleNode(
     ...core,
     address,
     store,
-    diskWatch,
+    diskMonitor,
     scrub,
     caller,
     coordinator: replication.coordinator,
@@ -102,9 +108,9 @@ export async function assembleNode(
   };
 }
 
-async function closeStorage({ store, diskWatch }: NodeStorage): Promise<void> {
+async function closeStorage({ store, diskMonitor }: NodeStorage): Promise<void> {
   await store.close();
-  await diskWatch.stop();
+  await diskMonitor.stop();
 }
 
 /** Resolves port 0 to a free port. The port is part of the node name, which is needed to open the store. */

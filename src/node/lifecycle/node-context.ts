@@ -8,5 +8,5 @@ export interface NodeContext {
   /** Returns the node's components. @throws If the node has not been assembled yet. */
   readonly parts: () => NodeParts;
   /** Returns the reason why the node terminated, or null while it is running. */
-  readonly end: () => NodeTermination | null;
+  readonly termination: () => NodeTermination | null;
 }

@@ -88,17 +88,17 @@ export class NodeMonitor {
       kind: 'health',
       loopDelayMs: loopDelayMs(),
       slowdown,
-      disk: this.#diskHealth(),
+      disk: this.#getDiskHealth(),
     });
     this.#scheduleTick();
   }
 
-  #diskHealth(): DiskHealth {
+  #getDiskHealth(): DiskHealth {
     const { totalBytes, freeBytes, level } = this.#parts.store.spaceView();
     return {
       diskUsed: totalBytes === 0 ? 0 : 1 - freeBytes / totalBytes,
       space: level,
-      isDiskSlow: this.#parts.diskWatch.isSlow,
+      isDiskSlow: this.#parts.diskMonitor.isSlow,
     };
   }
 

@@ -21,7 +21,7 @@ export interface NodeStorageDeps {
 
 export interface NodeStorage {
   readonly store: LocalStore;
-  readonly diskWatch: DiskMonitor;
+  readonly diskMonitor: DiskMonitor;
   readonly operations: StoreOperations;
 }
 
@@ -33,16 +33,16 @@ export async function openStorage(
 ): Promise<NodeStorage> {
   const directory = getNodeDirectory(options.dataDirectory, address);
   const operations = new StoreOperations(deps.meter, deps.clock);
-  const { watch: diskWatch, fail: onFailure } = watchDisk(deps, options, directory, operations, events);
-  const { disk } = diskWatch;
+  const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
+  const { disk } = diskMonitor;
   const { onStartupBlocked } = events;
-  const opening = { deps, options, address, directory, disk, meters, counters, onFailure, onCorrupt, onStartupBlocked };
-  const store = await openNodeStore(opening).catch(async (error: unknown) => {
-    await diskWatch.stop();
+  const context = { deps, options, address, directory, disk, meters, counters, onFailure, onCorrupt, onStartupBlocked };
+  const store = await openNodeStore(context).catch(async (error: unknown) => {
+    await diskMonitor.stop();
     throw error;
   });
-  diskWatch.enableProbe(directory);
-  return { store, diskWatch, operations };
+  diskMonitor.enableProbe(directory);
+  return { store, diskMonitor, operations };
 }
 
 /** Returns the node's `<host>_<port>` subdirectory of the data directory. */
@@ -50,25 +50,25 @@ export function getNodeDirectory(dataDirectory: string, address: NodeAddress): s
   return `${dataDirectory}/${address.host.replaceAll(':', '-')}_${address.port}`;
 }
 
-/** Starts the disk monitor. The returned `fail` callback terminates the node after a fatal disk error. */
-function watchDisk(
+/** Starts the disk monitor. The returned `onFailure` callback terminates the node after a fatal disk error. */
+function startDiskMonitor(
   { disk, clock, log, meter }: NodeDeps,
   { tuning }: NodeOptions,
   directory: string,
   operations: StoreOperations,
   events: NodeEvents,
-): { readonly watch: DiskMonitor; readonly fail: (error: unknown) => void } {
-  const fail = (error: unknown): void => {
+): { readonly diskMonitor: DiskMonitor; readonly onFailure: (error: unknown) => void } {
+  const onFailure = (error: unknown): void => {
     const detail = `data directory ${directory} is no longer usable: ${formatDiskError(error)}`;
     const isInUse = getDiskErrorCode(error) === 'DHT_ERR_DATA_DIR_IN_USE';
     events.onEnd({ kind: 'failed', code: isInUse ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
   };
   const stallMessage = `I/O on data directory ${directory} is stalled; check its volume`;
-  const watch = new DiskMonitor(
+  const diskMonitor = new DiskMonitor(
     {
       disk,
       clock,
-      onFailure: fail,
+      onFailure,
       onSync: (durationMs, isOk) => {
         operations.observe('fsync', durationMs, isOk);
       },
@@ -78,7 +78,7 @@ function watchDisk(
           log.info('Data directory I/O resumed', { directory });
           return;
         }
-        const exitAfterMs = tuning.diskWatch.stallTimeoutMs;
+        const exitAfterMs = tuning.diskMonitor.stallTimeoutMs;
         log.warn('Data directory I/O is stalled; check its volume', {
           directory,
           waitsFor: stall.path,
@@ -86,14 +86,14 @@ function watchDisk(
         });
       },
     },
-    tuning.diskWatch,
+    tuning.diskMonitor,
   );
   const stalledSeconds = meter.gauge({
     name: 'dht_storage_stalled_seconds',
     help: 'How long pending I/O on the data volume has made no progress; 0 if it is not stalled.',
   });
   meter.onScrape(() => {
-    stalledSeconds.set((watch.stall?.forMs ?? 0) / 1000);
+    stalledSeconds.set((diskMonitor.stall?.forMs ?? 0) / 1000);
   });
-  return { watch, fail };
+  return { diskMonitor, onFailure };
 }

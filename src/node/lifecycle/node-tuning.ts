@@ -33,7 +33,7 @@ export type StoreTuning = Pick<
 
 export interface NodeTuning extends BackgroundRateOptions {
   readonly hotKeys: HotKeyHistoryOptions;
-  readonly diskWatch: DiskMonitorOptions;
+  readonly diskMonitor: DiskMonitorOptions;
   readonly lockWait: LockWaitOptions;
   readonly corruptLogStartup: CorruptLogStartupOptions;
   readonly scrub: ScrubTuning;
@@ -72,7 +72,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   /** Delay between attempts to confirm the log position after a restart (R16). */
   readonly confirmRetryMs: number;
   /** Minimum interval between durable records of a peer's log position (R16). Bounds the log growth caused by pings. */
-  readonly rememberIntervalMs: number;
+  readonly peerPositionSaveIntervalMs: number;
   /** Timeout of POST /v1/node/join. */
   readonly joinTimeoutMs: number;
   /** A process pause longer than this (three ping intervals) means that the node may have missed writes. */
@@ -85,7 +85,7 @@ export interface NodeTuning extends BackgroundRateOptions {
 
 export const NODE_TUNING: NodeTuning = {
   hotKeys: { perNameMax: 1_000, totalMax: 50_000 },
-  diskWatch: {
+  diskMonitor: {
     slowMs: 1_000,
     recoveryMs: 10_000,
     stuckMs: 10_000,
@@ -189,7 +189,7 @@ export const NODE_TUNING: NodeTuning = {
   copyTimeoutMs: 3_000,
   repairRetryMs: 500,
   confirmRetryMs: 500,
-  rememberIntervalMs: 1_000,
+  peerPositionSaveIntervalMs: 1_000,
   joinTimeoutMs: 30_000,
   stallMs: 1_500,
   restartAnnounceMs: 100,

@@ -1,6 +1,7 @@
 /**
  * Opens the node's store at startup. If the log is corrupt, the state of the cluster determines what happens
- * (corrupt-log-startup.ts): the node either restarts empty under a new identity, or fails to start with its disk unchanged.
+ * (corrupt-log-startup.ts): the node either restarts empty under a new identity, or fails to start with its disk
+ * unchanged.
  */
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -69,7 +70,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     detail: corruption,
   });
   const decision = await queryCluster(context, outcome);
-  if (decision.kind === 'needed') {
+  if (decision.kind === 'blocked') {
     throw new DhtError(
       'DHT_ERR_DATA_DAMAGED',
       `${corruption}. The data directory was left unchanged because the cluster may still need it: ` +
@@ -164,7 +165,7 @@ async function queryCluster(
 ): Promise<CorruptLogDecision> {
   const { clock, network, random } = deps;
   const { tuning } = options;
-  if (corruptStore.nodeId === null) return { kind: 'needed', detail: 'the node identity is unreadable' };
+  if (corruptStore.nodeId === null) return { kind: 'blocked', detail: 'the node identity is unreadable' };
   const name = formatAddress(address);
   const advertise = options.advertise ?? name;
   const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, incarnation: 1 };

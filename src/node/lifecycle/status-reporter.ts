@@ -123,12 +123,12 @@ export class StatusReporter {
       self: store.nodeId,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       nowMs: this.#node.deps.clock.wallNow(),
-      objectsIn: (ranges) => store.countObjects(ranges),
+      countObjects: (ranges) => store.countObjects(ranges),
       hints: {
         count: hints.count,
         oldestAt: hints.oldestAt,
         nodes: () => hints.nodes(),
-        countOf: (nodeId) => hints.countForNode(nodeId),
+        countForNode: (nodeId) => hints.countForNode(nodeId),
       },
       keys,
       peersLeft: antiEntropy.progress()?.peersLeft ?? 0,
@@ -181,7 +181,7 @@ export class StatusReporter {
   }
 
   startup(): HealthView {
-    return { isOk: this.#node.end() === null, reason: this.state().detail };
+    return { isOk: this.#node.termination() === null, reason: this.state().detail };
   }
 
   clusterHealth(): HealthView {
@@ -191,7 +191,7 @@ export class StatusReporter {
 
   state(): { state: NodeState; detail: string } {
     const { driver, confirmation, membership } = this.#parts.member;
-    const end = this.#node.end();
+    const end = this.#node.termination();
     if (end !== null) {
       if (end.kind === 'left') return { state: 'left', detail: 'left the cluster after handing off all data' };
       if (end.kind === 'stopped') return { state: 'stopped', detail: 'stopped' };
@@ -221,8 +221,8 @@ export class StatusReporter {
   }
 
   storage(): StorageView {
-    const { store, diskWatch, scrub, repair } = this.#parts;
-    return buildStorageView(store.spaceView(), store.indexMemory(), diskWatch.isSlow, {
+    const { store, diskMonitor, scrub, repair } = this.#parts;
+    return buildStorageView(store.spaceView(), store.indexMemory(), diskMonitor.isSlow, {
       ...scrub.view(),
       unhealed: repair.corruptions.pendingCount,
     });

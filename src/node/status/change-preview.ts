@@ -1,7 +1,7 @@
 /**
  * Dry run of adding or removing a node. Reports which data would move, for how long, and the effect of one more
- * failure, or why the change would be rejected. Range movements come from `planNextLayout`, which also computes the real
- * layout.
+ * failure, or why the change would be rejected. Range movements come from `planNextLayout`, which also computes the
+ * real layout.
  *
  * Byte counts are estimates that assume keys are uniformly distributed over the ring.
  * In the public field names, `arcs` counts token ranges and `refusal` is the reason for a rejection.
@@ -22,7 +22,8 @@ import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-servic
 export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
 
 export type PlannedChange =
-  { readonly kind: 'add'; readonly joiner: JoiningNode } | { readonly kind: 'remove'; readonly member: LayoutMember };
+  | { readonly kind: 'add'; readonly joiningNode: JoiningNode }
+  | { readonly kind: 'remove'; readonly member: LayoutMember };
 
 export interface ChangePreviewInput {
   readonly layout: Layout;
@@ -51,7 +52,7 @@ export function planChange({ kind, name }: ChangeRequest, { members }: Layout): 
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid node address "${name}"; expected host:port.`);
     return {
       kind,
-      joiner: { nodeId: PLACEHOLDER_NODE_ID, name, advertise: name, zone: members[0]?.zone ?? '', weight: 1 },
+      joiningNode: { nodeId: PLACEHOLDER_NODE_ID, name, advertise: name, zone: members[0]?.zone ?? '', weight: 1 },
     };
   }
   const member = members.find((candidate) => candidate.name === name);
@@ -59,18 +60,18 @@ export function planChange({ kind, name }: ChangeRequest, { members }: Layout): 
   return { kind, member };
 }
 
-export function previewChange(change: PlannedChange, situation: ChangePreviewInput): ChangePreview {
-  const { name } = change.kind === 'add' ? change.joiner : change.member;
+export function previewChange(change: PlannedChange, input: ChangePreviewInput): ChangePreview {
+  const { name } = change.kind === 'add' ? change.joiningNode : change.member;
   const reject = (reason: string): ChangePreview => ({ ...EMPTY_PREVIEW, name, refusal: reason });
   const rejection =
-    change.kind === 'add' ? validateAdd(change.joiner, situation) : validateRemove(change.member, situation);
+    change.kind === 'add' ? validateAdd(change.joiningNode, input) : validateRemove(change.member, input);
   if (rejection !== null) return reject(rejection);
-  const transitional = planTransitionalLayout(change, situation);
+  const transitional = planTransitionalLayout(change, input);
   if (transitional === null)
     return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
 
-  const { capacity } = situation;
-  const { arcs, receivers } = computeReceivers(transitional, estimateLogicalBytes(situation));
+  const { capacity } = input;
+  const { rangeCount, receivers } = computeReceivers(transitional, estimateLogicalBytes(input));
   const full = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
     const volume = capacity.get(nodeId);
     return volume !== undefined && wouldBeFull(volume, bytes) ? [receiver] : [];
@@ -83,14 +84,14 @@ export function previewChange(change: PlannedChange, situation: ChangePreviewInp
   return {
     name,
     refusal: null,
-    arcs,
+    arcs: rangeCount,
     bytes: receivers.reduce((sum, { bytes }) => sum + bytes, 0),
     receivers: receivers.map(({ nodeId: _, ...receiver }) => receiver),
     // Nodes stream concurrently, so the node that receives the most data determines the duration.
     seconds: Math.max(0, ...receivers.map(({ bytes }) => bytes)) / bytesPerSecond,
     isPaceMeasured: rates.length > 0,
     bytesPerSecond,
-    risks: describeRisks(change, transitional, situation),
+    risks: describeRisks(change, transitional, input),
   };
 }
 
@@ -117,9 +118,9 @@ function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePre
 /** Returns the transitional layout that the change would produce now, or null if it cannot proceed. */
 function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangePreviewInput): Layout | null {
   const live = new Set(layout.members.map(({ nodeId }) => nodeId).filter(isUp));
-  if (change.kind === 'add') live.add(change.joiner.nodeId);
-  const situation: LayoutPlanInput = {
-    joins: change.kind === 'add' ? [change.joiner] : [],
+  if (change.kind === 'add') live.add(change.joiningNode.nodeId);
+  const input: LayoutPlanInput = {
+    joins: change.kind === 'add' ? [change.joiningNode] : [],
     leaves: new Set(change.kind === 'remove' ? [change.member.nodeId] : []),
     removals: new Set(),
     live,
@@ -128,7 +129,7 @@ function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangeP
     layoutAgeMs: 0,
     caughtUpForMs: 0,
   };
-  return planNextLayout(layout, situation, { abortAfterMs: Infinity, settleMs: 0 });
+  return planNextLayout(layout, input, { abortAfterMs: Infinity, settleMs: 0 });
 }
 
 function estimateLogicalBytes({ layout, capacity }: ChangePreviewInput): number {
@@ -153,7 +154,7 @@ interface Receiver {
 function computeReceivers(
   transitional: Layout,
   logicalBytes: number,
-): { readonly arcs: number; readonly receivers: Receiver[] } {
+): { readonly rangeCount: number; readonly receivers: Receiver[] } {
   const receivers = new Map<NodeId, Receiver>();
   let rangeCount = 0;
   for (const sets of getAllReplicaSets(transitional)) {
@@ -167,7 +168,7 @@ function computeReceivers(
       receivers.set(nodeId, receiver);
     }
   }
-  return { arcs: rangeCount, receivers: [...receivers.values()] };
+  return { rangeCount, receivers: [...receivers.values()] };
 }
 
 /** Whether the volume would reject client writes after receiving `bytes` more. */
@@ -190,7 +191,7 @@ function describeRisks(
       (replicas < Math.min(layout.replicas, layout.members.length) ? ', below the replication factor.' : '.'),
   ];
   const isUpDuringChange = (nodeId: NodeId): boolean =>
-    isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiner.nodeId);
+    isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiningNode.nodeId);
   const worst = countWorstCaseUnavailable(sets, isUpDuringChange);
   risks.push(
     worst === 0

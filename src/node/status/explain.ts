@@ -54,7 +54,7 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
     owner: findMemberName(findOwner(view, position)),
     preferenceList,
     nextOwner: findMemberName(findNextOwner(view, position)),
-    repairsPending: repairsPending(preferenceList),
+    repairsPending: countPendingRepairs(preferenceList),
   };
 }
 
@@ -70,7 +70,7 @@ function toReplicaState(reply: InspectReply): NonNullable<ExplainView['preferenc
 }
 
 /** Counts the responding replicas whose version differs from the most common one. */
-function repairsPending(list: ExplainView['preferenceList']): number {
+function countPendingRepairs(list: ExplainView['preferenceList']): number {
   const versions = list
     .map((replica) => replica.holds)
     .filter((holds) => holds !== null)

@@ -1,7 +1,8 @@
 /**
  * The interface that a node exposes to the gateway, metrics and CLI: object operations, status views and membership
  * commands. The views are serialized as the JSON API responses, so their field names are public. In these names, `arc`
- * means token range and `move` means rebalance.
+ * means token range and `move` means rebalance. The state `damaged` means that the disk failed or the node identity was
+ * lost.
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';

@@ -15,12 +15,12 @@ export interface RepairReportInput {
   readonly isUp: (nodeId: NodeId) => boolean;
   readonly nowMs: number;
   /** Counts the live local objects in the given token ranges. */
-  readonly objectsIn: (ranges: readonly TokenRange[]) => number;
+  readonly countObjects: (ranges: readonly TokenRange[]) => number;
   readonly hints: {
     readonly count: number;
     readonly oldestAt: number | null;
     readonly nodes: () => readonly NodeId[];
-    readonly countOf: (nodeId: NodeId) => number;
+    readonly countForNode: (nodeId: NodeId) => number;
   };
   readonly keys: { readonly pendingCount: number; readonly oldestMs: number | null };
   /** Peers with which this node must still run anti-entropy after an outage. */
@@ -34,7 +34,7 @@ export function buildRepairReport({
   self,
   isUp,
   nowMs,
-  objectsIn,
+  countObjects,
   hints,
   keys,
   peersLeft,
@@ -42,12 +42,12 @@ export function buildRepairReport({
 }: RepairReportInput): RepairView {
   const degradedRanges =
     layout === null ? [] : filterRanges(layout, ({ all }) => all.includes(self) && !all.every(isUp));
-  const degradedObjects = degradedRanges.length === 0 ? 0 : objectsIn(degradedRanges);
+  const degradedObjects = degradedRanges.length === 0 ? 0 : countObjects(degradedRanges);
   // Skip hints for down nodes, whose objects are already counted above.
   const missedWrites = hints
     .nodes()
     .filter(isUp)
-    .reduce((sum, nodeId) => sum + hints.countOf(nodeId), 0);
+    .reduce((sum, nodeId) => sum + hints.countForNode(nodeId), 0);
   const underReplicatedObjects = degradedObjects + missedWrites + keys.pendingCount;
   const hintAgeMs = hints.oldestAt === null ? null : Math.max(0, nowMs - hints.oldestAt);
   const ages = [hintAgeMs, keys.oldestMs].filter((age) => age !== null);

@@ -62,7 +62,7 @@ export function buildRingReport({
     removal,
     recoveries: layout.recoveries,
     warnings: [
-      ...warnings(layout, isUp),
+      ...listReplicationWarnings(layout, isUp),
       ...listRecoveryWarnings(layout, fork),
       ...listOverloadWarnings(layout, overload),
       ...(storageProblem === null
@@ -102,7 +102,7 @@ function buildMemberViews({
 }: Pick<RingReportInput, 'liveness' | 'down' | 'overload'> & { readonly layout: Layout }): RingView['members'] {
   const share = computeRingShares(layout);
   return layout.members.map((m) => {
-    const trouble = down.get(m.nodeId);
+    const downMember = down.get(m.nodeId);
     return {
       nodeId: m.nodeId,
       name: m.name,
@@ -113,8 +113,8 @@ function buildMemberViews({
       weight: m.weight,
       state: m.state,
       liveness: liveness(m.nodeId),
-      downForMs: trouble?.downForMs ?? 0,
-      trouble: trouble === undefined ? null : describeDownMember(trouble),
+      downForMs: downMember?.downForMs ?? 0,
+      trouble: downMember === undefined ? null : describeDownMember(downMember),
       disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
       isVoter: layout.voters.includes(m.nodeId),
       ownedShare: share.get(m.nodeId)?.ownedShare ?? 0,
@@ -188,7 +188,7 @@ function formatLiveReplicas(layout: Layout, isUp: (nodeId: NodeId) => boolean): 
   return `${qualifier}${worst.live} of ${worst.total} replicas`;
 }
 
-function warnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {
+function listReplicationWarnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {
   const messages: string[] = [];
   const replicas = getEffectiveReplicas(layout);
   if (replicas === 1) messages.push('All data has only one replica. Add two nodes.');

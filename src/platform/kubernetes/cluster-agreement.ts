@@ -75,9 +75,9 @@ export class ClusterAgreement {
       else return { clusterId, statefulSetUid: claims.statefulSetUid };
       return null;
     });
-    if (record.clusterId === clusterId) return { kind: 'permitted' };
+    if (record.clusterId === clusterId) return { kind: 'authorized' };
     return {
-      kind: 'refused',
+      kind: 'denied',
       detail:
         `the installation's Secret records cluster ${record.clusterId ?? ''}, and ${reason}; waiting for a member ` +
         'of it (if all its volumes are permanently lost, remove the clusterId entry)',

@@ -31,7 +31,7 @@ export function registerFailureDetectorMetrics(
   meter: Meter,
   options: FailureDetectorMetricsOptions,
   source: () => FailureDetectorSnapshot | null,
-): Omit<MembershipMetrics, 'joinAttempted'> {
+): Omit<MembershipMetrics, 'recordJoinAttempt'> {
   const probes = meter.counter({
     name: 'dht_failure_detector_probes_total',
     help: 'Probes of other members, by kind and result. "error" means that the probe could not be delivered.',

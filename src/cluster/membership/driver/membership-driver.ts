@@ -29,7 +29,7 @@ export interface RingMemberEvents {
   onLayout: (layout: Layout) => void;
   /** The layout or the set of reachable nodes changed. */
   onView: () => void;
-  onJoinAttempted: MembershipMetrics['joinAttempted'];
+  onJoinAttempted: MembershipMetrics['recordJoinAttempt'];
   onJoined: () => void;
   onJoinFailed: (code: ErrorCode, detail: string) => void;
   onLeft: () => void;
@@ -78,7 +78,7 @@ export class MembershipDriver implements ViewSource {
   #timer: Timer | null = null;
   /** When the next tick is due. */
   #tickAt: MonotonicMs | null = null;
-  #isIdle = false;
+  #wasIdle = false;
   #isStopped = false;
   #layout: Layout | null;
   #view: ClusterView | null = null;
@@ -176,7 +176,7 @@ export class MembershipDriver implements ViewSource {
 
   #tick(): void {
     const lateMs = this.#tickAt === null ? 0 : elapsedMs(this.#tickAt, this.#deps.clock.monotonicNow());
-    this.#isIdle = false;
+    this.#wasIdle = false;
     this.dispatch({ kind: 'tick', position: this.#deps.position(), lateMs });
     this.#scheduleTick();
   }
@@ -187,7 +187,7 @@ export class MembershipDriver implements ViewSource {
    */
   #wakeUp(): void {
     const { clock, membership } = this.#deps;
-    if (!this.#isIdle || membership.isAtRest || this.#tickAt === null) return;
+    if (!this.#wasIdle || membership.isIdle || this.#tickAt === null) return;
     if (!isAtOrAfter(clock.monotonicNow(), this.#tickAt)) this.#scheduleTick();
   }
 
@@ -196,7 +196,7 @@ export class MembershipDriver implements ViewSource {
     const { clock, membership } = this.#deps;
     const now = clock.monotonicNow();
     const delayMs = membership.nextTickMs(now);
-    this.#isIdle = membership.isAtRest;
+    this.#wasIdle = membership.isIdle;
     this.#tickAt = plusMs(now, delayMs);
     this.#timer?.cancel();
     this.#timer = clock.after(delayMs, () => {
@@ -296,7 +296,7 @@ export class MembershipDriver implements ViewSource {
     const authorization = await authorizeBootstrap();
     this.#isAuthorizing = false;
     this.dispatch(
-      authorization.kind === 'permitted'
+      authorization.kind === 'authorized'
         ? { kind: 'bootstrap-authorized' }
         : { kind: 'bootstrap-denied', detail: authorization.detail },
     );

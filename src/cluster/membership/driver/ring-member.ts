@@ -1,6 +1,6 @@
 /**
  * Entry point of the membership subsystem. Wires together the state machine, its driver, peer position tracking, boot
- * confirmation and metrics, and routes reported requests.
+ * confirmation and metrics, and routes membership requests.
  */
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
@@ -42,7 +42,7 @@ export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'wei
     readonly tickMs: number;
     readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
     readonly peerRequestsMax: number;
-    readonly rememberIntervalMs: number;
+    readonly peerPositionSaveIntervalMs: number;
     readonly confirmRetryMs: number;
     readonly copyTimeoutMs: number;
   };
@@ -60,7 +60,10 @@ export class RingMember {
   constructor(deps: RingMemberDeps, options: RingMemberOptions, names: Pick<PeerIdentity, 'name' | 'advertise'>) {
     const { clock, store, rules } = deps;
     this.#store = store;
-    this.#positions = new PeerPositions({ clock, state: store }, { saveIntervalMs: options.tuning.rememberIntervalMs });
+    this.#positions = new PeerPositions(
+      { clock, state: store },
+      { saveIntervalMs: options.tuning.peerPositionSaveIntervalMs },
+    );
     this.membership = this.#buildMembership(deps, options, names);
     this.driver = this.#buildDriver(deps, options);
     this.confirmation = this.#buildConfirmation(deps, options);
@@ -82,7 +85,7 @@ export class RingMember {
       {
         random: random.fork('membership'),
         now: clock.monotonicNow(),
-        metrics: { ...detector, joinAttempted: events.onJoinAttempted },
+        metrics: { ...detector, recordJoinAttempt: events.onJoinAttempted },
         durable: {
           layout: store.layout(),
           slot: store.slot(),

@@ -236,7 +236,7 @@ export class ChainSpace implements StateSpace {
       (draft) => {
         const reply = this.#vote(draft, node, request);
         // A rejection affects only the proposer and is equivalent to a lost reply.
-        if (reply.kind === 'refused' || isLost) return;
+        if (reply.kind === 'rejected' || isLost) return;
         this.#handleReply(draft, p, node, reply);
       },
       () =>

@@ -106,7 +106,7 @@ class LayoutRun {
         membership: { ...TIMES, takeoverDelayMs: pick(random, [0, TIMES.takeoverDelayMs]) },
         antiEntropy: { intervalMs: 3_000, retryMs: 50, retryMaxMs: 500 },
         confirmRetryMs: 50,
-        rememberIntervalMs: 100,
+        peerPositionSaveIntervalMs: 100,
       },
       syncMsMax: pick(random, [1, 10, 60]),
     };

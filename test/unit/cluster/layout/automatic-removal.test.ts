@@ -48,15 +48,15 @@ function withDown(
   };
 }
 
-const countDue = (layout: Layout, situation: RemovalInput, options = OPTIONS): number =>
-  findMembersDueForRemoval(layout, situation, options).size;
-const getBlockReason = (layout: Layout, situation: RemovalInput, options = OPTIONS): string => {
-  const [decision] = decideRemovals(layout, situation, options).values();
+const countDue = (layout: Layout, input: RemovalInput, options = OPTIONS): number =>
+  findMembersDueForRemoval(layout, input, options).size;
+const getBlockReason = (layout: Layout, input: RemovalInput, options = OPTIONS): string => {
+  const [decision] = decideRemovals(layout, input, options).values();
   return decision?.kind === 'blocked' ? describeRemovalGuard(decision.reason) : (decision?.kind ?? 'no decision');
 };
 
 describe('automatic removal of a down member', () => {
-  test('is due after outAfterMs of downtime and outWatchMs of local observation', () => {
+  test('is due after outAfterMs of downtime and minObservedDownMs of local observation', () => {
     expect(findMembersDueForRemoval(createLayout(4), withDown([1]), OPTIONS)).toEqual(new Set([member(1)]));
     expect(
       decideRemovals(createLayout(4), withDown([1], { downForMs: 599_000, observedForMs: 30_000 }), OPTIONS).get(
@@ -145,7 +145,7 @@ describe('the rebalance that removes a member', () => {
   const layout = createLayout(5);
   const ids = layout.members.map((m) => m.nodeId);
   const live = new Set(ids.filter((nodeId) => nodeId !== member(1)));
-  const situation = {
+  const input = {
     joins: [],
     leaves: new Set<NodeId>(),
     removals: new Set([member(1)]),
@@ -158,15 +158,15 @@ describe('the rebalance that removes a member', () => {
   const options = { abortAfterMs: 10_000, settleMs: 0 };
 
   test('marks it lost, reassigns its ranges and drops it from the stable layout', () => {
-    const moving = planNextLayout(layout, situation, options) as Layout;
+    const moving = planNextLayout(layout, input, options) as Layout;
     expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('lost');
     for (const sets of getAllReplicaSets(moving)) {
       expect(sets.new).not.toContain(member(1));
       expect(sets.new).toHaveLength(3);
     }
-    const caughtUp = new Map([...live].map((nodeId) => [nodeId, new Set(moving.ranges.map((arc) => arc.end))]));
+    const caughtUp = new Map([...live].map((nodeId) => [nodeId, new Set(moving.ranges.map((range) => range.end))]));
     const seen = new Map([...live].map((nodeId) => [nodeId, moving.epoch]));
-    const stable = planNextLayout(moving, { ...situation, removals: new Set(), caughtUp, seen }, options) as Layout;
+    const stable = planNextLayout(moving, { ...input, removals: new Set(), caughtUp, seen }, options) as Layout;
     expect(stable.members.map((m) => m.nodeId)).not.toContain(member(1));
     expect(stable).toMatchObject({ phase: 'stable', epoch: 3 });
     expect(stable.voters).toHaveLength(3);
@@ -176,7 +176,7 @@ describe('the rebalance that removes a member', () => {
     const replacement = buildJoiningNode('n1:1', '', id('heir'));
     const moving = planNextLayout(
       layout,
-      { ...situation, joins: [replacement], live: new Set([...live, replacement.nodeId]) },
+      { ...input, joins: [replacement], live: new Set([...live, replacement.nodeId]) },
       options,
     ) as Layout;
     expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('leaving');

@@ -27,9 +27,9 @@ describe('initial layout', () => {
     const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
     expect(layout.members.map((m) => m.state)).toEqual(['member', 'member', 'member', 'member']);
     expect(layout.voters).toHaveLength(3);
-    for (const arc of layout.ranges) {
-      expect(arc.old).toHaveLength(3);
-      expect(arc.new).toEqual(arc.old);
+    for (const range of layout.ranges) {
+      expect(range.old).toHaveLength(3);
+      expect(range.new).toEqual(range.old);
     }
     expect(layout.members.map((m) => m.nodeId)).toEqual(layout.members.map((m) => m.nodeId).sort());
   });
@@ -37,6 +37,6 @@ describe('initial layout', () => {
   test('with one token per node, ranges end at the Chord node keys', () => {
     const layout = bootstrapLayout(['localhost:1', 'localhost:2', 'localhost:3', 'localhost:4'], 1);
     const keys = [1, 2, 3, 4].map((port) => nodeKey({ host: 'localhost', port }, 16)).sort((a, b) => a - b);
-    expect(layout.ranges.map((arc) => arc.end)).toEqual(keys);
+    expect(layout.ranges.map((range) => range.end)).toEqual(keys);
   });
 });

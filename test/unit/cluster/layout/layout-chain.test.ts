@@ -74,7 +74,7 @@ describe('layout acceptor', () => {
     const state = voter({ slot: { promised: low, accepted } });
     expect(stepChainAcceptor(state, prepare(low))).toEqual({
       kind: 'reply',
-      reply: { kind: 'refused', promised: low },
+      reply: { kind: 'rejected', promised: low },
     });
     expect(stepChainAcceptor(state, prepare(high))).toEqual({
       kind: 'vote',
@@ -97,7 +97,7 @@ describe('layout acceptor', () => {
     });
     expect(stepChainAcceptor(voter({ slot: { promised: high, accepted: null } }), accept(low))).toEqual({
       kind: 'reply',
-      reply: { kind: 'refused', promised: high },
+      reply: { kind: 'rejected', promised: high },
     });
   });
 
@@ -219,15 +219,15 @@ describe('layout proposer', () => {
 
   test('stops on a higher promise or a newer layout', () => {
     const higher = createChainBallot(layout, 30, c);
-    const rejection: ChainReply = { kind: 'refused', promised: higher };
+    const rejection: ChainReply = { kind: 'rejected', promised: higher };
     expect(
       run(valueX, [
         [a, rejection],
         [b, rejection],
       ]).effects,
     ).toHaveLength(1);
-    expect(run(valueX, [[a, rejection]]).effects).toEqual([{ kind: 'refused', promised: higher }]);
-    expect(run(valueX, [[a, { kind: 'refused', promised: high }]]).effects).toEqual([]);
+    expect(run(valueX, [[a, rejection]]).effects).toEqual([{ kind: 'rejected', promised: higher }]);
+    expect(run(valueX, [[a, { kind: 'rejected', promised: high }]]).effects).toEqual([]);
     expect(
       run(valueX, [
         [toSortableNodeId('d'), { kind: 'layout', layout: valueY }],
@@ -256,6 +256,6 @@ describe('layout proposer', () => {
     if (effect?.kind !== 'send') throw new Error('Expected the proposer to send ACCEPT.');
     const last = run(valueY, [...replies, ...[c, a].map((id) => [id, send(id, effect.request)] as const)]);
     expect(last.effects.at(-1)).toEqual({ kind: 'decided', layout: valueX });
-    expect(send(b, accept(low, valueX))).toEqual({ kind: 'refused', promised: high });
+    expect(send(b, accept(low, valueX))).toEqual({ kind: 'rejected', promised: high });
   });
 });

@@ -51,11 +51,11 @@ function liveSet(layout: Layout, ...extraIds: NodeId[]): Set<NodeId> {
 }
 
 function caughtUpBy(layout: Layout, nodeIds: readonly NodeId[]): Map<NodeId, ReadonlySet<Position>> {
-  return new Map(nodeIds.map((nodeId) => [nodeId, new Set(layout.ranges.map((arc) => arc.end))]));
+  return new Map(nodeIds.map((nodeId) => [nodeId, new Set(layout.ranges.map((range) => range.end))]));
 }
 
-function next(layout: Layout, situation: LayoutPlanInput): Layout {
-  const result = planNextLayout(layout, situation, OPTIONS);
+function next(layout: Layout, input: LayoutPlanInput): Layout {
+  const result = planNextLayout(layout, input, OPTIONS);
   if (result === null) throw new Error('Expected a next layout.');
   return result;
 }
@@ -290,14 +290,14 @@ describe('a transitional layout', () => {
   test('waits for every joining node to report the epoch, since a join request may be stale', () => {
     const seen = new Map<NodeId, Epoch>(ids(moving).map((nodeId) => [nodeId, nodeId === id('e:1') ? 0 : moving.epoch]));
     const others = after.filter((nodeId) => nodeId !== id('e:1'));
-    const situation = steadyState(moving, {
+    const input = steadyState(moving, {
       seen,
       live: new Set(others),
       caughtUp: caughtUpBy(moving, others),
       caughtUpForMs: 60_000,
     });
-    expect(planNextLayout(moving, situation, OPTIONS)).toBeNull();
-    expect(ids(next(moving, { ...situation, layoutAgeMs: 10_000 }))).not.toContain(id('e:1'));
+    expect(planNextLayout(moving, input, OPTIONS)).toBeNull();
+    expect(ids(next(moving, { ...input, layoutAgeMs: 10_000 }))).not.toContain(id('e:1'));
   });
 
   test('defers new changes until it completes', () => {
@@ -332,10 +332,10 @@ describe('a transitional layout', () => {
 
   test('completes only if a majority of the next voters is up and has the current layout', () => {
     const seen = new Map<NodeId, Epoch>(ids(moving).map((nodeId) => [nodeId, moving.epoch - 1]));
-    const situation = steadyState(moving, { caughtUp: caughtUpBy(moving, after), seen });
-    expect(planNextLayout(moving, situation, OPTIONS)).toBeNull();
+    const input = steadyState(moving, { caughtUp: caughtUpBy(moving, after), seen });
+    expect(planNextLayout(moving, input, OPTIONS)).toBeNull();
     for (const nodeId of after.slice(0, 3)) seen.set(nodeId, moving.epoch);
-    expect(next(moving, situation).phase).toBe('stable');
+    expect(next(moving, input).phase).toBe('stable');
   });
 });
 
@@ -395,7 +395,7 @@ describe('voters', () => {
 describe('the effective replication factor', () => {
   test('follows min(n, members): 1, 2, 3, 2, 1', () => {
     let layout = bootstrapLayout(['a:1']);
-    const replicaCount = (): number[] => [...new Set(layout.ranges.map((arc) => arc.old.length))];
+    const replicaCount = (): number[] => [...new Set(layout.ranges.map((range) => range.old.length))];
     expect(replicaCount()).toEqual([1]);
     layout = rebalance(layout, { joins: [buildJoiningNode('b:1')] });
     expect(replicaCount()).toEqual([2]);
@@ -430,10 +430,10 @@ describe('since', () => {
 
   test('is the transitional epoch for a new replica and unset for existing replicas', () => {
     const moving = start(new Map(ids(layout).map((nodeId) => [nodeId, 1])));
-    for (const arc of moving.ranges) {
-      for (const nodeId of new Set([...arc.old, ...arc.new])) {
-        const wasReplica = findReplicaSets(layout, arc.end).all.includes(nodeId);
-        expect(arc.since.get(nodeId)).toBe(wasReplica ? undefined : 2);
+    for (const range of moving.ranges) {
+      for (const nodeId of new Set([...range.old, ...range.new])) {
+        const wasReplica = findReplicaSets(layout, range.end).all.includes(nodeId);
+        expect(range.since.get(nodeId)).toBe(wasReplica ? undefined : 2);
       }
     }
   });
@@ -446,11 +446,11 @@ describe('since', () => {
     const moving = next(layout, steadyState(layout, { leaves: new Set([id('a:1')]) }));
     const caughtUp = caughtUpBy(moving, ids(moving));
     const unreported = next(moving, steadyState(moving, { caughtUp, seen: seenExceptB(moving) }));
-    expect(unreported.ranges.some((arc) => arc.since.get(b) === 2)).toBe(true);
-    for (const arc of unreported.ranges)
-      expect(arc.since).toEqual(new Map(findReplicaSets(layout, arc.end).all.includes(b) ? [] : [[b, 2]]));
+    expect(unreported.ranges.some((range) => range.since.get(b) === 2)).toBe(true);
+    for (const range of unreported.ranges)
+      expect(range.since).toEqual(new Map(findReplicaSets(layout, range.end).all.includes(b) ? [] : [[b, 2]]));
     const reported = next(moving, steadyState(moving, { caughtUp }));
-    expect(reported.ranges.every((arc) => arc.since.size === 0)).toBe(true);
+    expect(reported.ranges.every((range) => range.since.size === 0)).toBe(true);
   });
 
   test('is reset for a node that rejoins', () => {
@@ -464,7 +464,7 @@ describe('since', () => {
       aborted,
       steadyState(aborted, { joins: [buildJoiningNode('e:1')], live: liveSet(aborted, e), seen: new Map([[e, 3]]) }),
     );
-    const sinceEpochs = new Set(rejoined.ranges.flatMap((arc) => (arc.since.has(e) ? [arc.since.get(e)] : [])));
+    const sinceEpochs = new Set(rejoined.ranges.flatMap((range) => (range.since.has(e) ? [range.since.get(e)] : [])));
     expect(sinceEpochs).toEqual(new Set([4]));
   });
 
@@ -477,6 +477,6 @@ describe('since', () => {
     const others = next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, ids(moving)) }));
     expect(unreported.ranges.length).toBeGreaterThan(others.ranges.length);
     const later = rebalance(rebalance(unreported, { joins: [buildJoiningNode('e:1')] }), { leaves: [e] });
-    expect(later.ranges.map((arc) => arc.end)).toEqual(others.ranges.map((arc) => arc.end));
+    expect(later.ranges.map((range) => range.end)).toEqual(others.ranges.map((range) => range.end));
   });
 });

@@ -42,13 +42,13 @@ const cases = fc
   })
   .map(({ count, replicas, lost }) => ({
     layout: createLayout(count, replicas),
-    gone: members(...lost.filter((i) => i < count).slice(0, count - 1)),
+    lostIds: members(...lost.filter((i) => i < count).slice(0, count - 1)),
   }));
 
 /** Returns the next layout once all survivors are up, have this layout and have caught up. */
 function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutAgeMs = 0): Layout | null {
   const survivors = layout.members.map((member) => member.nodeId).filter((nodeId) => !lostIds.has(nodeId));
-  const caughtUp = new Map(survivors.map((nodeId) => [nodeId, new Set(layout.ranges.map((arc) => arc.end))]));
+  const caughtUp = new Map(survivors.map((nodeId) => [nodeId, new Set(layout.ranges.map((range) => range.end))]));
   return planNextLayout(
     layout,
     {
@@ -68,7 +68,7 @@ function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutA
 describe('a recovery layout', () => {
   test('reads every surviving replica and places each range on survivors only (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, gone: lostIds }) => {
+      fc.property(cases, ({ layout, lostIds }) => {
         const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
         const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
         const survivorCount = layout.members.filter((member) => isSurvivor(member.nodeId)).length;
@@ -97,7 +97,7 @@ describe('a recovery layout', () => {
 
   test('is never aborted and leads to a stable layout of the survivors (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, gone: lostIds }) => {
+      fc.property(cases, ({ layout, lostIds }) => {
         const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
         expect(readLayout(new BinaryReader(Buffer.from(encodeLayout(recovered))))).toEqual(recovered);
         const stable = completeRebalance(recovered, lostIds);
@@ -108,7 +108,7 @@ describe('a recovery layout', () => {
         const allIds = new Set(layout.members.map((member) => member.nodeId));
         expect(
           completeRebalance(
-            { ...recovered, ranges: recovered.ranges.map((arc) => ({ ...arc, new: [...arc.new] })) },
+            { ...recovered, ranges: recovered.ranges.map((range) => ({ ...range, new: [...range.new] })) },
             allIds,
             60_000,
           ),
@@ -124,8 +124,8 @@ describe('a recovery layout', () => {
     const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
     for (const self of members(0, 5)) {
       const { discards } = planAdoption(layout, recovered, self);
-      for (const arc of discards) {
-        const { old } = findReplicaSets(layout, arc.to);
+      for (const range of discards) {
+        const { old } = findReplicaSets(layout, range.to);
         expect(old).not.toContain(self);
         expect(old.some((nodeId) => !lostIds.has(nodeId))).toBe(true);
       }
@@ -164,7 +164,7 @@ describe('a recovery layout', () => {
 describe('recovery assessment', () => {
   test('reports no need and no data loss while the voters and all ranges have a quorum (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, gone: lostIds }) => {
+      fc.property(cases, ({ layout, lostIds }) => {
         const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
         const hasQuorum =
           isMajority(layout.voters, isSurvivor) &&
@@ -212,7 +212,7 @@ describe('cluster availability', () => {
     const moving: Layout = {
       ...layout,
       phase: 'moving',
-      ranges: layout.ranges.map((arc) => ({ ...arc, new: [...members(2)] })),
+      ranges: layout.ranges.map((range) => ({ ...range, new: [...members(2)] })),
     };
     expect(hasQuorumWithout(layout, members(0, 1, 2), members(2))).toBe(true);
     expect(hasQuorumWithout(layout, members(0, 2), members(2))).toBe(false);
@@ -225,7 +225,7 @@ describe('cluster availability', () => {
       ...layout,
       epoch: RECORD.epoch,
       phase: 'moving',
-      ranges: layout.ranges.map((arc) => ({ ...arc, new: [...members(2)] })),
+      ranges: layout.ranges.map((range) => ({ ...range, new: [...members(2)] })),
     };
     const lostIds = new Set(
       [...members(2)].filter((nodeId) => !isMajority(layout.voters, (voter) => voter === nodeId)),

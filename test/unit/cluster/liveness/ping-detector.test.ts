@@ -101,7 +101,7 @@ describe('ping detector', () => {
     expect(miss(5)).toEqual([null, 1, null, null, 2]);
   });
 
-  test('a node is link-bad if an indirect probe succeeds and silent if it fails', () => {
+  test('a node is link-bad if an indirect probe succeeds and unresponsive if it fails', () => {
     miss(3);
     detector.recordProbeResult(a, 1, true);
     expect(detector.getStatus(a)).toBe('link-bad');
@@ -117,7 +117,7 @@ describe('ping detector', () => {
     expect(detector.getStatus(a)).toBe('unconfirmed');
   });
 
-  test('a reply marks a silent node up', () => {
+  test('a reply marks an unresponsive node up', () => {
     miss(3);
     detector.recordProbeResult(a, 1, false);
     detector.recordAck(a);

@@ -89,7 +89,7 @@ describe('members reported as orphaned', () => {
 
   test('are kept if up', () => {
     const cluster = createFiveNodeCluster();
-    cluster.dispatch('dht-0:7400', { kind: 'orphans', names: ['dht-4:7400', 'nobody:1'] });
+    cluster.dispatch('dht-0:7400', { kind: 'orphans', names: ['dht-4:7400', 'unknown:1'] });
     cluster.run(cluster.nowMs + 20_000);
     expect(areMembers(cluster, NAMES)).toBe(true);
   });

@@ -71,37 +71,37 @@ describe('failure detector counters', () => {
   const BOOT = 2 ** 20;
 
   function createCountingTable(): {
-    readonly made: MemberTable;
+    readonly members: MemberTable;
     readonly counts: { suspected: number; refuted: number; down: number };
   } {
     const counts = { suspected: 0, refuted: 0, down: 0 };
     const metrics = {
       ...NOOP_MEMBERSHIP_METRICS,
-      suspected: () => {
+      recordSuspicion: () => {
         counts.suspected += 1;
       },
-      refuted: () => {
+      recordRefutation: () => {
         counts.refuted += 1;
       },
-      down: () => {
+      recordDown: () => {
         counts.down += 1;
       },
     };
     const members = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 }, metrics);
     members.applyLayout(buildStableLayout([self, other, third] as never), at(0));
     members.merge(gossipEntry('alive', BOOT, 0), at(0));
-    return { made: members, counts };
+    return { members, counts };
   }
 
   test('count a suspicion once, regardless of the number of accusers', () => {
-    const { made: members, counts } = createCountingTable();
+    const { members, counts } = createCountingTable();
     members.suspect(toSortableNodeId('b:1'), at(10));
     members.merge(gossipEntry('suspect', BOOT, 0), at(20));
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 0 });
   });
 
   test('count a refutation by the suspected process, even after it was marked down', () => {
-    const { made: members, counts } = createCountingTable();
+    const { members, counts } = createCountingTable();
     members.merge(gossipEntry('suspect', BOOT, 0), at(10));
     members.merge(gossipEntry('alive', BOOT + 1, 0), at(20));
     expect(counts).toEqual({ suspected: 1, refuted: 1, down: 0 });
@@ -111,7 +111,7 @@ describe('failure detector counters', () => {
   });
 
   test('do not count a restart or a leave as a refutation', () => {
-    const { made: members, counts } = createCountingTable();
+    const { members, counts } = createCountingTable();
     members.merge(gossipEntry('down', BOOT, 0), at(10));
     members.merge(gossipEntry('alive', 2 * BOOT, 0), at(20));
     members.merge(gossipEntry('suspect', 2 * BOOT, 0), at(30));

@@ -53,7 +53,7 @@ describe('convergence in an idle cluster', () => {
   });
 
   test.each([2, 3, 5, 10])('ring pointers converge within 3 s after one of %i nodes crashes', (count) => {
-    for (const mode of ['refused', 'silent'] as const) {
+    for (const mode of ['connection-refused', 'timeout'] as const) {
       for (const seed of [1, 2, 3, 4]) {
         const members = names.slice(0, count);
         const { cluster } = growCluster(seed, members);
@@ -61,7 +61,7 @@ describe('convergence in an idle cluster', () => {
         const others = members.filter((name) => name !== victim);
         cluster.run(cluster.nowMs + cluster.random.below(500));
         const startedMs = cluster.nowMs;
-        if (mode === 'silent') for (const other of others) cluster.disconnect(victim, other);
+        if (mode === 'timeout') for (const other of others) cluster.disconnect(victim, other);
         cluster.crash(victim);
         if (!cluster.run(startedMs + 3000, () => cluster.checkPointers(others).length === 0)) {
           throw new Error(`${mode}, seed ${seed}: ${cluster.checkPointers(others).join('; ')}`);

@@ -346,7 +346,7 @@ describe('outages', () => {
     cluster.start(d, join([a]));
     cluster.run(cluster.nowMs + 15_000);
     expect(getEpoch(cluster, d)).toBe(0);
-    expect(cluster.machine(a).pendingMoves.joins).toEqual([d]);
+    expect(cluster.machine(a).pendingChanges.joins).toEqual([d]);
     cluster.start(b, join([a]));
     cluster.start(c, join([a]));
     expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);

@@ -68,7 +68,7 @@ class Machine {
     return id;
   }
 
-  replyTo(id: number): PeerReply | null {
+  findReply(id: number): PeerReply | null {
     return (
       this.effects.flatMap((effect) => (effect.kind === 'reply' && effect.id === id ? [effect.reply] : []))[0] ?? null
     );
@@ -90,7 +90,7 @@ class Machine {
   }
 
   /** Replies to every pending who-are-you request as an empty node with the given bootstrap promise. */
-  introduce(promised: NodeId | null): void {
+  replyToDiscovery(promised: NodeId | null): void {
     const requests = this.effects.filter((effect) => effect.kind === 'send' && effect.request.kind === 'who-are-you');
     this.effects = this.effects.filter((effect) => !requests.includes(effect));
     for (const effect of requests) {
@@ -207,32 +207,32 @@ describe('a voter', () => {
     );
     expect(machine.writes('save-slot')).toHaveLength(1);
     machine.tick();
-    expect(machine.replyTo(id)).toBeNull();
+    expect(machine.findReply(id)).toBeNull();
     machine.persist();
-    expect(machine.replyTo(id)).toMatchObject({ kind: `${kind}-reply`, promised: ballot });
+    expect(machine.findReply(id)).toMatchObject({ kind: `${kind}-reply`, promised: ballot });
   });
 
   test('rejects a lower ballot only after the higher promise is durable', () => {
     const machine = voter();
     machine.request('a:1', { kind: 'layout-prepare', layout, ballot });
     const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 3 } });
-    expect(machine.replyTo(id)).toBeNull();
+    expect(machine.findReply(id)).toBeNull();
     machine.persist();
-    expect(machine.replyTo(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'refused' });
+    expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'refused' });
   });
 
   test('does not vote for recoverFenceMs after promising a recovery', () => {
     const machine = voter();
     expect(
-      machine.replyTo(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
+      machine.findReply(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
     ).toMatchObject({ state: 'promised' });
     expect(
-      machine.replyTo(machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 9 } })),
+      machine.findReply(machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 9 } })),
     ).toMatchObject({ kind: 'fault' });
     machine.tick(MEMBERSHIP_TIMES.recoverFenceMs);
     const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 10 } });
     machine.persist();
-    expect(machine.replyTo(id)).toMatchObject({ state: 'promised' });
+    expect(machine.findReply(id)).toMatchObject({ state: 'promised' });
   });
 
   test('rejects a recovery whose ballot is not its latest promise', () => {
@@ -243,14 +243,14 @@ describe('a voter', () => {
       recoveries: [{ epoch: 99, fromEpoch: 1, atMs: 0, by: 'a:1', lost: [] }],
     };
     expect(
-      machine.replyTo(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
+      machine.findReply(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
     ).toMatchObject({
       state: 'refused',
     });
     machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] });
     machine.request('c:1', { kind: 'recover-prepare', layout, ballot: { ...ballot, hlc: 8 }, lost: [] });
     expect(
-      machine.replyTo(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
+      machine.findReply(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
     ).toMatchObject({
       state: 'refused',
     });
@@ -263,13 +263,13 @@ describe('bootstrap', () => {
     const machine = new Machine('a:1');
     machine.step(BOOTSTRAP_JOIN);
     for (const promised of [null, toNodeId('x:1'), null]) {
-      machine.introduce(promised);
+      machine.replyToDiscovery(promised);
       machine.persist();
       expect(machine.epoch).toBe(0);
       expect(machine.writes('adopt')).toEqual([]);
       machine.tick();
     }
-    machine.introduce(toNodeId('a:1'));
+    machine.replyToDiscovery(toNodeId('a:1'));
     machine.persist();
     expect(machine.epoch).toBe(1);
   });
@@ -277,12 +277,12 @@ describe('bootstrap', () => {
   test('a node reveals its promise only once it is durable', () => {
     const machine = new Machine('b:1');
     machine.step(BOOTSTRAP_JOIN);
-    machine.introduce(null);
+    machine.replyToDiscovery(null);
     expect(machine.writes('save-bootstrap-node')).toHaveLength(1);
     const id = machine.request('a:1', { kind: 'who-are-you', from: toNodeRef('a:1') });
-    expect(machine.replyTo(id)).toBeNull();
+    expect(machine.findReply(id)).toBeNull();
     machine.persist();
-    expect(machine.replyTo(id)).toMatchObject({ promisedBootstrapNode: toNodeId('a:1') });
+    expect(machine.findReply(id)).toMatchObject({ promisedBootstrapNode: toNodeId('a:1') });
   });
 
   test("after promising, a node accepts its first layout only from the bootstrap node's cluster", () => {
@@ -317,7 +317,7 @@ describe('a node that finds no cluster', () => {
     const machine = new Machine('a:1');
     machine.step(joinEvent(['b:1']));
     for (let i = 0; i < 40; i++) {
-      machine.introduce(null);
+      machine.replyToDiscovery(null);
       machine.tick();
     }
     expect(machine.epoch).toBe(0);
@@ -347,7 +347,7 @@ describe('a node that finds no cluster', () => {
   test('warns if a seed address is an alias for the node itself', () => {
     const machine = new Machine('a:1');
     machine.step(joinEvent(['10.0.0.1:1', 'b:1']));
-    const [requests] = machine.effects.filter((effect) => effect.kind === 'send');
+    const [sendEffect] = machine.effects.filter((effect) => effect.kind === 'send');
     const reply: WhoAreYouReply = {
       kind: 'who-are-you-reply',
       from: toNodeRef('a:1'),
@@ -358,7 +358,12 @@ describe('a node that finds no cluster', () => {
       weight: 1,
       keyBits: RING.keyBits,
     };
-    machine.step({ kind: 'reply', tag: requests?.kind === 'send' ? requests.tag : 0, from: toNodeId('a:1'), reply });
+    machine.step({
+      kind: 'reply',
+      tag: sendEffect?.kind === 'send' ? sendEffect.tag : 0,
+      from: toNodeId('a:1'),
+      reply,
+    });
     for (let i = 0; i < 20; i++) machine.tick();
     expect(warnings(machine)).toMatchObject([
       { detail: expect.stringContaining('10.0.0.1:1 is this node, which --join must list as a:1') },

@@ -83,7 +83,7 @@ describe('owner', () => {
     const layout: Layout = {
       ...ring,
       phase: 'moving',
-      ranges: ring.ranges.map((arc) => ({ ...arc, new: [d, ...arc.new.slice(0, 1)] })),
+      ranges: ring.ranges.map((range) => ({ ...range, new: [d, ...range.new.slice(0, 1)] })),
     };
     expect(findOwner({ self: a, layout, unreachable: NO_NODE_IDS, overload: NO_OVERLOAD }, position(100))).toBe(b);
   });

@@ -74,7 +74,7 @@ describe('pointers', () => {
     expect(computePointers(ring, toSortableNodeId('x'), NO_NODE_IDS)).toBeNull();
   });
 
-  test('successorAt is the first node at or after a position', () => {
+  test('findSuccessor returns the first node at or after a position', () => {
     expect(findSuccessor(ring, position(100), NO_NODE_IDS)?.name).toBe('b:7000');
     expect(findSuccessor(ring, position(101), NO_NODE_IDS)?.name).toBe('c:7000');
     expect(findSuccessor(ring, position(251), NO_NODE_IDS)?.name).toBe('e:7000');

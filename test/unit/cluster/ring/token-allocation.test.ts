@@ -17,8 +17,8 @@ interface NodeSpec {
 function grow(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
   const members: LayoutMember[] = [];
   for (const { name, weight = 1, zone = '' } of specs) {
-    const joiner = { nodeId: toHashedNodeId(name), name, advertise: name, zone, weight };
-    members.push({ ...joiner, tokens: allocateTokens(joiner, members, options), state: 'member' });
+    const joiningNode = { nodeId: toHashedNodeId(name), name, advertise: name, zone, weight };
+    members.push({ ...joiningNode, tokens: allocateTokens(joiningNode, members, options), state: 'member' });
   }
   return members;
 }
@@ -88,8 +88,10 @@ describe('token allocation', () => {
 
   test('is independent of member order', () => {
     const members = grow(names(6, (i) => `n${i}:1`));
-    const joiner = { nodeId: toHashedNodeId('x:1'), name: 'x:1', zone: '', weight: 1 };
-    expect(allocateTokens(joiner, [...members].reverse(), DEFAULTS)).toEqual(allocateTokens(joiner, members, DEFAULTS));
+    const joiningNode = { nodeId: toHashedNodeId('x:1'), name: 'x:1', zone: '', weight: 1 };
+    expect(allocateTokens(joiningNode, [...members].reverse(), DEFAULTS)).toEqual(
+      allocateTokens(joiningNode, members, DEFAULTS),
+    );
   });
 
   test('allocates fewer tokens, without collisions, if the ring has too few positions', () => {

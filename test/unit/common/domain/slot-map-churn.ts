@@ -6,7 +6,7 @@ import { constants, PerformanceObserver, type PerformanceNodeEntry } from 'node:
 import { SlotMap } from '../../../../src/common/domain/slot-map.ts';
 
 interface Item {
-  number: number;
+  id: number;
   readonly bytes: readonly number[];
 }
 
@@ -17,9 +17,9 @@ const BATCH_SIZE = 2_000;
 const map = new SlotMap<Item>();
 const set = new Set<Item>();
 const isSet = process.argv[2] === 'set';
-const add = (item: Item): void => void (isSet ? set.add(item) : (item.number = map.add(item)));
-const remove = (item: Item): void => void (isSet ? set.delete(item) : map.delete(item.number));
-const createItem = (i: number): Item => ({ number: 0, bytes: Array.from({ length: 100 }, () => i) });
+const add = (item: Item): void => void (isSet ? set.add(item) : (item.id = map.add(item)));
+const remove = (item: Item): void => void (isSet ? set.delete(item) : map.delete(item.id));
+const createItem = (i: number): Item => ({ id: 0, bytes: Array.from({ length: 100 }, () => i) });
 
 let majorGcCount = 0;
 new PerformanceObserver((list) => {

@@ -7,7 +7,7 @@ const MIB = 2 ** 20;
 const RATE_START = 64 * MIB;
 
 /** Returns the rate after streaming at the limit, given each second's client latency and worst neighbor slowdown. */
-function rateAfter(seconds: readonly (readonly [clientMs: number, neighbourSlowdown: number])[]): number {
+function rateAfter(seconds: readonly (readonly [clientMs: number, neighborSlowdown: number])[]): number {
   const clock = new ManualClock();
   const rate = new BackgroundRate(new Sleeper(clock), {
     pacing: { rateMin: 3 * MIB, rateStart: RATE_START, rateMax: 2 ** 40, burstBytes: MIB, waitMsMax: 1000 },

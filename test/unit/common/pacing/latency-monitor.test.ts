@@ -13,8 +13,8 @@ const recordSeconds = (monitor: LatencyMonitor, durationsMs: readonly number[]):
 
 describe('client slowdown', () => {
   test('converges within seconds on the relative latency increase over the baseline', () => {
-    const clients = createMonitor();
-    const slowdowns = recordSeconds(clients, [20, 20, 40, 40, 40, 40, 40, 40, 20, 20, 20, 20, 20]);
+    const monitor = createMonitor();
+    const slowdowns = recordSeconds(monitor, [20, 20, 40, 40, 40, 40, 40, 40, 20, 20, 20, 20, 20]);
     expect([slowdowns[1], slowdowns[2], slowdowns[7], slowdowns[12]]).toEqual([
       0,
       0.5,
@@ -24,29 +24,29 @@ describe('client slowdown', () => {
   });
 
   test('uses typical latency as the baseline, not the best second', () => {
-    const clients = createMonitor();
-    recordSeconds(clients, Array(5).fill([18, 20, 22, 21, 12]).flat() as number[]);
-    expect(Math.max(...recordSeconds(clients, [20, 22, 20]))).toBeLessThan(0.3);
+    const monitor = createMonitor();
+    recordSeconds(monitor, Array(5).fill([18, 20, 22, 21, 12]).flat() as number[]);
+    expect(Math.max(...recordSeconds(monitor, [20, 22, 20]))).toBeLessThan(0.3);
   });
 
   test('is unknown until there are enough samples, and 0 when idle', () => {
-    const clients = createMonitor();
-    expect(recordSecond(clients, 0, 0)).toBe(0);
-    recordSecond(clients, 20);
-    expect([1, 2, 3, 4].map(() => recordSecond(clients, 40, 3))).toEqual([null, null, null, 0.5]);
-    const last = Array.from({ length: 30 }, () => recordSecond(clients, 900, 0));
+    const monitor = createMonitor();
+    expect(recordSecond(monitor, 0, 0)).toBe(0);
+    recordSecond(monitor, 20);
+    expect([1, 2, 3, 4].map(() => recordSecond(monitor, 40, 3))).toEqual([null, null, null, 0.5]);
+    const last = Array.from({ length: 30 }, () => recordSecond(monitor, 900, 0));
     expect([last[0], last.at(-1)]).toEqual([null, 0]);
   });
 
   test('returns to 0 soon after a single request, so the streaming rate is not frozen', () => {
-    const clients = createMonitor();
-    expect([1, 0, 0, 0, 0].map((count) => recordSecond(clients, 20, count))).toEqual([null, null, null, 0, 0]);
+    const monitor = createMonitor();
+    expect([1, 0, 0, 0, 0].map((count) => recordSecond(monitor, 20, count))).toEqual([null, null, null, 0, 0]);
   });
 
   test('stays unknown between client bursts, so streaming does not speed up', () => {
-    const clients = createMonitor();
-    recordSeconds(clients, [20, 60]);
-    expect(Array.from({ length: 15 }, () => recordSecond(clients, 0, 0))).toEqual(Array(15).fill(null));
+    const monitor = createMonitor();
+    recordSeconds(monitor, [20, 60]);
+    expect(Array.from({ length: 15 }, () => recordSecond(monitor, 0, 0))).toEqual(Array(15).fill(null));
   });
 
   test('ignores latency changes below the noise floor', () => {
@@ -55,9 +55,9 @@ describe('client slowdown', () => {
   });
 
   test('decays under sustained client load, but not while streaming keeps latency below twice the baseline', () => {
-    const clients = createMonitor();
-    recordSecond(clients, 20);
-    expect(recordSeconds(clients, Array<number>(60).fill(50)).at(-1)).toBeLessThan(0.1);
+    const monitor = createMonitor();
+    recordSecond(monitor, 20);
+    expect(recordSeconds(monitor, Array<number>(60).fill(50)).at(-1)).toBeLessThan(0.1);
     const streaming = createMonitor();
     recordSecond(streaming, 20);
     const hour = recordSeconds(streaming, Array(720).fill([36, 30, 32, 28, 34]).flat() as number[]);

@@ -44,10 +44,10 @@ test('rejoins as a new member if every token range has a quorum without the node
 
 test('keeps its identity while the cluster may need its data', async () => {
   expect(await decide({ b: LAYOUT })).toMatchObject({
-    kind: 'needed',
+    kind: 'blocked',
     detail: expect.stringContaining('down: ') as unknown,
   });
-  expect(await decide({})).toEqual({ kind: 'needed', detail: 'no cluster member is reachable' });
+  expect(await decide({})).toEqual({ kind: 'blocked', detail: 'no cluster member is reachable' });
 });
 
 test('keeps its identity if the peers were recovered into separate clusters, regardless of epoch', async () => {
@@ -61,5 +61,5 @@ test('keeps its identity if the peers were recovered into separate clusters, reg
     c: buildRecoveredLayout('c:7000', 200),
     d: buildRecoveredLayout('c:7000', 200),
   });
-  expect(outcome).toMatchObject({ kind: 'needed', detail: expect.stringContaining('different clusters') as unknown });
+  expect(outcome).toMatchObject({ kind: 'blocked', detail: expect.stringContaining('different clusters') as unknown });
 });

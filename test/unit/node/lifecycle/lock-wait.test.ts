@@ -15,7 +15,7 @@ async function setUpLockedDirectory() {
   ).boot();
   await disk.makeDirectory('/data');
   const lock = await disk.lock('/data');
-  const waits: string[] = [];
+  const waitCalls: string[] = [];
   const open = (): Promise<{ kind: string }> =>
     disk.lock('/data').then(
       () => ({ kind: 'opened' }),
@@ -30,21 +30,21 @@ async function setUpLockedDirectory() {
   return {
     lock,
     advance,
-    waits,
+    waitCalls,
     opening: openWhenFree(clock, OPTIONS, open, () => {
-      waits.push('waits');
+      waitCalls.push('wait');
     }),
   };
 }
 
 describe('a locked data directory', () => {
   test('opens once the other process releases the lock', async () => {
-    const { lock, advance, waits, opening } = await setUpLockedDirectory();
+    const { lock, advance, waitCalls, opening } = await setUpLockedDirectory();
     await advance(500);
     await lock.release();
     await advance(500);
     expect(await opening).toMatchObject({ kind: 'opened' });
-    expect(waits).toEqual(['waits']);
+    expect(waitCalls).toEqual(['wait']);
   });
 
   test('times out if the other process keeps the lock', async () => {

@@ -81,7 +81,7 @@ describe('CapacityHistory', () => {
     expect(samples).toHaveLength(14);
   });
 
-  test.each(['no list', '[[1, 2]]', '{}'])('starts empty if the file contains %j', async (text) => {
+  test.each(['not JSON', '[[1, 2]]', '{}'])('starts empty if the file contains %j', async (text) => {
     const file = await disk.open('/data/capacity.json', 'create');
     await file.write(0, [Buffer.from(text)]);
     const history = createHistory();

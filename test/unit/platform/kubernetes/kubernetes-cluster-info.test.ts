@@ -157,9 +157,9 @@ describe('bootstrapping when the Secret records another cluster', () => {
   });
 
   test('is permitted once after a reinstall on new volumes, and keeps the secret and tokens', async () => {
-    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'permitted' });
-    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'permitted' });
-    expect((await agreement().claimBootstrap('third', 'u2')).kind).toBe('refused');
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
+    expect((await agreement().claimBootstrap('third', 'u2')).kind).toBe('denied');
     expect(['clusterId', 'secret', 'tokens'].map(entry)).toEqual(['new', 'kept', 'first:kept']);
   });
 
@@ -184,7 +184,7 @@ describe('bootstrapping when the Secret records another cluster', () => {
   ])('is rejected if %s', async (_when, detail, arrange) => {
     await arrange();
     expect(await agreement().claimBootstrap('new', 'u2')).toEqual({
-      kind: 'refused',
+      kind: 'denied',
       detail: expect.stringContaining(detail),
     });
     expect(entry('clusterId')).toBe('old');

@@ -10,11 +10,11 @@ import {
 const peer = (
   nodeId: string,
   level: number,
-  heardAt: number | null,
+  lastContactAt: number | null,
 ): FailureDetectorSnapshot['suspicions'][number] => ({
   nodeId: nodeId as NodeId,
   level,
-  lastContactAt: heardAt as MonotonicMs | null,
+  lastContactAt: lastContactAt as MonotonicMs | null,
 });
 const view = (...suspicions: FailureDetectorSnapshot['suspicions']): FailureDetectorSnapshot => ({
   awareness: 2,

@@ -12,12 +12,12 @@ test('reports the full tick delay after an idle node is frozen, even if another 
   const clock = new ManualClock();
   const delaysMs: number[] = [];
   const membership = {
-    isAtRest: true,
-    nextTickMs: () => (membership.isAtRest ? 500 : 100),
+    isIdle: true,
+    nextTickMs: () => (membership.isIdle ? 500 : 100),
     clusterView: () => null,
     step: (event: MembershipEvent) => {
       if (event.kind === 'tick') delaysMs.push(event.lateMs);
-      else membership.isAtRest = false;
+      else membership.isIdle = false;
       return [];
     },
   };
