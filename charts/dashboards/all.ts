@@ -1,10 +1,14 @@
 /** Builds the Grafana dashboards and serializes them as JSON. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
-import { nodeDashboard } from './node.ts';
-import { overviewDashboard } from './overview.ts';
-import { ringDashboard } from './ring.ts';
+import { buildNodeDashboard } from './node.ts';
+import { buildOverviewDashboard } from './overview.ts';
+import { buildRingDashboard } from './ring.ts';
 
-export const buildDashboards = (): readonly Dashboard[] => [overviewDashboard(), ringDashboard(), nodeDashboard()];
+export const buildDashboards = (): readonly Dashboard[] => [
+  buildOverviewDashboard(),
+  buildRingDashboard(),
+  buildNodeDashboard(),
+];
 
 /** Returns the JSON of each dashboard, keyed by file name. */
 export function renderDashboards(): ReadonlyMap<string, string> {

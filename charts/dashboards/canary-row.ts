@@ -8,7 +8,7 @@ const operationRate = (matchers = ''): string =>
   `sum by (job) (rate(${canarySelector('dht_canary_operations_total', matchers)}[$__rate_interval]))`;
 
 /** Builds a stat panel for a violation counter that must stay at zero. */
-const violationStat = (title: string, series: string, description: string): PanelBuilder =>
+const buildViolationStat = (title: string, series: string, description: string): PanelBuilder =>
   stat({
     title,
     description,
@@ -17,29 +17,29 @@ const violationStat = (title: string, series: string, description: string): Pane
     queries: [query(`sum by (job) (increase(${canarySelector(series)}[$__range]))`, '{{job}}')],
   });
 
-export function canaryRow(): Row {
+export function buildCanaryRow(): Row {
   return {
     title: 'Durability canary',
     panels: [
-      violationStat(
+      buildViolationStat(
         'Lost objects',
         'dht_canary_lost_objects_total',
         'Acknowledged objects found missing in the selected time range. Must be 0. Otherwise preserve all ' +
           'volumes and report it with the node and canary logs, which identify the objects.',
       ),
-      violationStat(
+      buildViolationStat(
         'Stale reads',
         'dht_canary_stale_reads_total',
         'Reads that returned data older than an acknowledged write, in the selected time range. Must be 0. ' +
           'Otherwise report it with the node and canary logs.',
       ),
-      violationStat(
+      buildViolationStat(
         'Corrupt objects',
         'dht_canary_corrupt_objects_total',
         'Reads whose content did not match what was written, in the selected time range. Must be 0. Otherwise ' +
           'report it, and check "Corruptions detected" in dht / Node.',
       ),
-      violationStat(
+      buildViolationStat(
         'Resurrected objects',
         'dht_canary_resurrected_objects_total',
         'Objects that reappeared after an acknowledged delete, in the selected time range. Must be 0 unless a ' +

@@ -6,16 +6,16 @@ import { buckets, increase, increaseOverRange, selector, onlyNodes, quantile, qu
 
 const CLAIMS = 'namespace=~"$namespace",persistentvolumeclaim=~"data-($job)-[0-9]+"';
 
-export function nodeDashboard(): Dashboard {
+export function buildNodeDashboard(): Dashboard {
   return dashboard({
     uid: 'dht-node',
     title: 'dht / Node',
     description: 'Storage, process and pod metrics for each node. Select instances above to compare them.',
-    rows: [storage(), maintenance(), runtime(), kubernetes()],
+    rows: [buildStorageRow(), buildMaintenanceRow(), buildRuntimeRow(), buildKubernetesRow()],
   });
 }
 
-function storage(): Row {
+function buildStorageRow(): Row {
   return {
     title: 'Storage',
     panels: [
@@ -158,7 +158,7 @@ function storage(): Row {
   };
 }
 
-function maintenance(): Row {
+function buildMaintenanceRow(): Row {
   return {
     title: 'Storage maintenance',
     panels: [
@@ -230,7 +230,7 @@ function maintenance(): Row {
   };
 }
 
-function runtime(): Row {
+function buildRuntimeRow(): Row {
   return {
     title: 'Process',
     panels: [
@@ -304,7 +304,7 @@ function runtime(): Row {
  * These series come from kube-state-metrics and the kubelet and carry their `job` and `instance` labels. They are
  * therefore selected by StatefulSet name, which equals `$job`.
  */
-function kubernetes(): Row {
+function buildKubernetesRow(): Row {
   return {
     title: 'Kubernetes',
     panels: [

@@ -1,16 +1,16 @@
 /** The `dht / Overview` dashboard: cluster health and client-facing metrics. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
-import { canaryRow } from './canary-row.ts';
+import { buildCanaryRow } from './canary-row.ts';
 import { dashboard, type Row } from './dashboard.ts';
 import { expectZero, EXPECT_ONE, heatmap, timeSeries, stat } from './panels.ts';
 import { buckets, increase, nodesUp, selector, onlyNodes, quantile, query, rate } from './queries.ts';
 
-export function overviewDashboard(): Dashboard {
+export function buildOverviewDashboard(): Dashboard {
   return dashboard({
     uid: 'dht-overview',
     title: 'dht / Overview',
     description: 'Cluster health and client-facing metrics. No action is needed while the first row is green.',
-    rows: [health(), canaryRow(), requests(), loadAndRejections()],
+    rows: [buildHealthRow(), buildCanaryRow(), buildRequestsRow(), buildLoadAndRejectionsRow()],
   });
 }
 
@@ -19,7 +19,7 @@ const countFailures = (window: string): string =>
   `sum(increase(${selector('dht_gateway_requests_total', FAILED)}[${window}]))`;
 const countRequests = (window: string): string => `sum(increase(${selector('dht_gateway_requests_total')}[${window}]))`;
 
-function health(): Row {
+function buildHealthRow(): Row {
   return {
     title: 'Health',
     panels: [
@@ -199,7 +199,7 @@ function health(): Row {
   };
 }
 
-function requests(): Row {
+function buildRequestsRow(): Row {
   return {
     title: 'Requests',
     panels: [
@@ -293,7 +293,7 @@ function requests(): Row {
   };
 }
 
-function loadAndRejections(): Row {
+function buildLoadAndRejectionsRow(): Row {
   return {
     title: 'Load and rejections',
     panels: [

@@ -86,7 +86,7 @@ const GRAPH_HEIGHT = 8;
 
 /** Legends that end in a status label, whose values get the fixed colors below. */
 const STATUS_LEGEND = /\{\{(class|result|state|status)\}\}$/;
-const COLORS: readonly (readonly [lines: string, color: Color])[] = [
+const COLORS: readonly (readonly [seriesPattern: string, color: Color])[] = [
   ['/\\b(2xx|ok|alive|healthy)$/', 'green'],
   ['/\\b(4xx|suspect|degraded)$/', 'yellow'],
   ['/\\b(5xx|error|failed|down|unavailable|corrupt)$/', 'red'],

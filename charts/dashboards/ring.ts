@@ -4,12 +4,12 @@ import { dashboard, type Row } from './dashboard.ts';
 import { barGauge, timeSeries, EXPECT_ONE, stat, stateTimeline } from './panels.ts';
 import { increase, selector, quantile, query, rate, stateNumber } from './queries.ts';
 
-export function ringDashboard(): Dashboard {
+export function buildRingDashboard(): Dashboard {
   return dashboard({
     uid: 'dht-ring',
     title: 'dht / Ring',
     description: 'Membership, failure detection, peer RPC, repair and rebalancing.',
-    rows: [membership(), failureDetection(), peers(), repair(), rebalancing()],
+    rows: [buildMembershipRow(), buildFailureDetectionRow(), buildPeersRow(), buildRepairRow(), buildRebalancingRow()],
   });
 }
 
@@ -23,7 +23,7 @@ const STATES = [
   ['stopped', 'orange'],
 ] as const;
 
-function membership(): Row {
+function buildMembershipRow(): Row {
   return {
     title: 'Membership',
     panels: [
@@ -169,7 +169,7 @@ function membership(): Row {
   };
 }
 
-function failureDetection(): Row {
+function buildFailureDetectionRow(): Row {
   return {
     title: 'Failure detection and gossip',
     panels: [
@@ -294,7 +294,7 @@ function failureDetection(): Row {
   };
 }
 
-function peers(): Row {
+function buildPeersRow(): Row {
   return {
     title: 'Peer RPC',
     panels: [
@@ -363,7 +363,7 @@ function peers(): Row {
   };
 }
 
-function repair(): Row {
+function buildRepairRow(): Row {
   return {
     title: 'Repair',
     panels: [
@@ -489,7 +489,7 @@ function repair(): Row {
   };
 }
 
-function rebalancing(): Row {
+function buildRebalancingRow(): Row {
   return {
     title: 'Rebalancing',
     panels: [

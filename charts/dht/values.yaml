@@ -145,7 +145,7 @@ gateway:
     # -- Existing Secret whose `tokens` key has one `name:token` pair per line.
     existingSecret: ""
     # -- Existing Secret whose `users.json` key lists users and access keys to create if missing. See
-    # docs/reference/s3.md.
+    # docs/guides/authorization.md.
     usersSecret: ""
   tls:
     # -- Existing Secret of type kubernetes.io/tls. Enables HTTPS on the gateway.

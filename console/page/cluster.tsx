@@ -27,7 +27,7 @@ const EVENT_KINDS: readonly RingEvent['kind'][] = [
   'repaired',
 ];
 
-export function Cluster({ mayRun }: { readonly mayRun: boolean }): JSX.Element {
+export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.Element {
   const [state, setState] = useState<{ readonly ring: RingView; readonly node: NodeView } | null>(null);
   const [error, setError] = useState('');
   const [events, setEvents] = useState<readonly RingEvent[]>([]);
@@ -83,7 +83,7 @@ export function Cluster({ mayRun }: { readonly mayRun: boolean }): JSX.Element {
           ring={ring}
           node={node}
           onHighlight={setHighlightedNodeId}
-          actions={mayRun ? { add: () => setAdding(true), remove: setNodeToRemove } : null}
+          actions={isOperator ? { add: () => setAdding(true), remove: setNodeToRemove } : null}
         />
         <Capacity />
         <RepairStatus ring={ring} />

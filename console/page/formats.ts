@@ -10,10 +10,10 @@ export function formatBytes(count: number): string {
   return `${unit === 0 || count >= 100 ? Math.round(count) : count.toFixed(1)} ${UNITS[unit] ?? ''}`;
 }
 
-export function formatDuration(count: number): string {
-  if (count < 120) return `${Math.ceil(count)} s`;
-  if (count < 7200) return `${Math.round(count / 60)} min`;
-  return count < 48 * 3600 ? `${Math.round(count / 3600)} h` : `${Math.round(count / 86_400)} days`;
+export function formatDuration(seconds: number): string {
+  if (seconds < 120) return `${Math.ceil(seconds)} s`;
+  if (seconds < 7200) return `${Math.round(seconds / 60)} min`;
+  return seconds < 48 * 3600 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`;
 }
 
 const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short' });

@@ -90,7 +90,7 @@ function Logo(): JSX.Element {
 
 function Console({
   isOpen,
-  mayRun,
+  mayRun: isOperator,
   user,
   hash,
   onSignOut,
@@ -138,7 +138,7 @@ function Console({
       </header>
       <main>
         {view === 'people' && <Users />}
-        {view === 'ring' && <Cluster mayRun={mayRun} />}
+        {view === 'ring' && <Cluster isOperator={isOperator} />}
         {view === 'files' &&
           (bucket === '' ? (
             <Buckets mayCreate={hasRole('own') || user?.mayCreateBuckets === true} />

@@ -148,8 +148,8 @@ withHelm('rendering', () => {
 
   test.each([
     ['default token', [], 'dht-cluster tokens', 'dht-cluster tokens'],
-    ['existing gateway Secret', ['gateway.auth.existingSecret=given'], 'given tokens', 'given tokens'],
-    ['dedicated canary Secret', ['canary.tokenSecret.name=own'], 'own token', 'dht-cluster tokens'],
+    ['existing gateway Secret', ['gateway.auth.existingSecret=existing'], 'existing tokens', 'existing tokens'],
+    ['dedicated canary Secret', ['canary.tokenSecret.name=custom'], 'custom token', 'dht-cluster tokens'],
     ['none', ['gateway.auth.anonymous=true'], null, null],
   ])(
     'the canary and test pods receive tokens only as mounted files: %s',
@@ -177,11 +177,11 @@ withHelm('rendering', () => {
   );
 
   test('the HTTPS test pod mounts the certificate but not the private key', () => {
-    const pod = parseManifests(renderOrThrow(['--set', 'gateway.tls.existingSecret=own'])).find(
+    const pod = parseManifests(renderOrThrow(['--set', 'gateway.tls.existingSecret=custom'])).find(
       ({ metadata }) => metadata.name === 'dht-test-object',
     );
     const text = JSON.stringify(pod);
-    expect(text).toContain('"secretName":"own","items":[{"key":"tls.crt","path":"tls.crt"}]');
+    expect(text).toContain('"secretName":"custom","items":[{"key":"tls.crt","path":"tls.crt"}]');
     expect(text).toContain('https://dht:80');
   });
 
@@ -194,7 +194,7 @@ withHelm('rendering', () => {
     [
       'disabled API access without a token Secret',
       'requires gateway.auth.existingSecret',
-      ['kubernetes.enabled=false', 'cluster.existingSecret=given'],
+      ['kubernetes.enabled=false', 'cluster.existingSecret=existing'],
     ],
     ['OrderedReady', 'podManagementPolicy must be Parallel', ['podManagementPolicy=OrderedReady']],
     [

@@ -93,7 +93,7 @@ export class KubeClient {
     return `http://${service.spec?.clusterIP ?? ''}:${service.spec?.ports?.[0]?.port ?? 0}`;
   }
 
-  async secretEntry(name: string, entry: string): Promise<string | null> {
+  async readSecretEntry(name: string, entry: string): Promise<string | null> {
     const { data } = await this.core.readNamespacedSecret({ namespace: this.namespace, name });
     const value = data?.[entry];
     return value === undefined ? null : Buffer.from(value, 'base64').toString();
@@ -109,13 +109,13 @@ export class KubeClient {
    * Returns the first gateway token of a release. "anonymous" or an empty string means that authentication is disabled.
    */
   async token(release: string): Promise<string> {
-    const tokens = await this.secretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
   }
 
   /** The first `name:token` line of the cluster Secret, which is also an S3 key pair. Empty if there is none. */
   async namedToken(release: string): Promise<string> {
-    const tokens = await this.secretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
     return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
   }
 

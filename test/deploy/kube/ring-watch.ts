@@ -7,7 +7,7 @@ const ADMIN_PORT = 9464;
 
 export const adminUrl = (ip: string): string => `http://${ip}:${ADMIN_PORT}`;
 
-export function adminJson<T>(ip: string, route: string): Promise<T> {
+export function fetchAdminJson<T>(ip: string, route: string): Promise<T> {
   return fetchJson(`${adminUrl(ip)}${route}`);
 }
 
@@ -96,7 +96,7 @@ export class RingWatch {
   async #pollLayout(): Promise<void> {
     const first = (await this.#client.pods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
     if (first === undefined) return;
-    const ring = await adminJson<RingView>(first.ip, '/v1/ring');
+    const ring = await fetchAdminJson<RingView>(first.ip, '/v1/ring');
     if (ring.phase === 'stable' && ring.epoch > (this.#stable.at(-1)?.epoch ?? 0)) this.#stable.push(ring);
   }
 }

@@ -21,7 +21,7 @@ import {
 } from './kube-client.ts';
 import { sha256Hex, http, Load, requestWithRetry, setBearerToken } from '../../support/retrying-load.ts';
 import { CHART } from '../chart/chart-files.ts';
-import { adminJson, adminUrl, RingWatch } from './ring-watch.ts';
+import { fetchAdminJson, adminUrl, RingWatch } from './ring-watch.ts';
 
 const RELEASE = 'dht';
 const READY_TIMEOUT_MS = 120_000;
@@ -55,7 +55,7 @@ describe('Helm chart on Kubernetes', () => {
   async function storeObjects(): Promise<void> {
     for (let i = 0; i < OBJECT_COUNT; i++) {
       const body = randomBytes(i % 10 === 0 ? 2_000_000 : 20_000 + 500 * i);
-      const name = `kept/${i}`;
+      const name = `initial/${i}`;
       const { status } = await requestWithRetry('PUT', `${url}/v1/objects/${name}`, body);
       if (status !== 201) throw new Error(`PUT ${name}: ${status}`);
       objects.set(name, sha256Hex(body));
@@ -82,7 +82,7 @@ describe('Helm chart on Kubernetes', () => {
       async () => {
         const pods = await client.pods(RELEASE);
         const rings = await Promise.all(
-          pods.filter(({ isTerminating }) => !isTerminating).map(({ ip }) => adminJson<RingView>(ip, '/v1/ring')),
+          pods.filter(({ isTerminating }) => !isTerminating).map(({ ip }) => fetchAdminJson<RingView>(ip, '/v1/ring')),
         );
         view = rings[0] ?? null;
         return (
@@ -106,7 +106,7 @@ describe('Helm chart on Kubernetes', () => {
    * Runs an action under client load. Asserts that every request succeeds within the client's retry timeout and that no
    * write is lost.
    */
-  async function underLoad(
+  async function runUnderLoad(
     label: string,
     action: () => Promise<void>,
   ): Promise<{ unavailable: readonly number[]; movedBytes: number; requiredBytes: number }> {
@@ -129,11 +129,11 @@ describe('Helm chart on Kubernetes', () => {
   }
 
   test('is ready within two minutes with the defaults', async () => {
-    const initial = performance.now();
+    const startMs = performance.now();
     await install(client, RELEASE);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
-    console.log(`ready after ${((performance.now() - initial) / 1000).toFixed(1)} s`);
-    expect(performance.now() - initial).toBeLessThan(READY_TIMEOUT_MS);
+    console.log(`ready after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
+    expect(performance.now() - startMs).toBeLessThan(READY_TIMEOUT_MS);
     url = await client.serviceUrl(RELEASE);
   });
 
@@ -162,7 +162,7 @@ describe('Helm chart on Kubernetes', () => {
           ({ metadata }) => metadata?.name,
         ),
       );
-      const { unavailable, movedBytes, requiredBytes } = await underLoad(`${method} to ${replicas}`, async () => {
+      const { unavailable, movedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
         await scale(replicas);
         await until(
           async () => (await client.pods(RELEASE)).length === replicas,
@@ -190,7 +190,7 @@ describe('Helm chart on Kubernetes', () => {
 
   test('completes a rolling restart without failed requests', async () => {
     const before = (await client.pods(RELEASE)).map(({ uid }) => uid);
-    await underLoad('rolling restart', async () => {
+    await runUnderLoad('rolling restart', async () => {
       await install(client, RELEASE, `podAnnotations.restarted=${randomBytes(4).toString('hex')}x`);
       await until(
         async () => (await client.pods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
@@ -203,7 +203,7 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('stays available when a pod is force-deleted', async () => {
-    await underLoad('kill a pod', async () => {
+    await runUnderLoad('kill a pod', async () => {
       await client.deletePod(`${RELEASE}-1`, 0);
       await until(async () => (await client.pods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
       await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
@@ -213,8 +213,8 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('replaces a node whose volume is lost', async () => {
-    const original = await adminJson<NodeView>((await client.pods(RELEASE))[2]?.ip ?? '', '/v1/node');
-    await underLoad('lose a volume', async () => {
+    const original = await fetchAdminJson<NodeView>((await client.pods(RELEASE))[2]?.ip ?? '', '/v1/node');
+    await runUnderLoad('lose a volume', async () => {
       await client.core.deleteNamespacedPersistentVolumeClaim({
         namespace: client.namespace,
         name: `data-${RELEASE}-2`,
@@ -223,7 +223,9 @@ describe('Helm chart on Kubernetes', () => {
       await until(
         async () => {
           const pod = (await client.pods(RELEASE)).find(({ name }) => name === `${RELEASE}-2`);
-          return pod?.isReady === true && (await adminJson<NodeView>(pod.ip, '/v1/node')).nodeId !== original.nodeId;
+          return (
+            pod?.isReady === true && (await fetchAdminJson<NodeView>(pod.ip, '/v1/node')).nodeId !== original.nodeId
+          );
         },
         READY_TIMEOUT_MS,
         'the pod has a new node ID',
@@ -232,7 +234,7 @@ describe('Helm chart on Kubernetes', () => {
     await waitUntilStable(3);
     const pods = await client.pods(RELEASE);
     expect(await findLostKeys(`http://${pods[2]?.ip ?? ''}:8080`)).toEqual([]);
-    expect((await adminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(original.clusterId);
+    expect((await fetchAdminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(original.clusterId);
   });
 
   test('allows only one eviction at a time', async () => {
@@ -247,7 +249,7 @@ describe('Helm chart on Kubernetes', () => {
           () => 201,
           (error: unknown) => (error as { code?: number }).code ?? 0,
         );
-    await underLoad('drain', async () => {
+    await runUnderLoad('drain', async () => {
       const initial = await client.pods(RELEASE);
       expect(await evict(`${RELEASE}-0`)).toBe(201);
       expect(await evict(`${RELEASE}-1`)).toBe(429);
@@ -273,7 +275,7 @@ describe('Helm chart on Kubernetes', () => {
 
   test('a reinstall on the old volumes keeps the cluster, its encrypted objects and its access keys', async () => {
     const [pod] = await client.pods(RELEASE);
-    const { clusterId } = await adminJson<NodeView>(pod?.ip ?? '', '/v1/node');
+    const { clusterId } = await fetchAdminJson<NodeView>(pod?.ip ?? '', '/v1/node');
     const headers = { authorization: `Bearer ${await client.token(RELEASE)}`, 'content-type': 'application/json' };
     await fetch(`${url}/v1/users/anna`, { method: 'PUT', headers, body: '{"mayCreateBuckets":true}' });
     const created = await fetch(`${url}/v1/users/anna/keys`, { method: 'POST', headers, body: '{}' });
@@ -301,7 +303,7 @@ describe('Helm chart on Kubernetes', () => {
     await waitUntilStable(3);
     expect(await findLostKeys(url)).toEqual([]);
     for (const { ip } of await client.pods(RELEASE))
-      expect((await adminJson<NodeView>(ip, '/v1/node')).clusterId).toBe(clusterId);
+      expect((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId).toBe(clusterId);
     const { Body, ServerSideEncryption } = await s3().send(new GetObjectCommand(object));
     expect([await Body?.transformToString(), ServerSideEncryption]).toEqual(['plaintext', 'AES256']);
   });
@@ -331,12 +333,12 @@ describe('Helm chart on Kubernetes', () => {
     const others = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
     const ids = new Set<string>();
     for (const { ip } of await client.pods(RELEASE))
-      ids.add((await adminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
-    ids.add((await client.secretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
+      ids.add((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
+    ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
     expect(others.length).toBe(2);
     expect(ids.size).toBe(2);
-    expect((await http('GET', `${await client.serviceUrl('other')}/v1/objects/kept/0`)).status).toBe(404);
-    const { members } = await adminJson<RingView>(others[0]?.ip ?? '', '/v1/ring').catch(() => ({ members: [] }));
+    expect((await http('GET', `${await client.serviceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
+    const { members } = await fetchAdminJson<RingView>(others[0]?.ip ?? '', '/v1/ring').catch(() => ({ members: [] }));
     // The network policy may block the admin port from this machine, in which case the zone check is skipped.
     for (const { zone } of members) expect(zone).toBe('zone-x');
     expect(await helm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
@@ -345,7 +347,7 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('a reinstall bootstraps a new cluster only when every old volume is gone', async () => {
-    const recordedId = (): Promise<string | null> => client.secretEntry('other-dht-cluster', 'clusterId');
+    const readRecordedId = (): Promise<string | null> => client.readSecretEntry('other-dht-cluster', 'clusterId');
     const deleteClaim = async (name: string): Promise<void> => {
       const claim = { namespace: client.namespace, name };
       await client.core.deleteNamespacedPersistentVolumeClaim(claim);
@@ -357,7 +359,7 @@ describe('Helm chart on Kubernetes', () => {
       await until(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
     };
     // The previous test left the Secret and two volumes of the release "other".
-    const oldId = await recordedId();
+    const oldId = await readRecordedId();
     expect(oldId).not.toBeNull();
     await deleteClaim('data-other-dht-0');
     const sets = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
@@ -370,11 +372,11 @@ describe('Helm chart on Kubernetes', () => {
       READY_TIMEOUT_MS,
       'the empty pod reports the remaining claim',
     );
-    expect(await recordedId()).toBe(oldId);
+    expect(await readRecordedId()).toBe(oldId);
 
     await deleteClaim('data-other-dht-1');
     await client.waitUntilReady('other', 1, READY_TIMEOUT_MS);
-    expect([null, oldId]).not.toContain(await recordedId());
+    expect([null, oldId]).not.toContain(await readRecordedId());
     await uninstall(client, 'other');
   });
 
@@ -382,23 +384,23 @@ describe('Helm chart on Kubernetes', () => {
     const stringData = { secret: randomBytes(32).toString('hex'), tokens: `tests:${await client.token(RELEASE)}` };
     await client.core.createNamespacedSecret({
       namespace: client.namespace,
-      body: { metadata: { name: 'given' }, stringData },
+      body: { metadata: { name: 'existing' }, stringData },
     });
     await install(
       client,
-      'alone',
+      'no-api',
       'kubernetes.enabled=false',
-      'cluster.existingSecret=given',
-      'gateway.auth.existingSecret=given',
+      'cluster.existingSecret=existing',
+      'gateway.auth.existingSecret=existing',
     );
-    await client.waitUntilReady('alone', 3, READY_TIMEOUT_MS);
-    expect(await helm('test', 'alone', '--namespace', client.namespace)).toContain('Succeeded');
+    await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
+    expect(await helm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
     // Without the API, SIGTERM is treated as a restart and the node remains a member.
-    await client.deletePod('alone-dht-0', 30);
-    await until(async () => (await client.pods('alone')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
-    const pods = await client.waitUntilReady('alone', 3, READY_TIMEOUT_MS);
-    expect((await adminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
-    await uninstall(client, 'alone');
+    await client.deletePod('no-api-dht-0', 30);
+    await until(async () => (await client.pods('no-api')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+    const pods = await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
+    expect((await fetchAdminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
+    await uninstall(client, 'no-api');
   });
 
   test('an upgrade keeps authentication disabled on a cluster that predates tokens', async () => {
@@ -407,7 +409,7 @@ describe('Helm chart on Kubernetes', () => {
     await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
     const [before] = await client.waitUntilReady('old', 1, READY_TIMEOUT_MS);
     await until(
-      async () => (await client.secretEntry('old-dht-cluster', 'clusterId')) !== null,
+      async () => (await client.readSecretEntry('old-dht-cluster', 'clusterId')) !== null,
       READY_TIMEOUT_MS,
       'the cluster ID is recorded',
     );
@@ -438,12 +440,12 @@ describe('Helm chart on Kubernetes', () => {
         const body = randomBytes(3000);
         const { status } = await requestWithRetry(
           'PUT',
-          `http://${survivor?.ip ?? ''}:8080/v1/objects/late/${i}`,
+          `http://${survivor?.ip ?? ''}:8080/v1/objects/partition/${i}`,
           body,
           20_000,
         );
         expect([200, 201]).toContain(status);
-        partitionWrites.set(`late/${i}`, sha256Hex(body));
+        partitionWrites.set(`partition/${i}`, sha256Hex(body));
       }
       expect(await findLostKeys(`http://${survivor?.ip ?? ''}:8080`)).toEqual([]);
     } finally {

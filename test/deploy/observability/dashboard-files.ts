@@ -49,16 +49,18 @@ export interface DashboardFile {
   readonly panels: readonly Panel[];
 }
 
-export const dashboardTexts = (): ReadonlyMap<string, string> =>
+export const readDashboardTexts = (): ReadonlyMap<string, string> =>
   new Map(
     readdirSync(DASHBOARD_DIRECTORY)
       .sort()
       .map((name) => [name, readFileSync(path.join(DASHBOARD_DIRECTORY, name), 'utf8')]),
   );
 
-export const dashboardFiles = (): readonly DashboardFile[] =>
-  [...dashboardTexts().values()].map((text) => JSON.parse(text) as DashboardFile);
+export const readDashboards = (): readonly DashboardFile[] =>
+  [...readDashboardTexts().values()].map((text) => JSON.parse(text) as DashboardFile);
 
 /** Returns the panels that run queries, which excludes row headers. */
-export const queryPanels = (dashboard: DashboardFile): readonly (Panel & { readonly targets: readonly Target[] })[] =>
+export const listQueryPanels = (
+  dashboard: DashboardFile,
+): readonly (Panel & { readonly targets: readonly Target[] })[] =>
   dashboard.panels.filter((panel) => panel.type !== 'row').map((panel) => ({ ...panel, targets: panel.targets ?? [] }));

@@ -8,7 +8,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { Load, http } from '../../support/retrying-load.ts';
 import { RealRing, reservePorts, until, type RealNode } from '../../support/real-ring.ts';
-import { queryPanels, dashboardFiles } from './dashboard-files.ts';
+import { listQueryPanels, readDashboards } from './dashboard-files.ts';
 import { HAS_PROMETHEUS, OTHER_JOB, PrometheusServer } from './prometheus-server.ts';
 
 const JOB = 'dht';
@@ -95,7 +95,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       { address: `localhost:${canaryPort}`, labels: { job: `${JOB}-canary` } },
     ]);
     startMs = Date.now();
-    const load = new Load(bootstrapNode.url, 'shelf');
+    const load = new Load(bootstrapNode.url, 'load');
     await sleepSeconds(3);
     cluster.start(third, ['--join', bootstrapNode.name]);
     await cluster.waitUntilReady(third, 60_000);
@@ -131,8 +131,8 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
   });
 
   test.each(
-    dashboardFiles().flatMap((dashboard) =>
-      queryPanels(dashboard).map((panel) => [dashboard.uid, panel.title, panel] as const),
+    readDashboards().flatMap((dashboard) =>
+      listQueryPanels(dashboard).map((panel) => [dashboard.uid, panel.title, panel] as const),
     ),
   )('%s: %s', async (_uid, title, { targets }) => {
     const empty: string[] = [];
@@ -148,7 +148,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
     else expect(empty).toEqual([]);
   });
 
-  test.each(dashboardFiles().map((dashboard) => [dashboard.uid, dashboard] as const))(
+  test.each(readDashboards().map((dashboard) => [dashboard.uid, dashboard] as const))(
     '%s: the variables find the job and all instances',
     async (_uid, { templating, annotations }) => {
       const queryVariable = (name: string): Promise<readonly string[]> => {

@@ -9,9 +9,9 @@ import path from 'node:path';
 import { parse } from 'yaml';
 import { renderDashboards as generateFiles } from '../../../charts/dashboards/all.ts';
 import {
-  queryPanels,
-  dashboardFiles,
-  dashboardTexts,
+  listQueryPanels,
+  readDashboards,
+  readDashboardTexts,
   type DashboardFile,
   type Panel,
   type Target,
@@ -33,15 +33,15 @@ const UNITS = new Set<unknown>(Object.values(units));
 /** Functions that may be applied to a counter. `changes` and `resets` detect restarts. */
 const RANGE_FUNCTION = /(?:rate|increase|changes|resets)\($/;
 const NODE_METRIC = /^(dht|process|nodejs|up)(_|$)/;
-const files = dashboardFiles();
+const files = readDashboards();
 const { exclusions } = parse(
   readFileSync(path.resolve(import.meta.dirname, '../../../charts/dashboards/.lint'), 'utf8'),
 ) as Lint;
 const isExcluded = (rule: Rule, dashboard: DashboardFile, panel: Panel): boolean =>
   exclusions[rule].entries.some((entry) => entry.dashboard === dashboard.title && entry.panel === panel.title);
 
-const targets: readonly (readonly [where: string, DashboardFile, Panel, Target])[] = files.flatMap((dashboard) =>
-  queryPanels(dashboard).flatMap((panel) =>
+const targets: readonly (readonly [location: string, DashboardFile, Panel, Target])[] = files.flatMap((dashboard) =>
+  listQueryPanels(dashboard).flatMap((panel) =>
     panel.targets.map(
       (target) => [`${dashboard.uid}, ${panel.title}, ${target.refId}`, dashboard, panel, target] as const,
     ),
@@ -70,17 +70,17 @@ const collectDataSourceUids = (value: unknown): readonly unknown[] =>
       );
 
 test('committed dashboards match the output of npm run generate -- dashboards', () => {
-  expect([...dashboardTexts().keys()]).toEqual([...generateFiles().keys()].sort());
-  for (const [name, text] of generateFiles()) expect([name, dashboardTexts().get(name)]).toEqual([name, text]);
+  expect([...readDashboardTexts().keys()]).toEqual([...generateFiles().keys()].sort());
+  for (const [name, text] of generateFiles()) expect([name, readDashboardTexts().get(name)]).toEqual([name, text]);
 });
 
 test('each dashboard fits the kubectl apply annotation size limit', () => {
-  for (const text of dashboardTexts().values()) expect(Buffer.byteLength(text)).toBeLessThan(256 * 1024);
+  for (const text of readDashboardTexts().values()) expect(Buffer.byteLength(text)).toBeLessThan(256 * 1024);
 });
 
 describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s', (uid, dashboard) => {
   test('has a stable UID and links to the other dashboards', () => {
-    expect([...dashboardTexts().keys()]).toContain(`${uid}.json`);
+    expect([...readDashboardTexts().keys()]).toContain(`${uid}.json`);
     expect(dashboard.tags).toEqual(['dht']);
     expect(dashboard.editable).toBe(false);
     expect(dashboard.links).toEqual([
@@ -124,7 +124,7 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
   });
 
   test('each panel has a unique title, a description, a unit and a legend', () => {
-    const panels = queryPanels(dashboard);
+    const panels = listQueryPanels(dashboard);
     expect(panels.length).toBeGreaterThan(10);
     expect(new Set(panels.map(({ title }) => title)).size).toBe(panels.length);
     for (const panel of panels) {
@@ -137,7 +137,7 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
   });
 
   test('per-node panels link to the node dashboard', () => {
-    const perNode = queryPanels(dashboard).filter(({ targets: panelTargets }) =>
+    const perNode = listQueryPanels(dashboard).filter(({ targets: panelTargets }) =>
       panelTargets.every(({ legendFormat }) => legendFormat.includes('{{instance}}')),
     );
     expect(perNode.length).toBeGreaterThan(0);

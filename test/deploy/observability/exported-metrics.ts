@@ -29,7 +29,7 @@ export class MetricsCluster {
     const api = await MockApi.start();
     api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
     const ring = await RealRing.create({ hasSecretFile: false });
-    await writeFile(tokensFile(ring), `tests:${TOKEN}\n`, { mode: 0o600 });
+    await writeFile(getTokensFile(ring), `tests:${TOKEN}\n`, { mode: 0o600 });
     const cluster = new MetricsCluster(ring, api, await ring.add());
     await cluster.#start(cluster.node).catch(async (error: unknown) => {
       await cluster.stop();
@@ -77,7 +77,7 @@ export class MetricsCluster {
         'dht-cluster',
         '--metrics-per-peer',
         '--gateway-tokens-file',
-        tokensFile(this.#ring),
+        getTokensFile(this.#ring),
       ],
       POD_SCRIPT,
       { CHAOS_API: this.#api.url },
@@ -86,7 +86,7 @@ export class MetricsCluster {
   }
 }
 
-const tokensFile = (ring: RealRing): string => path.join(ring.directory, 'tokens');
+const getTokensFile = (ring: RealRing): string => path.join(ring.directory, 'tokens');
 
 /** Returns the initial metrics of an idle canary. */
 export function scrapeCanary(): Promise<string> {

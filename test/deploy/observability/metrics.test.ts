@@ -71,14 +71,14 @@ async function sendRequests(url: string): Promise<void> {
     statuses.push(response.status);
   };
   const form = new FormData();
-  form.append('file', new Blob(['bytes of a form']), `${NAME}-form`);
+  form.append('file', new Blob(['form content']), `${NAME}-form`);
   await send('PUT', `/${NAME}`, Buffer.alloc(1000));
   await send('PUT', `/${NAME}`, Buffer.alloc(1_000_000));
   await send('GET', `/${NAME}`);
   await send('GET', `/${NAME}`, null, { range: 'bytes=0-9' });
   await send('HEAD', `/${NAME}`);
-  await send('GET', `/${NAME}-that-is-not-there`);
-  await send('GET', `/${NAME}`, null, { authorization: 'Bearer of-no-token-that-is-known' });
+  await send('GET', `/${NAME}-missing`);
+  await send('GET', `/${NAME}`, null, { authorization: 'Bearer unknown-token-of-valid-length' });
   await send('PATCH', `/${NAME}`);
   await send('POST', '', form);
   await send('GET', `?prefix=${NAME}`);
