@@ -88,14 +88,14 @@ export interface LocalStoreOptions {
   /** Test only: unlinks a body file before its replacement is durable, violating R7. */
   readonly unlinkBeforeSync: boolean;
   /** Test only: reuses the node ID after a disk wipe, violating R16. */
-  readonly keepsIdWithoutDisk: boolean;
+  readonly reuseIdAfterWipe: boolean;
 }
 
 export type OpenOutcome =
   | { readonly kind: 'opened'; readonly store: LocalStore }
-  | Exclude<OpenFailure, { kind: 'damaged' }>
+  | Exclude<OpenFailure, { kind: 'corrupt' }>
   /** `addresses` lists the cluster members that could still be read from the corrupt directory. */
-  | (Extract<OpenFailure, { kind: 'damaged' }> & { readonly addresses: readonly string[] });
+  | (Extract<OpenFailure, { kind: 'corrupt' }> & { readonly addresses: readonly string[] });
 
 /** Names scanned before yielding to the event loop. */
 const NAME_SCAN_BATCH_SIZE = 2_000;
@@ -113,7 +113,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #state: StoreState;
   readonly #identity: Identity;
   readonly #lock: DiskLock;
-  readonly #owner: OwnershipMonitor;
+  readonly #ownership: OwnershipMonitor;
   readonly #log: WriteAheadLog;
   readonly #maintenance: LogMaintenance;
   readonly #recordCache: LogCache;
@@ -135,9 +135,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       return state;
     };
     const outcome = await openStoreDirectory({ ...deps, newState }, options);
-    if (outcome.kind === 'damaged') {
-      const known = states.flatMap(({ node }) => node.layout?.members.map(({ advertise }) => advertise) ?? []);
-      return { ...outcome, addresses: [...new Set([...known, ...outcome.rejoin])] };
+    if (outcome.kind === 'corrupt') {
+      const memberAddresses = states.flatMap(
+        ({ node }) => node.layout?.members.map(({ advertise }) => advertise) ?? [],
+      );
+      return { ...outcome, addresses: [...new Set([...memberAddresses, ...outcome.rejoin])] };
     }
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
@@ -170,8 +172,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#state = state;
     this.#identity = identity;
     this.#lock = lock;
-    this.#owner = new OwnershipMonitor(deps, options.directory, identity);
-    const confirmOwner = (): Promise<void> => this.#owner.confirm();
+    this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
+    const confirmOwner = (): Promise<void> => this.#ownership.confirm();
     this.#space = space;
     this.#budget = new IndexBudget(state, options.indexBytesMax, deps.log);
     this.#recordCache = new LogCache(options.recordCacheBytes);
@@ -238,7 +240,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
     // The newest checkpoint is corrupt, so there is no fallback until another is written.
-    if (recovered.isOutdated) this.#maintenance.requestCheckpoint();
+    if (recovered.isNewestCheckpointCorrupt) this.#maintenance.requestCheckpoint();
   }
 
   /** Cluster members to rejoin after an identity renewal. Empty otherwise. */
@@ -255,7 +257,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /** Sets `hasLog` in the identity file, after which a missing log is treated as corruption. */
   async #persistHasLog(): Promise<void> {
     try {
-      await this.#owner.confirm();
+      await this.#ownership.confirm();
       await writeIdentity(this.#deps.disk, this.#options.directory, { ...this.#identity, hasLog: true });
     } catch (error) {
       this.#deps.log.warn('Failed to update the identity file; will retry at the next startup', {
@@ -279,7 +281,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (this.#log.failure === null) this.#appendCeiling(this.#ceiling.close());
     await this.#log.close();
     await this.#identityUpdate;
-    await this.#owner.stop();
+    await this.#ownership.stop();
     await this.#lock.release();
   }
 
@@ -330,8 +332,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (entry === null || entry.kind === 'none') return { bytes: 0, isIntact: true };
     const { recordAt, recordBytes, bodyId } = entry;
     const isUnchanged = (): boolean => {
-      const now = this.#state.index.find(key);
-      return now !== null && now.recordAt === recordAt && equalBallots(now.accepted, entry.accepted);
+      const current = this.#state.index.find(key);
+      return current !== null && current.recordAt === recordAt && equalBallots(current.accepted, entry.accepted);
     };
     const stored = this.#log.contains(recordAt)
       ? await readWithRetry(() => this.#log.read(recordAt, recordBytes), throttle)
@@ -517,7 +519,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.node.slot;
   }
   caughtUpRanges(): ReadonlySet<Position> {
-    return this.#state.node.caught;
+    return this.#state.node.caughtUpRanges;
   }
   promisedBootstrapNode(): NodeId | null {
     return this.#state.node.promisedBootstrapNode;

@@ -23,7 +23,7 @@ const MAX_TRACKED_PEERS = 4000;
 export class NodeState {
   layout: Layout | null = null;
   slot: LayoutSlot = EMPTY_SLOT;
-  caught: ReadonlySet<Position> = new Set();
+  caughtUpRanges: ReadonlySet<Position> = new Set();
   promisedBootstrapNode: NodeId | null = null;
   /** Promise ceiling: promises up to this ballot may have been acknowledged before being logged. */
   ceiling: Ballot = ZERO_BALLOT;
@@ -35,19 +35,19 @@ export class NodeState {
   adoptLayout(layout: Layout): void {
     this.layout = layout;
     this.slot = EMPTY_SLOT;
-    this.caught = new Set();
+    this.caughtUpRanges = new Set();
   }
 
   /** Records the caught-up token ranges. Ignored unless `epoch` is the current one. */
   setCaughtUpRanges(epoch: Epoch, rangeEnds: readonly Position[]): void {
-    if (epoch === this.layout?.epoch) this.caught = new Set(rangeEnds);
+    if (epoch === this.layout?.epoch) this.caughtUpRanges = new Set(rangeEnds);
   }
 
   abandonLayout(clusterId: ClusterId): void {
     if (this.layout?.clusterId !== clusterId) return;
     this.layout = null;
     this.slot = EMPTY_SLOT;
-    this.caught = new Set();
+    this.caughtUpRanges = new Set();
     this.promisedBootstrapNode = null;
     this.ceiling = ZERO_BALLOT;
     this.floor = ZERO_BALLOT;
@@ -55,12 +55,12 @@ export class NodeState {
 
   /** Returns the log records that rebuild this state from an empty one. */
   records(): readonly LogRecord[] {
-    const { layout, slot, caught, promisedBootstrapNode } = this;
+    const { layout, slot, caughtUpRanges, promisedBootstrapNode } = this;
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
     records.push({ kind: 'slot', slot });
-    if (layout !== null && caught.size > 0)
-      records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caught] });
+    if (layout !== null && caughtUpRanges.size > 0)
+      records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caughtUpRanges] });
     if (promisedBootstrapNode !== null)
       records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedBootstrapNode });
     if (!isZeroBallot(this.ceiling)) records.push({ kind: 'ceiling', ballot: this.ceiling });

@@ -17,13 +17,15 @@ import type { Disk } from '../common/ports/disk.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
 
 /** The store operations that the scrub needs. */
-export interface ScrubbedStore {
+export interface ScrubTarget {
   /** Returns the next key after `after` (the first key if null), or null if there is none. */
   keyAfter(after: ObjectKey | null): ObjectKey | null;
-  /** Verifies a register's record and body, awaiting `pause` between chunks. Disk errors propagate. */
-  verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
-  /** Verifies the checkpoints and replaces corrupt ones. Returns false if any was corrupt. Rejects if `pause` does. */
-  verifyCheckpoints(pause: () => Promise<void>): Promise<boolean>;
+  /** Verifies a register's record and body, awaiting `throttle` between chunks. Disk errors propagate. */
+  verify(key: ObjectKey, throttle: () => Promise<void>): Promise<VerifyResult>;
+  /**
+   * Verifies the checkpoints and replaces corrupt ones. Returns false if any was corrupt. Rejects if `throttle` does.
+   */
+  verifyCheckpoints(throttle: () => Promise<void>): Promise<boolean>;
   /** Returns the register count and total body size. */
   totals(): { readonly registers: number; readonly bodyBytes: number };
 }
@@ -31,7 +33,7 @@ export interface ScrubbedStore {
 export interface ScrubDeps {
   readonly disk: Disk;
   readonly clock: Clock;
-  readonly store: ScrubbedStore;
+  readonly store: ScrubTarget;
   readonly onVerified: (result: 'ok' | 'corrupt' | 'error') => void;
   readonly onCorrupt: (key: ObjectKey) => void;
 }
@@ -147,12 +149,12 @@ export class Scrub {
   }
 
   async #verifyCheckpoints(): Promise<void> {
-    const pause = async (): Promise<void> => {
+    const throttle = async (): Promise<void> => {
       await this.#sleep(this.#options.chunkDelayMs);
       if (this.#isStopped) throw new Error('the scrub was stopped');
     };
     try {
-      this.#deps.onVerified((await this.#deps.store.verifyCheckpoints(pause)) ? 'ok' : 'corrupt');
+      this.#deps.onVerified((await this.#deps.store.verifyCheckpoints(throttle)) ? 'ok' : 'corrupt');
     } catch {
       if (!this.#isStopped) this.#deps.onVerified('error');
     }

@@ -51,7 +51,7 @@ export interface RecoveredStore {
   /** The checkpoint that was loaded, if any. */
   readonly checkpoint: Checkpoint | null;
   /** Whether a newer checkpoint exists but is corrupt. */
-  readonly isOutdated: boolean;
+  readonly isNewestCheckpointCorrupt: boolean;
   /** Number of inline bodies that accepted records reference but that are corrupt or missing. */
   readonly lostBodies: number;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
@@ -82,12 +82,12 @@ export async function recoverStore(
     .sort((a, b) => b - a);
   const unfinished = names.filter(isUnfinishedCheckpoint).map((name) => `${directory}/${name}`);
   let corruption: LogCorruption | null = null;
-  const from = (state: StoreState, start: LoadedCheckpoint | null): ReplayPlan => ({
+  const createPlan = (state: StoreState, start: LoadedCheckpoint | null): ReplayPlan => ({
     state,
     start,
     unfinished,
-    isOutdated: corruption !== null,
-    mayLackBodies: corruption !== null || positions.length === 1,
+    isNewestCheckpointCorrupt: corruption !== null,
+    mayHaveLostBodies: corruption !== null || positions.length === 1,
   });
   for (const position of positions) {
     const file = `${directory}/${checkpointName(position)}`;
@@ -100,7 +100,7 @@ export async function recoverStore(
       clock.monotonicNow(),
     );
     if (read.kind === 'newer') return read;
-    if (read.kind === 'read') return replayLog(deps, options, from(state, read));
+    if (read.kind === 'read') return replayLog(deps, options, createPlan(state, read));
     corruption ??= { ...read, file };
     log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', {
       file,
@@ -108,8 +108,8 @@ export async function recoverStore(
       detail: read.detail,
     });
   }
-  const outcome = await replayLog(deps, options, from(deps.newState(), null));
-  if (outcome.kind !== 'damaged' || corruption === null) return outcome;
+  const outcome = await replayLog(deps, options, createPlan(deps.newState(), null));
+  if (outcome.kind !== 'corrupt' || corruption === null) return outcome;
   return {
     ...corruption,
     detail: `${corruption.detail}; full log replay also failed: ${outcome.file}: ${outcome.detail}`,
@@ -122,21 +122,21 @@ interface ReplayPlan {
   readonly start: LoadedCheckpoint | null;
   readonly unfinished: readonly string[];
   /** Whether a newer checkpoint exists but is corrupt. */
-  readonly isOutdated: boolean;
+  readonly isNewestCheckpointCorrupt: boolean;
   /**
    * Whether a newer checkpoint, now corrupt or missing, may have removed segments. Two checkpoints are normally kept,
    * so a single one suggests that the newer one is missing.
    */
-  readonly mayLackBodies: boolean;
+  readonly mayHaveLostBodies: boolean;
 }
 
 async function replayLog(
   deps: StoreRecoveryDeps,
   options: StoreRecoveryOptions,
-  from: ReplayPlan,
+  plan: ReplayPlan,
 ): Promise<StoreRecoveryOutcome> {
   const { disk, clock } = deps;
-  const { state, start, unfinished, isOutdated, mayLackBodies } = from;
+  const { state, start, unfinished, isNewestCheckpointCorrupt, mayHaveLostBodies } = plan;
   const recovered = await recoverLog(
     { disk, retryDelay: createRetryDelay(clock) },
     options,
@@ -151,14 +151,16 @@ async function replayLog(
   const segments = new LogSegments(recovered.segments);
   let usage = computeSegmentUsage(state, segments);
   let lostBodies = 0;
-  if (corruptBodies.size > 0 || (mayLackBodies && usage.dangling !== null)) {
-    lostBodies = state.markBodiesLost((at) => corruptBodies.has(at) || (mayLackBodies && segments.find(at) === null));
+  if (corruptBodies.size > 0 || (mayHaveLostBodies && usage.dangling !== null)) {
+    lostBodies = state.markBodiesLost(
+      (at) => corruptBodies.has(at) || (mayHaveLostBodies && segments.find(at) === null),
+    );
     usage = computeSegmentUsage(state, segments);
   }
   if (usage.dangling !== null) {
     await segments.close();
     const detail = `the segment containing referenced log position ${usage.dangling} is missing`;
-    return { kind: 'damaged', file: options.directory, offset: usage.dangling, detail };
+    return { kind: 'corrupt', file: options.directory, offset: usage.dangling, detail };
   }
   const checkpoint = start === null ? null : { position: start.position, bytes: start.bytes };
   const leftovers = [...recovered.leftovers, ...unfinished];
@@ -169,7 +171,7 @@ async function replayLog(
     end,
     usage,
     checkpoint,
-    isOutdated,
+    isNewestCheckpointCorrupt,
     lostBodies,
     truncateTo,
     lastBatch,

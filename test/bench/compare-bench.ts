@@ -9,7 +9,7 @@ import { readCpuSeconds } from '../support/process-time.ts';
 import { RealRing } from '../support/real-ring.ts';
 import { etcdGetRequest, etcdPutRequest, startEtcd, type Etcd } from './etcd.ts';
 import { runLoad, type LoadTarget } from './http-load.ts';
-import { putAndGetFiles, writePlainFiles } from './large-files.ts';
+import { putAndGetFiles, measureDiskBaseline } from './large-files.ts';
 import { getRequest, putRequest, startRawServer, type RawServer } from './small-objects.ts';
 
 const SYSTEMS = ['dht', 'local files', 'node:http', 'etcd'] as const;
@@ -51,7 +51,7 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
     for (let round = 0; round < rounds; round++) {
       console.log(`round ${round + 1} of ${rounds}`);
       for (const server of servers) await measureSmall(server, seconds, measurements);
-      measurements.add(PUT_LARGE, 'local files', (await writePlainFiles(seconds)).megabytesPerSecond);
+      measurements.add(PUT_LARGE, 'local files', (await measureDiskBaseline(seconds)).megabytesPerSecond);
       const { put, get } = await putAndGetFiles(ring, seconds);
       measurements.add(PUT_LARGE, 'dht', put.megabytesPerSecond, put.failures);
       measurements.add(GET_LARGE, 'dht', get.megabytesPerSecond, get.failures);
@@ -103,14 +103,14 @@ class Measurements {
     console.log('etcd is accessed through its JSON gateway, which is slower than gRPC.');
     line('', SYSTEMS);
     for (const [label, row] of this.#values) {
-      const ring = median(row.get('dht') ?? []);
+      const dhtMedian = median(row.get('dht') ?? []);
       line(
         label,
         SYSTEMS.map((system) => {
           const values = row.get(system);
           if (values === undefined) return '';
           const value = median(values);
-          return `${formatNumber(value)}${system === 'dht' ? '' : ` (${Number((ring / value).toPrecision(2))})`}`;
+          return `${formatNumber(value)}${system === 'dht' ? '' : ` (${Number((dhtMedian / value).toPrecision(2))})`}`;
         }),
       );
     }

@@ -8,7 +8,7 @@ const MIB = 2 ** 20;
 const UPLOAD_CONCURRENCY = 8;
 const POLL_MS = 100;
 /** Object sizes, each with its share of the total bytes. */
-const SIZES: readonly (readonly [bytes: number, part: number])[] = [
+const SIZES: readonly (readonly [bytes: number, share: number])[] = [
   [4 * KIB, 0.005],
   [64 * KIB, 0.045],
   [MIB, 0.25],

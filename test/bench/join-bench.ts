@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 import { sumStreamedBytes, uploadObjects, findPendingWork, planObjects, pollUntil } from './dataset.ts';
 import { runLoad, type LoadResult } from './http-load.ts';
-import { writePlainFiles } from './large-files.ts';
+import { measureDiskBaseline } from './large-files.ts';
 import type { Report } from './report.ts';
 import { getRequest, putRequest } from './small-objects.ts';
 
@@ -18,8 +18,8 @@ const JOIN_TIMEOUT_MS = 3600 * 1000;
 const CLIENTS = 8;
 const THINK_TIME_MS = 40;
 const BASELINE_SECONDS = 8;
-const PLAIN_SECONDS = 3;
-const PLAIN_COPIES = 3;
+const DISK_BASELINE_SECONDS = 3;
+const DISK_BASELINE_FILES = 3;
 /** Nodes throttle rebalancing for 20 s after the last client request. */
 const THROTTLE_EXPIRY_MS = 30_000;
 const CLIENT_KEY_COUNT = 300;
@@ -36,8 +36,8 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
       'the cluster is fully replicated',
     );
     await uploadObjects(members, planObjects(gib * GIB));
-    const plain = await writePlainFiles(PLAIN_SECONDS);
-    const diskRate = plain.megabytesPerSecond * PLAIN_COPIES;
+    const diskBaseline = await measureDiskBaseline(DISK_BASELINE_SECONDS);
+    const diskRate = diskBaseline.megabytesPerSecond * DISK_BASELINE_FILES;
     report({ label: 'join: raw disk write + fsync, MB/s', perSecond: diskRate });
 
     const targets = members.map(({ httpPort }) => ({ port: httpPort }));
@@ -69,7 +69,7 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
     const rate = await measureJoinRate(cluster, bootstrapNode);
     isJoined = true;
     await clientLoop;
-    report({ label: 'join: MB/s to the new node', perSecond: rate, ratioToRaw: rate / diskRate });
+    report({ label: 'join: MB/s to the new node', perSecond: rate, ratioToBaseline: rate / diskRate });
     const slowestRound = findSlowest(rounds);
     report({ label: 'join: client ops/s in the slowest second', ...slowestRound });
     const medians = rounds.map(({ p50Ms }) => p50Ms).sort((a, b) => a - b);
@@ -82,7 +82,7 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
     report({
       label: 'join: MB/s to a new node, without clients',
       perSecond: idleRate,
-      ratioToRaw: idleRate / diskRate,
+      ratioToBaseline: idleRate / diskRate,
     });
   } finally {
     await cluster.stop();

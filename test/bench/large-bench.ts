@@ -4,7 +4,7 @@
  */
 import { peakResidentMiB } from '../support/process-memory.ts';
 import { RealRing } from '../support/real-ring.ts';
-import { IN_FLIGHT, putAndGetFiles, writePlainFiles, type Rate } from './large-files.ts';
+import { IN_FLIGHT, putAndGetFiles, measureDiskBaseline, type Rate } from './large-files.ts';
 import type { Report } from './report.ts';
 
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 6);
@@ -13,7 +13,7 @@ const BUDGET = { put: 250, get: 1000 };
 const RESIDENT_BUDGET_MIB = 300;
 
 export async function runLargeBench(report: Report): Promise<void> {
-  const baseline = await writePlainFiles(SECONDS);
+  const baseline = await measureDiskBaseline(SECONDS);
   report({
     label: 'baseline: write + fsync three 64 MiB files, MB/s',
     concurrency: IN_FLIGHT,
@@ -33,7 +33,7 @@ async function benchCluster(isInsecure: boolean, baseline: Rate, report: Report)
       concurrency: IN_FLIGHT,
       perSecond: put.megabytesPerSecond,
       failures: put.failures,
-      ratioToRaw: put.megabytesPerSecond / baseline.megabytesPerSecond,
+      ratioToBaseline: put.megabytesPerSecond / baseline.megabytesPerSecond,
       budget: BUDGET.put,
     });
     report({

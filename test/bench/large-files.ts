@@ -34,7 +34,7 @@ async function measureRate(seconds: number, work: (worker: number, i: number) =>
 }
 
 /** Baseline: writes and fsyncs three local files concurrently. */
-export async function writePlainFiles(seconds: number): Promise<Rate> {
+export async function measureDiskBaseline(seconds: number): Promise<Rate> {
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-plain-'));
   const write = async (name: string): Promise<void> => {
     const file = await open(path.join(directory, name), 'w');

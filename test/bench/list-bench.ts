@@ -122,7 +122,7 @@ async function preloadStore(dataDirectory: string, node: RealNode, epoch: number
       bodies: BODY_LIMITS,
       resolveBeforeSync: false,
       unlinkBeforeSync: false,
-      keepsIdWithoutDisk: false,
+      reuseIdAfterWipe: false,
     },
   );
   if (outcome.kind !== 'opened') throw new Error(outcome.kind);

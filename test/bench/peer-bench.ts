@@ -22,7 +22,7 @@ import { benchNode } from './peer-bench-node.ts';
 import type { Report } from './report.ts';
 
 const BODY_BYTES = 4096;
-const SECRET = 'a secret for measuring, long enough for the limit';
+const SECRET = 'benchmark-cluster-secret-0123456789abcdef0123456789';
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 2);
 const CONCURRENCIES = [1, 16, 64];
 /** Chunks in flight: the read-ahead window of four, and the 8 MiB by which a replica may lag. */

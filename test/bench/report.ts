@@ -8,7 +8,7 @@ export interface Row {
   readonly p99Ms?: number;
   readonly failures?: number;
   /** Ratio to the baseline measured in the same run. */
-  readonly ratioToRaw?: number;
+  readonly ratioToBaseline?: number;
   /** Design target, in the same unit as the result. */
   readonly budget?: number;
 }
@@ -23,7 +23,7 @@ export function formatRow(row: Row): string {
     format(row.perSecond).padStart(12),
     (row.p50Ms === undefined ? '' : `p50 ${row.p50Ms.toFixed(2)} ms`).padStart(14),
     (row.p99Ms === undefined ? '' : `p99 ${row.p99Ms.toFixed(2)} ms`).padStart(15),
-    (row.ratioToRaw === undefined ? '' : `${row.ratioToRaw.toFixed(3)} of raw`).padStart(15),
+    (row.ratioToBaseline === undefined ? '' : `${row.ratioToBaseline.toFixed(3)} of baseline`).padStart(20),
     row.budget === undefined ? '' : `  budget ${row.budget}`,
     row.failures === undefined || row.failures === 0 ? '' : `  ${row.failures} FAILED`,
   ];

@@ -78,7 +78,7 @@ async function openStore(
       bodies: BODY_LIMITS,
       resolveBeforeSync: false,
       unlinkBeforeSync: false,
-      keepsIdWithoutDisk: false,
+      reuseIdAfterWipe: false,
       maintenance: { ...NODE_TUNING.store.maintenance, ...maintenance },
     },
   );
@@ -142,7 +142,7 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
     label: `restart with ${OBJECTS} objects from a checkpoint, seconds`,
     perSecond: checkpointLoadMs / 1000,
     budget: 5,
-    ratioToRaw: checkpointLoadMs / logReplayMs,
+    ratioToBaseline: checkpointLoadMs / logReplayMs,
   });
   report({ label: 'RSS growth during restart, MB', perSecond: (after.rss - before.rss) / 1e6 });
   globalThis.gc?.();

@@ -52,7 +52,7 @@ async function benchCluster(size: number, rawRates: ReadonlyMap<string, number>,
           p50Ms: result.p50Ms,
           p99Ms: result.p99Ms,
           failures: result.failures,
-          ratioToRaw: result.perSecond / (rawRates.get(`${kind} ${concurrency}`) ?? NaN),
+          ratioToBaseline: result.perSecond / (rawRates.get(`${kind} ${concurrency}`) ?? NaN),
         });
       }
     }

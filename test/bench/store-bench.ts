@@ -60,7 +60,7 @@ export async function runStoreBench(report: Report): Promise<void> {
           label: `store: ${kind}, 4 KiB`,
           concurrency: writers,
           perSecond,
-          ratioToRaw: perSecond / baselineRate,
+          ratioToBaseline: perSecond / baselineRate,
         });
       }
     }
@@ -130,7 +130,7 @@ async function openStore(directory: string): Promise<LocalStore> {
       bodies: BODY_LIMITS,
       resolveBeforeSync: false,
       unlinkBeforeSync: false,
-      keepsIdWithoutDisk: false,
+      reuseIdAfterWipe: false,
     },
   );
   if (outcome.kind !== 'opened') throw new Error(`Failed to open the store: ${outcome.kind}`);
@@ -233,7 +233,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
   report({
     label: 'store: write and accept a large body, MB/s',
     perSecond: writeRate,
-    ratioToRaw: writeRate / baselineRate,
+    ratioToBaseline: writeRate / baselineRate,
   });
   const bodyId = makeBodyId(count);
   const readRate =

@@ -14,14 +14,14 @@ export type Fault = (random: SimRandom) => Promise<void>;
 export abstract class FaultLanes {
   readonly counts = new Map<string, number>();
   readonly #random: SimRandom;
-  readonly #note: (event: string) => void;
+  readonly #logEvent: (event: string) => void;
   #isStopped = false;
   #isSuspended = false;
   #activeFaults = 0;
 
-  constructor(random: SimRandom, note: (event: string) => void) {
+  constructor(random: SimRandom, logEvent: (event: string) => void) {
     this.#random = random;
-    this.#note = note;
+    this.#logEvent = logEvent;
   }
 
   /** Runs until `end` is called, then clears all faults. */
@@ -84,7 +84,7 @@ export abstract class FaultLanes {
   }
 
   protected note(event: string): void {
-    this.#note(event);
+    this.#logEvent(event);
   }
 
   /** Returns early once `end` is called. */

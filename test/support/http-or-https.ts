@@ -2,7 +2,7 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
 
-export function requestTo(
+export function startRequest(
   url: string,
   options: http.RequestOptions,
   onResponse?: (response: http.IncomingMessage) => void,

@@ -134,13 +134,13 @@ export class ListingRing {
     this.node(id).names.set({ name, key: objectKey(name, this.#keyBits), accepted, version: accepted, kind, size });
   }
 
-  list(index: ListingNode, request: Partial<ListRequest>): Promise<ListOutcome> {
+  list(coordinator: ListingNode, request: Partial<ListRequest>): Promise<ListOutcome> {
     const { clock } = this;
     const context: OperationContext = {
       caller: this.#createCaller(),
-      views: index.views,
+      views: coordinator.views,
       clock,
-      random: new SimRandom(index.id),
+      random: new SimRandom(coordinator.id),
       rules: ALL_RULES,
       onRetry: () => undefined,
       onWrite: () => undefined,

@@ -81,8 +81,8 @@ export class Scenario {
   async run(script: () => Promise<void>): Promise<readonly string[]> {
     const { violations } = await this.sim.run(async () => {
       await script();
-      const verdict = checkLinearizability(this.#history.entries(), OBJECT_MODEL, 100_000);
-      if (verdict.kind !== 'linearizable') this.sim.fail(`"${verdict.key}" is not linearizable (${verdict.kind})`);
+      const result = checkLinearizability(this.#history.entries(), OBJECT_MODEL, 100_000);
+      if (result.kind !== 'linearizable') this.sim.fail(`"${result.key}" is not linearizable (${result.kind})`);
     });
     return violations;
   }
@@ -144,15 +144,15 @@ export class Scenario {
   }
 
   /** Runs a put and resolves to its outcome kind. */
-  put(through: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
+  put(coordinator: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
     const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
-    const operationIndex = this.#history.invoke(through.name, name, {
+    const operationIndex = this.#history.invoke(coordinator.name, name, {
       kind: 'put',
       tag: getOperationPrefix(opId),
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
-    const outcome = this.program(through).service.objects.put({
+    const outcome = this.program(coordinator).service.objects.put({
       name,
       body: bytes,
       contentType: 'text/plain',
@@ -161,7 +161,7 @@ export class Scenario {
       opId,
     });
     return outcome.then((result) => {
-      this.sim.note('client', `put ${name} "${body}" through ${through.name}: ${result.kind}`);
+      this.sim.note('client', `put ${name} "${body}" through ${coordinator.name}: ${result.kind}`);
       if (result.kind === 'stored')
         this.#history.recordResult(operationIndex, { kind: 'stored', isCreated: result.isCreated });
       if (result.kind === 'not-applied') this.#history.drop(operationIndex);
@@ -170,13 +170,16 @@ export class Scenario {
   }
 
   /** Runs a delete and resolves to its outcome kind. */
-  remove(through: SimNode, name: string): Promise<string> {
+  remove(coordinator: SimNode, name: string): Promise<string> {
     const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
-    const operationIndex = this.#history.invoke(through.name, name, { kind: 'delete', condition: { kind: 'none' } });
-    return this.program(through)
+    const operationIndex = this.#history.invoke(coordinator.name, name, {
+      kind: 'delete',
+      condition: { kind: 'none' },
+    });
+    return this.program(coordinator)
       .service.objects.delete({ name, condition: { kind: 'none' }, opId })
       .then((result) => {
-        this.sim.note('client', `delete ${name} through ${through.name}: ${result.kind}`);
+        this.sim.note('client', `delete ${name} through ${coordinator.name}: ${result.kind}`);
         if (result.kind === 'deleted')
           this.#history.recordResult(operationIndex, { kind: 'deleted', wasPresent: result.wasPresent });
         if (result.kind === 'not-applied') this.#history.drop(operationIndex);
@@ -185,19 +188,19 @@ export class Scenario {
   }
 
   /** Returns the body as text, or null if the object is absent. Throws if it is unavailable. */
-  async get(through: SimNode, name: string): Promise<string | null> {
-    const operationIndex = this.#history.invoke(through.name, name, { kind: 'get' });
-    const result = await this.program(through).service.objects.get({
+  async get(coordinator: SimNode, name: string): Promise<string | null> {
+    const operationIndex = this.#history.invoke(coordinator.name, name, { kind: 'get' });
+    const result = await this.program(coordinator).service.objects.get({
       name,
       consistency: 'linearizable',
       wantBody: true,
     });
     this.sim.note(
       'client',
-      `get ${name} through ${through.name}: ${result.kind === 'found' ? String(result.body) : result.kind}`,
+      `get ${name} through ${coordinator.name}: ${result.kind === 'found' ? String(result.body) : result.kind}`,
     );
     if (result.kind === 'unavailable')
-      throw new Error(`Cannot read "${name}" through ${through.name}: ${result.detail}`);
+      throw new Error(`Cannot read "${name}" through ${coordinator.name}: ${result.detail}`);
     const tag = result.kind === 'found' ? getWriteTag(result.record) : null;
     this.#history.recordResult(operationIndex, { kind: 'value', tag });
     return result.kind === 'found' ? String(result.body) : null;

@@ -76,7 +76,10 @@ export class StoreFixture {
   /** Returns an authorization on `node` that is bound to the current bucket. */
   async authorize(key = 'a'): Promise<Authorization> {
     const request = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
-    return must(await this.node.authorizer.authorize(request, await this.node.buckets.get(BUCKET), key), 'permit');
+    return must(
+      await this.node.authorizer.authorize(request, await this.node.buckets.get(BUCKET), key),
+      'authorization',
+    );
   }
 
   /** Returns the version ID. */

@@ -93,7 +93,7 @@ function startDiskMonitor(
     help: 'How long pending I/O on the data volume has made no progress; 0 if it is not stalled.',
   });
   meter.onScrape(() => {
-    stalledSeconds.set((diskMonitor.stall?.forMs ?? 0) / 1000);
+    stalledSeconds.set((diskMonitor.stall?.durationMs ?? 0) / 1000);
   });
   return { diskMonitor, onFailure };
 }

@@ -88,7 +88,7 @@ export const NODE_TUNING: NodeTuning = {
   diskMonitor: {
     slowMs: 1_000,
     recoveryMs: 10_000,
-    stuckMs: 10_000,
+    syncTimeoutMs: 10_000,
     checkIntervalMs: 500,
     probeMs: 5_000,
     stallMs: 3_000,

@@ -62,7 +62,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   ).catch((error: unknown) => {
     throw toStartupError(directory, error);
   });
-  if (outcome.kind !== 'damaged') return waitForPromiseCeiling(requireOpened(outcome, directory), clock);
+  if (outcome.kind !== 'corrupt') return waitForPromiseCeiling(requireOpened(outcome, directory), clock);
   counters.corruptions.add(1, { stage: 'startup' });
   const corruption = `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`;
   log.error('Stored data is corrupt; checking whether the cluster has a quorum without this node', {
@@ -128,7 +128,7 @@ function open({
       bodies: options.tuning.bodies,
       resolveBeforeSync: !rules.replyAfterFsync,
       unlinkBeforeSync: !rules.unlinkAfterAccept,
-      keepsIdWithoutDisk: !rules.emptyDiskIsNew,
+      reuseIdAfterWipe: !rules.emptyDiskIsNew,
     },
   );
 }
@@ -153,7 +153,7 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
       throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);
     case 'in-use':
       throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
-    case 'damaged':
+    case 'corrupt':
       throw new DhtError('DHT_ERR_DATA_DAMAGED', `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`);
   }
 }
@@ -161,7 +161,7 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
 /** Queries the other members under a temporary node ID, because the old ID must never be used again. */
 async function queryCluster(
   { deps, options, address, meters }: OpenStoreContext,
-  corruptStore: OpenOutcome & { kind: 'damaged' },
+  corruptStore: OpenOutcome & { kind: 'corrupt' },
 ): Promise<CorruptLogDecision> {
   const { clock, network, random } = deps;
   const { tuning } = options;

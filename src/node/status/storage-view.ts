@@ -31,14 +31,23 @@ export function buildStorageView(
   isSlow: boolean,
   scrub: StorageView['scrub'],
 ): StorageView {
-  const { totalBytes, freeBytes, totalInodes, freeInodes, level, scarce, isStalled, ballastBytes, lastRejection } =
-    space;
+  const {
+    totalBytes,
+    freeBytes,
+    totalInodes,
+    freeInodes,
+    level,
+    limitingResource,
+    isStalled,
+    ballastBytes,
+    lastRejection,
+  } = space;
   const problems = [
     ...(isStalled
       ? [STALLED_MESSAGE]
       : level === 'ample'
         ? []
-        : [`${LEVEL_MESSAGES[level]}: ${formatFreeSpace(space)}. ${REMEDIES[scarce]}`]),
+        : [`${LEVEL_MESSAGES[level]}: ${formatFreeSpace(space)}. ${REMEDIES[limitingResource]}`]),
     ...(lastRejection === null ? [] : [`A recent write ran out of space: ${lastRejection}.`]),
     ...(index.isFull ? [INDEX_FULL_MESSAGE] : []),
     ...(isSlow ? [SLOW_MESSAGE] : []),

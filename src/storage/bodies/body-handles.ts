@@ -43,7 +43,7 @@ interface Handle {
   isUnlinked: boolean;
 }
 
-type OpenResult = { readonly file: DiskFile; readonly head: BodyFileMetadata } | 'missing' | 'corrupt';
+type OpenResult = { readonly file: DiskFile; readonly metadata: BodyFileMetadata } | 'missing' | 'corrupt';
 
 export class BodyHandles {
   readonly #deps: BodyHandlesDeps;
@@ -73,15 +73,15 @@ export class BodyHandles {
         this.#evict(bodyId, handle);
         return { kind: result };
       }
-      const { file, head } = result;
-      const { size, chunkBytes } = head;
+      const { file, metadata } = result;
+      const { size, chunkBytes } = metadata;
       const end = Math.min(offset + length, size);
       if (end <= offset) return { kind: 'read', bytes: Buffer.alloc(0), size };
       const first = Math.floor(offset / chunkBytes);
       const from = first * chunkBytes;
       const readBytes = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
       const bytes = await file.read(from, readBytes);
-      if (bytes.length !== readBytes || !verifyChunks(bytes, first, head)) {
+      if (bytes.length !== readBytes || !verifyChunks(bytes, first, metadata)) {
         this.#evict(bodyId, handle);
         return { kind: 'corrupt' };
       }
@@ -142,8 +142,8 @@ export class BodyHandles {
     const file = await openIfExists(this.#deps.disk, bodyPath(this.#options.directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
-      const head = await readBodyMetadata(file, bodyId);
-      if (head !== null) return { file, head };
+      const metadata = await readBodyMetadata(file, bodyId);
+      if (metadata !== null) return { file, metadata };
     } catch (error) {
       await file.close();
       throw error;

@@ -26,7 +26,7 @@ export async function scanBodyFiles(
 ): Promise<BodyInventory> {
   await disk.makeDirectory(stagingDirectory(directory));
   const missing = new Map(referenced);
-  const unnamed = new Set<BodyId>();
+  const unreferenced = new Set<BodyId>();
   const staged = new Set(
     (await disk.list(stagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
   );
@@ -36,12 +36,12 @@ export async function scanBodyFiles(
   for (const path of await listAll(disk, inner)) {
     const bodyId = parseBodyFileName(basename(path));
     if (bodyId === null || bodyPath(directory, bodyId) !== path) continue;
-    if (!missing.delete(bodyId)) unnamed.add(bodyId);
+    if (!missing.delete(bodyId)) unreferenced.add(bodyId);
   }
   // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
   const committed = [...staged].filter((bodyId) => referenced.has(bodyId) && !missing.has(bodyId));
-  for (const bodyId of staged) if (!committed.includes(bodyId)) unnamed.add(bodyId);
-  return { missing, unreferenced: [...unnamed].sort(), redundantStaged: committed.sort() };
+  for (const bodyId of staged) if (!committed.includes(bodyId)) unreferenced.add(bodyId);
+  return { missing, unreferenced: [...unreferenced].sort(), redundantStaged: committed.sort() };
 }
 
 function basename(path: string): string {

@@ -167,14 +167,14 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   /** Aborts the write. If `finish` was already called, only waits for it. */
-  async abort(keep: 'keep' | 'drop'): Promise<void> {
+  async abort(mode: 'keep' | 'drop'): Promise<void> {
     if (this.#finishing !== null) return void (await this.#finishing.catch(() => undefined));
     if (this.#isReleased) return;
     this.#failure ??= new DhtError('DHT_ERR_CONFLICT', 'the body write was aborted');
     await this.#writing;
     await this.#syncing.catch(() => undefined);
-    if (keep === 'keep') await this.#writeChecksums().catch(() => undefined);
-    await this.#release(keep);
+    if (mode === 'keep') await this.#writeChecksums().catch(() => undefined);
+    await this.#release(mode);
   }
 
   async #resume(): Promise<void> {
@@ -282,13 +282,13 @@ export class BodyFileWriter implements BodyWriter {
     }
   }
 
-  async #release(keep: 'keep' | 'drop', leftoverAfterDrop: 'keep' | 'nothing' = 'nothing'): Promise<void> {
+  async #release(mode: 'keep' | 'drop', leftoverAfterDrop: 'keep' | 'nothing' = 'nothing'): Promise<void> {
     if (this.#isReleased) return;
     const { disk } = this.#deps;
     const { directory, bodyId } = this.#options;
     await this.#close().catch(() => undefined);
-    let leftover: 'keep' | 'nothing' = keep === 'keep' ? 'keep' : leftoverAfterDrop;
-    if (keep === 'drop') {
+    let leftover: 'keep' | 'nothing' = mode === 'keep' ? 'keep' : leftoverAfterDrop;
+    if (mode === 'drop') {
       try {
         await removeIfExists(disk, stagedPath(directory, bodyId));
         await removeIfExists(disk, checksumsPath(directory, bodyId));

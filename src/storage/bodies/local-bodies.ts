@@ -134,13 +134,13 @@ export class LocalBodies {
   }
 
   async #readFile(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
-    const found = await this.#files.read(bodyId, offset, length);
-    if (found.kind === 'read') return { bytes: found.bytes, size: found.size };
+    const result = await this.#files.read(bodyId, offset, length);
+    if (result.kind === 'read') return { bytes: result.bytes, size: result.size };
     // The body may have been replaced and unlinked during the read, which is not corruption.
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return null;
     this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
-    this.#deps.onCorruption(`the file of body ${bodyId} is ${found.kind === 'missing' ? 'missing' : 'corrupt'}`, key);
-    if (found.kind === 'corrupt') this.#files.quarantine(bodyId);
+    this.#deps.onCorruption(`the file of body ${bodyId} is ${result.kind === 'missing' ? 'missing' : 'corrupt'}`, key);
+    if (result.kind === 'corrupt') this.#files.quarantine(bodyId);
     return null;
   }
 
@@ -171,14 +171,16 @@ export class LocalBodies {
     };
     for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
       const read = await readWithRetry(
-        async () => ({ found: await this.#readFile(key, bodyId, offset, Math.min(VERIFY_CHUNK_BYTES, size - offset)) }),
+        async () => ({
+          result: await this.#readFile(key, bodyId, offset, Math.min(VERIFY_CHUNK_BYTES, size - offset)),
+        }),
         throttle,
       );
       if (read === null) return this.locate(key, bodyId)?.at === BODY_IN_FILE ? markCorrupt('is unreadable') : true;
-      const { found } = read;
-      if (found === null)
+      const { result } = read;
+      if (result === null)
         return this.locate(key, bodyId)?.at !== BODY_IN_FILE && this.#deps.state.isReplaced(key, bodyId);
-      digest.update(found.bytes);
+      digest.update(result.bytes);
       await throttle();
     }
     if (size === 0 || digest.digest('hex') === sha256) return true;

@@ -25,7 +25,7 @@ export interface StagedBodiesOptions {
 export class StagedBodies {
   readonly #options: StagedBodiesOptions;
   /** Oldest first. */
-  readonly #bodies = new Map<BodyId, BodyLocation & { readonly since: MonotonicMs }>();
+  readonly #bodies = new Map<BodyId, BodyLocation & { readonly stagedAt: MonotonicMs }>();
 
   constructor(options: StagedBodiesOptions) {
     this.#options = options;
@@ -33,12 +33,12 @@ export class StagedBodies {
 
   get(bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
     const body = this.#bodies.size === 0 ? undefined : this.#bodies.get(bodyId);
-    return body !== undefined && !this.#isExpired(body.since, now) ? body : null;
+    return body !== undefined && !this.#isExpired(body.stagedAt, now) ? body : null;
   }
 
   add(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
     this.#bodies.delete(bodyId);
-    this.#bodies.set(bodyId, { at: location.at, size: location.size, since: now });
+    this.#bodies.set(bodyId, { at: location.at, size: location.size, stagedAt: now });
     if (this.#bodies.size > this.#options.countMax) this.#evictBatch(now);
   }
 
@@ -48,23 +48,23 @@ export class StagedBodies {
    */
   #evictBatch(now: MonotonicMs): void {
     const targetSize = this.#options.countMax - Math.floor(this.#options.countMax / 16);
-    this.#dropWhile((since) => this.#bodies.size > targetSize || this.#isExpired(since, now));
+    this.#dropWhile((stagedAt) => this.#bodies.size > targetSize || this.#isExpired(stagedAt, now));
   }
 
   dropExpired(now: MonotonicMs): void {
-    this.#dropWhile((since) => this.#isExpired(since, now));
+    this.#dropWhile((stagedAt) => this.#isExpired(stagedAt, now));
   }
 
-  #dropWhile(shouldDrop: (since: MonotonicMs) => boolean): void {
+  #dropWhile(shouldDrop: (stagedAt: MonotonicMs) => boolean): void {
     for (const [oldest, body] of this.#bodies) {
-      if (!shouldDrop(body.since)) return;
+      if (!shouldDrop(body.stagedAt)) return;
       this.#bodies.delete(oldest);
       this.#options.onDrop(oldest, body);
     }
   }
 
-  #isExpired(since: MonotonicMs, now: MonotonicMs): boolean {
-    return elapsedMs(since, now) >= this.#options.timeToLiveMs;
+  #isExpired(stagedAt: MonotonicMs, now: MonotonicMs): boolean {
+    return elapsedMs(stagedAt, now) >= this.#options.timeToLiveMs;
   }
 
   /** Updates the log position without resetting the TTL. */

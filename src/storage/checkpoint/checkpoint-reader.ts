@@ -46,7 +46,7 @@ export interface LoadedCheckpoint extends LogBoundary {
 export type CheckpointOutcome =
   | LoadedCheckpoint
   | { readonly kind: 'newer'; readonly version: number }
-  | { readonly kind: 'damaged'; readonly offset: number; readonly detail: string };
+  | { readonly kind: 'corrupt'; readonly offset: number; readonly detail: string };
 
 export interface CheckpointReaderOptions {
   readonly keyBits: number;
@@ -60,7 +60,7 @@ export interface CheckpointReaderDeps {
 }
 
 /**
- * Loads a checkpoint. Unreadable sectors are reported as `damaged`; other disk errors propagate.
+ * Loads a checkpoint. Unreadable sectors are reported as `corrupt`; other disk errors propagate.
  *
  * @param state - Must be empty, and must be discarded unless the outcome is `read`.
  */
@@ -112,26 +112,26 @@ async function readBlocks(
   const { keyBits, salt } = options;
   const parsed = parseCheckpointHeader(await source.view(0, CHECKPOINT_HEADER_BYTES), salt);
   if (parsed.kind === 'newer') return parsed;
-  if (parsed.kind === 'invalid') return { kind: 'damaged', offset: 0, detail: 'invalid header' };
+  if (parsed.kind === 'invalid') return { kind: 'corrupt', offset: 0, detail: 'invalid header' };
   const { position, sequence } = parsed.header;
   if (parsed.header.keyBits !== keyBits)
-    return { kind: 'damaged', offset: 0, detail: 'the checkpoint belongs to another store' };
+    return { kind: 'corrupt', offset: 0, detail: 'the checkpoint belongs to another store' };
   const segments: SegmentExtent[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
   for (let blocks = 0; ; blocks++) {
-    const reportCorruption = (detail: string): CheckpointOutcome => ({ kind: 'damaged', offset, detail });
+    const toCorruption = (detail: string): CheckpointOutcome => ({ kind: 'corrupt', offset, detail });
     const header = parseBlockHeader(await source.view(offset, BLOCK_HEADER_BYTES));
-    if (header === null) return reportCorruption('the checkpoint is truncated');
+    if (header === null) return toCorruption('the checkpoint is truncated');
     const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
     const block = await source.view(offset, blockBytes);
-    if (block.length !== blockBytes || !isValidBlock(block, salt)) return reportCorruption('block checksum mismatch');
+    if (block.length !== blockBytes || !isValidBlock(block, salt)) return toCorruption('block checksum mismatch');
     try {
       const reader = new BinaryReader(block, BLOCK_HEADER_BYTES);
       if (header.kind === 'end') {
         const isComplete = reader.u32() === blocks && segments.length > 0 && offset + blockBytes === source.size;
         const registers = reader.u64();
         if (!isComplete || (target !== null && registers !== target.state.index.registers))
-          return reportCorruption('blocks are missing');
+          return toCorruption('blocks are missing');
         return { kind: 'read', position, sequence, bytes: source.size, segments };
       }
       while (reader.remaining > 0) {
@@ -142,7 +142,7 @@ async function readBlocks(
       }
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
-      return reportCorruption(error.message);
+      return toCorruption(error.message);
     }
     offset += blockBytes;
   }

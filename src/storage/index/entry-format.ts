@@ -98,19 +98,19 @@ export function selectEntryFormat(entry: IndexEntry): EntryFormat {
 
 /** Encodes every field except the key. */
 export function writeEntry(
-  form: EntryFormat,
+  format: EntryFormat,
   bytes: Buffer,
   offset: number,
   entry: IndexEntry,
   nodeIds: NodeIdTable,
 ): void {
   const { recordAt, recordBytes, bodyAt, bodyId, size } = entry;
-  writeBallot(bytes, offset + form.accepted, entry.accepted, nodeIds);
-  bytes.writeUIntBE(recordAt, offset + form.recordAt, 6);
-  if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + form.bodyId + i] = 0;
-  else setHex(bytes, offset + form.bodyId, bodyId, BODY_ID_BYTES);
-  bytes[offset + form.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
-  if (form === COMPACT) {
+  writeBallot(bytes, offset + format.accepted, entry.accepted, nodeIds);
+  bytes.writeUIntBE(recordAt, offset + format.recordAt, 6);
+  if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + format.bodyId + i] = 0;
+  else setHex(bytes, offset + format.bodyId, bodyId, BODY_ID_BYTES);
+  bytes[offset + format.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
+  if (format === COMPACT) {
     bytes.writeUInt16BE(recordBytes, offset + COMPACT_RECORD_BYTES);
     bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, offset + COMPACT_BODY_DISTANCE);
     bytes.writeUInt32BE(size, offset + COMPACT_SIZE);
@@ -123,42 +123,42 @@ export function writeEntry(
   }
 }
 
-export function readEntry(form: EntryFormat, bytes: Buffer, offset: number, nodeIds: NodeIdTable): IndexEntry {
-  const flags = bytes[offset + form.kind] ?? 0;
-  const accepted = readBallot(bytes, offset + form.accepted, nodeIds);
+export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, nodeIds: NodeIdTable): IndexEntry {
+  const flags = bytes[offset + format.kind] ?? 0;
+  const accepted = readBallot(bytes, offset + format.accepted, nodeIds);
   return {
-    promised: form === COMPACT ? accepted : readBallot(bytes, offset + FULL_PROMISED, nodeIds),
+    promised: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_PROMISED, nodeIds),
     accepted,
-    version: form === COMPACT ? accepted : readBallot(bytes, offset + FULL_VERSION, nodeIds),
+    version: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_VERSION, nodeIds),
     kind: must(KINDS[flags & 0x0f], 'index entry kind'),
-    recordAt: readU48(bytes, offset + form.recordAt),
-    recordBytes: readRecordBytes(form, bytes, offset),
-    bodyAt: readEntryBodyPosition(form, bytes, offset),
-    bodyId: (flags & HAS_BODY_ID) === 0 ? null : readEntryBodyId(form, bytes, offset),
-    size: readEntrySize(form, bytes, offset),
+    recordAt: readU48(bytes, offset + format.recordAt),
+    recordBytes: readRecordBytes(format, bytes, offset),
+    bodyAt: readEntryBodyPosition(format, bytes, offset),
+    bodyId: (flags & HAS_BODY_ID) === 0 ? null : readEntryBodyId(format, bytes, offset),
+    size: readEntrySize(format, bytes, offset),
   };
 }
 
-export function readEntryKind(form: EntryFormat, bytes: Buffer, offset: number): RegisterKind {
-  return must(KINDS[(bytes[offset + form.kind] ?? 0) & 0x0f], 'index entry kind');
+export function readEntryKind(format: EntryFormat, bytes: Buffer, offset: number): RegisterKind {
+  return must(KINDS[(bytes[offset + format.kind] ?? 0) & 0x0f], 'index entry kind');
 }
 
-export function readEntryBodyId(form: EntryFormat, bytes: Buffer, offset: number): BodyId {
-  return bytes.toString('hex', offset + form.bodyId, offset + form.bodyId + BODY_ID_BYTES) as BodyId;
+export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: number): BodyId {
+  return bytes.toString('hex', offset + format.bodyId, offset + format.bodyId + BODY_ID_BYTES) as BodyId;
 }
 
-export function readEntryBodyPosition(form: EntryFormat, bytes: Buffer, offset: number): number {
-  if (form === FULL) return readU48(bytes, offset + FULL_BODY_AT);
+export function readEntryBodyPosition(format: EntryFormat, bytes: Buffer, offset: number): number {
+  if (format === FULL) return readU48(bytes, offset + FULL_BODY_AT);
   const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE);
   return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT.recordAt) - bodyDistance;
 }
 
-export function readEntrySize(form: EntryFormat, bytes: Buffer, offset: number): number {
-  return form === COMPACT ? bytes.readUInt32BE(offset + COMPACT_SIZE) : readU48(bytes, offset + FULL_SIZE);
+export function readEntrySize(format: EntryFormat, bytes: Buffer, offset: number): number {
+  return format === COMPACT ? bytes.readUInt32BE(offset + COMPACT_SIZE) : readU48(bytes, offset + FULL_SIZE);
 }
 
-function readRecordBytes(form: EntryFormat, bytes: Buffer, offset: number): number {
-  return form === COMPACT
+function readRecordBytes(format: EntryFormat, bytes: Buffer, offset: number): number {
+  return format === COMPACT
     ? bytes.readUInt16BE(offset + COMPACT_RECORD_BYTES)
     : bytes.readUInt32BE(offset + FULL_RECORD_BYTES);
 }
@@ -172,17 +172,17 @@ export function visitLogPositions(
   visit: (recordAt: number, recordBytes: number, bodyAt: number, bodyBytes: number, entryAt: number) => void,
 ): void {
   for (let offset = 0; offset < bytes.length;) {
-    const form = offset < fullAt ? COMPACT : FULL;
-    const recordAt = readU48(bytes, offset + form.recordAt);
+    const format = offset < fullAt ? COMPACT : FULL;
+    const recordAt = readU48(bytes, offset + format.recordAt);
     if (recordAt !== 0)
       visit(
         recordAt,
-        readRecordBytes(form, bytes, offset),
-        readEntryBodyPosition(form, bytes, offset),
-        readEntrySize(form, bytes, offset),
+        readRecordBytes(format, bytes, offset),
+        readEntryBodyPosition(format, bytes, offset),
+        readEntrySize(format, bytes, offset),
         offset,
       );
-    offset += form.bytes;
+    offset += format.bytes;
   }
 }
 

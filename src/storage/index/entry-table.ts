@@ -21,7 +21,7 @@ const SLAB_SHIFT = 9;
 const BUCKET_BYTES = 2;
 
 export class EntryTable {
-  readonly form: EntryFormat;
+  readonly format: EntryFormat;
   /** A page has 2^shift entries. */
   readonly #shift: number;
   readonly #pageMask: number;
@@ -31,8 +31,8 @@ export class EntryTable {
   readonly #freePages: number[] = [];
   #pages = 0;
 
-  constructor(form: EntryFormat, pageShift: number) {
-    this.form = form;
+  constructor(format: EntryFormat, pageShift: number) {
+    this.format = format;
     this.#shift = pageShift;
     this.#pageMask = 2 ** pageShift - 1;
     this.#slabMask = 2 ** (SLAB_SHIFT + pageShift) - 1;
@@ -49,7 +49,7 @@ export class EntryTable {
   }
 
   getOffset(address: number): number {
-    return (address & this.#slabMask) * this.form.bytes;
+    return (address & this.#slabMask) * this.format.bytes;
   }
 
   /** Returns the address of the entry for a 20-byte key, or -1 if absent. */
@@ -112,7 +112,7 @@ export class EntryTable {
     for (let slot = 0; slot < count; slot += this.#pageMask + 1) {
       const address = this.#toAddress(bucket, slot);
       const from = this.getOffset(address);
-      const bytes = Math.min(this.#pageBytes, (count - slot) * this.form.bytes);
+      const bytes = Math.min(this.#pageBytes, (count - slot) * this.format.bytes);
       end += this.getSlab(address).copy(target, end, from, from + bytes);
     }
     return end;
@@ -129,11 +129,11 @@ export class EntryTable {
       entries.copy(this.getSlab(address), this.getOffset(address), from, from + this.#pageBytes);
     }
     this.#buckets.setPages(bucket, 0, pages);
-    this.#buckets.addCount(bucket, entries.length / this.form.bytes);
+    this.#buckets.addCount(bucket, entries.length / this.format.bytes);
   }
 
   get #pageBytes(): number {
-    return this.form.bytes << this.#shift;
+    return this.format.bytes << this.#shift;
   }
 
   #toAddress(bucket: number, slot: number): number {
@@ -160,7 +160,7 @@ export class EntryTable {
 
   /** Shifts entries up by one to open `slot`, or down by one to overwrite it. */
   #shiftEntries(bucket: number, slot: number, direction: 1 | -1): void {
-    const entryBytes = this.form.bytes;
+    const entryBytes = this.format.bytes;
     const first = slot >>> this.#shift;
     const last = this.getCount(bucket) >>> this.#shift;
     for (let i = direction === 1 ? last : first; i >= first && i <= last; i -= direction) {
@@ -181,7 +181,7 @@ export class EntryTable {
 
   #copyEntry(address: number, target: Buffer, offset: number): void {
     const from = this.getOffset(address);
-    this.getSlab(address).copy(target, offset, from, from + this.form.bytes);
+    this.getSlab(address).copy(target, offset, from, from + this.format.bytes);
   }
 
   #allocatePage(): number {

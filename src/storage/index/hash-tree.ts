@@ -51,25 +51,25 @@ export class HashTree {
   }
 
   /** XORs the page's digest into digest number `index` of `target`. */
-  addPage(page: number, target: Uint32Array, at: number): void {
-    addDigest(this.#pageDigests, page * CHILD_WORDS, target, at);
+  addPage(page: number, target: Uint32Array, index: number): void {
+    addDigest(this.#pageDigests, page * CHILD_WORDS, target, index);
   }
 
-  addBucket(bucket: number, target: Uint32Array, at: number): void {
+  addBucket(bucket: number, target: Uint32Array, index: number): void {
     const page = this.#pages[bucket >>> 8];
-    if (page !== undefined) addDigest(page, (bucket & 255) * CHILD_WORDS, target, at);
+    if (page !== undefined) addDigest(page, (bucket & 255) * CHILD_WORDS, target, index);
   }
 }
 
 function updateChild(words: Uint32Array, child: number, digest: Uint32Array, objects: number): void {
-  const at = child * CHILD_WORDS;
-  words[at] = (words[at] ?? 0) ^ (digest[0] ?? 0);
-  words[at + 1] = (words[at + 1] ?? 0) ^ (digest[1] ?? 0);
-  words[at + DIGEST_WORDS] = (words[at + DIGEST_WORDS] ?? 0) + objects;
+  const index = child * CHILD_WORDS;
+  words[index] = (words[index] ?? 0) ^ (digest[0] ?? 0);
+  words[index + 1] = (words[index + 1] ?? 0) ^ (digest[1] ?? 0);
+  words[index + DIGEST_WORDS] = (words[index + DIGEST_WORDS] ?? 0) + objects;
 }
 
-export function addDigest(from: Uint32Array, fromWord: number, target: Uint32Array, at: number): void {
-  const to = at * DIGEST_WORDS;
+export function addDigest(from: Uint32Array, fromWord: number, target: Uint32Array, index: number): void {
+  const to = index * DIGEST_WORDS;
   target[to] = (target[to] ?? 0) ^ (from[fromWord] ?? 0);
   target[to + 1] = (target[to + 1] ?? 0) ^ (from[fromWord + 1] ?? 0);
 }
@@ -82,22 +82,22 @@ export function nodeIdToWords(nodeId: NodeId): Uint32Array {
 /** Scratch hash input: bucket, key suffix and ballot. */
 const WORDS = new Uint32Array(13);
 /**
- * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. The ballot's HLC
- * is passed in two halves, as stored in the index.
+ * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. The ballot's
+ * HLC is passed in two halves, as stored in the index.
  */
 export function computeEntryDigest(
   target: Uint32Array,
   bucket: number,
   bytes: Buffer,
-  at: number,
+  offset: number,
   epoch: number,
   hlcHigh: number,
   hlcLow: number,
   node: Uint32Array,
 ): void {
   WORDS[0] = bucket;
-  for (let i = 0; i < 4; i++) WORDS[1 + i] = bytes.readUInt32BE(at + 4 * i);
-  WORDS[5] = bytes.readUInt16BE(at + 16);
+  for (let i = 0; i < 4; i++) WORDS[1 + i] = bytes.readUInt32BE(offset + 4 * i);
+  WORDS[5] = bytes.readUInt16BE(offset + 16);
   WORDS[6] = epoch;
   WORDS[7] = hlcHigh;
   WORDS[8] = hlcLow;

@@ -138,7 +138,7 @@ export class KeyIndex {
 
   isAccepted(key: ObjectKey): boolean {
     const ref = this.#locate(key);
-    return ref !== null && readEntryKind(ref.table.form, ref.bytes, ref.at) !== 'none';
+    return ref !== null && readEntryKind(ref.table.format, ref.bytes, ref.at) !== 'none';
   }
 
   remove(key: ObjectKey): ReplacedEntry {
@@ -179,7 +179,7 @@ export class KeyIndex {
         const key = readEntryKey(number, ref.bytes, ref.at);
         if (key.slice(0, 12) > lastKeyPrefix) return 'end';
         if (after !== null && key <= after) continue;
-        if (visit(key, readEntry(ref.table.form, ref.bytes, ref.at, this.#nodeIds)) === 'stop') return 'stopped';
+        if (visit(key, readEntry(ref.table.format, ref.bytes, ref.at, this.#nodeIds)) === 'stop') return 'stopped';
       }
     }
     return 'end';
@@ -247,7 +247,7 @@ export class KeyIndex {
   }
 
   #read(ref: EntryRef | null): IndexEntry | null {
-    return ref === null ? null : (ref.entry ??= readEntry(ref.table.form, ref.bytes, ref.at, this.#nodeIds));
+    return ref === null ? null : (ref.entry ??= readEntry(ref.table.format, ref.bytes, ref.at, this.#nodeIds));
   }
 
   /** Writes the entry for `#lookupKey`, in place if its format is unchanged and otherwise in the other table. */
@@ -262,25 +262,25 @@ export class KeyIndex {
       const address = table.add(this.#lookupKey);
       ref = { table, bytes: table.getSlab(address), at: table.getOffset(address), entry: null };
     }
-    writeEntry(table.form, ref.bytes, ref.at, entry, this.#nodeIds);
+    writeEntry(table.format, ref.bytes, ref.at, entry, this.#nodeIds);
     return ref;
   }
 
   /** Subtracts the entry from the totals and hash tree, and describes what it had accepted. */
   #retire(ref: EntryRef | null): ReplacedEntry {
-    if (ref === null || readEntryKind(ref.table.form, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
+    if (ref === null || readEntryKind(ref.table.format, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
     const { table, bytes, at } = ref;
     this.#updateTotals(ref, -1);
-    const isInFile = readEntryBodyPosition(table.form, bytes, at) === BODY_IN_FILE;
-    return { wasAccepted: true, fileBodyId: isInFile ? readEntryBodyId(table.form, bytes, at) : null };
+    const isInFile = readEntryBodyPosition(table.format, bytes, at) === BODY_IN_FILE;
+    return { wasAccepted: true, fileBodyId: isInFile ? readEntryBodyId(table.format, bytes, at) : null };
   }
 
   /** Adds the entry to, or subtracts it from, the totals and hash tree. It must be in the bucket of `#lookupKey`. */
   #updateTotals(ref: EntryRef, sign: 1 | -1): void {
     const { table, bytes, at } = ref;
-    const kind = readEntryKind(table.form, bytes, at);
+    const kind = readEntryKind(table.format, bytes, at);
     if (kind === 'none') return;
-    const ballotAt = at + table.form.accepted;
+    const ballotAt = at + table.format.accepted;
     const number = bytes.readUInt16BE(ballotAt + 11);
     const words = (this.#nodeWords[number] ??= nodeIdToWords(this.#nodeIds.resolve(number)));
     const bucket = this.#lookupKey.readUInt16BE(0);
@@ -300,16 +300,16 @@ export class KeyIndex {
       return;
     }
     this.#objects += sign;
-    this.#bodyBytes += sign * readEntrySize(table.form, bytes, at);
+    this.#bodyBytes += sign * readEntrySize(table.format, bytes, at);
     this.#updateFileBytes(ref, sign);
   }
 
   #updateFileBytes({ table, bytes, at }: EntryRef, sign: 1 | -1): void {
     if (
-      readEntryKind(table.form, bytes, at) === 'object' &&
-      readEntryBodyPosition(table.form, bytes, at) === BODY_IN_FILE
+      readEntryKind(table.format, bytes, at) === 'object' &&
+      readEntryBodyPosition(table.format, bytes, at) === BODY_IN_FILE
     )
-      this.#fileBytes += sign * readEntrySize(table.form, bytes, at);
+      this.#fileBytes += sign * readEntrySize(table.format, bytes, at);
   }
 }
 

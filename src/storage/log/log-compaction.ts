@@ -89,7 +89,7 @@ class Compaction {
   readonly #corrupt = new Set<number>();
   /** Items and bytes copied since the last yield. */
   #batchItems = 0;
-  #bytes = 0;
+  #batchBytes = 0;
 
   constructor(deps: LogCompactionDeps, segments: readonly Segment[]) {
     this.#deps = deps;
@@ -168,12 +168,12 @@ class Compaction {
   async #yieldIfNeeded(bytes: number): Promise<void> {
     const { log, throttle, isBehind } = this.#deps;
     this.#batchItems++;
-    this.#bytes += bytes;
+    this.#batchBytes += bytes;
     const factor = isBehind() ? BEHIND_FACTOR : 1;
-    if (this.#batchItems < factor * COPY_BATCH_ITEMS && this.#bytes < factor * COPY_BATCH_BYTES) return;
-    const batchBytes = this.#bytes;
+    if (this.#batchItems < factor * COPY_BATCH_ITEMS && this.#batchBytes < factor * COPY_BATCH_BYTES) return;
+    const batchBytes = this.#batchBytes;
     this.#batchItems = 0;
-    this.#bytes = 0;
+    this.#batchBytes = 0;
     await log.commit();
     await throttle(batchBytes);
   }
@@ -243,38 +243,38 @@ const HAS_BODY_ID = 2;
 
 /** Packed list of live items. */
 class LiveItemList {
-  #bytes = Buffer.alloc(0);
+  #batchBytes = Buffer.alloc(0);
   count = 0;
 
   add(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
     const start = this.count * ITEM_BYTES;
-    if (start === this.#bytes.length) {
+    if (start === this.#batchBytes.length) {
       const grown = Buffer.allocUnsafeSlow(Math.max(16 * ITEM_BYTES, 2 * start));
-      this.#bytes.copy(grown);
-      this.#bytes = grown;
+      this.#batchBytes.copy(grown);
+      this.#batchBytes = grown;
     }
-    this.#bytes.writeUIntBE(at, start, 6);
-    this.#bytes.writeUInt32BE(bytes, start + 6);
-    this.#bytes[start + 10] = (key === null ? 0 : HAS_KEY) | (bodyId === null ? 0 : HAS_BODY_ID);
-    if (key !== null) this.#bytes.write(key, start + KEY_OFFSET, 'hex');
-    if (bodyId !== null) this.#bytes.write(bodyId, start + BODY_ID_OFFSET, 'hex');
+    this.#batchBytes.writeUIntBE(at, start, 6);
+    this.#batchBytes.writeUInt32BE(bytes, start + 6);
+    this.#batchBytes[start + 10] = (key === null ? 0 : HAS_KEY) | (bodyId === null ? 0 : HAS_BODY_ID);
+    if (key !== null) this.#batchBytes.write(key, start + KEY_OFFSET, 'hex');
+    if (bodyId !== null) this.#batchBytes.write(bodyId, start + BODY_ID_OFFSET, 'hex');
     this.count++;
   }
 
   get(index: number): LiveItem {
     const start = index * ITEM_BYTES;
-    const flags = this.#bytes[start + 10] ?? 0;
+    const flags = this.#batchBytes[start + 10] ?? 0;
     return {
-      at: this.#bytes.readUIntBE(start, 6),
-      bytes: this.#bytes.readUInt32BE(start + 6),
+      at: this.#batchBytes.readUIntBE(start, 6),
+      bytes: this.#batchBytes.readUInt32BE(start + 6),
       key:
         (flags & HAS_KEY) === 0
           ? null
-          : (this.#bytes.toString('hex', start + KEY_OFFSET, start + BODY_ID_OFFSET) as ObjectKey),
+          : (this.#batchBytes.toString('hex', start + KEY_OFFSET, start + BODY_ID_OFFSET) as ObjectKey),
       bodyId:
         (flags & HAS_BODY_ID) === 0
           ? null
-          : (this.#bytes.toString('hex', start + BODY_ID_OFFSET, start + ITEM_BYTES) as BodyId),
+          : (this.#batchBytes.toString('hex', start + BODY_ID_OFFSET, start + ITEM_BYTES) as BodyId),
     };
   }
 }

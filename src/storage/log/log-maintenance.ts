@@ -177,7 +177,7 @@ export class LogMaintenance {
       const file = `${directory}/${checkpointName(position)}`;
       const read = await verifyCheckpoint({ disk, delay }, file, this.#options);
       if (read?.kind === 'read') intact = read;
-      if (read?.kind !== 'damaged') continue;
+      if (read?.kind !== 'corrupt') continue;
       isIntact = false;
       const { offset, detail } = read;
       operatorLog.error('Corrupt checkpoint detected; writing a new one', { file, offset, detail });
@@ -253,7 +253,7 @@ export class LogMaintenance {
         (segment) => segment.end !== null && segment.end <= checkpointPosition && !this.#corrupt.has(segment.number),
       )
       .map((segment) => ({ segment, share: computeLiveFraction(segment, usage) }))
-      .filter(({ share }) => share <= this.#options.liveShareMin)
+      .filter(({ share: liveFraction }) => liveFraction <= this.#options.liveShareMin)
       .sort((a, b) => a.share - b.share);
     let reclaimedBytes = 0;
     for (const group of groupSegments(candidates.map(({ segment }) => segment))) {

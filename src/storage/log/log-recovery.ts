@@ -88,7 +88,7 @@ export interface BatchBytes {
 export type LogRecoveryOutcome = RecoveredLog | { readonly kind: 'newer'; readonly version: number } | LogCorruption;
 
 export interface LogCorruption {
-  readonly kind: 'damaged';
+  readonly kind: 'corrupt';
   readonly file: string;
   readonly offset: number;
   readonly detail: string;
@@ -173,9 +173,9 @@ class LogRecovery {
     });
     if (numbers.length === 0 && start !== null) return this.#toCorruption(first, 0, `segment ${first} is missing`);
     for (const [index, number] of numbers.entries()) {
-      const reportCorruption = (offset: number, detail: string): LogCorruption =>
+      const toCorruption = (offset: number, detail: string): LogCorruption =>
         this.#toCorruption(number, offset, detail);
-      if (number !== first + index) return reportCorruption(0, `segment ${first + index} is missing`);
+      if (number !== first + index) return toCorruption(0, `segment ${first + index} is missing`);
       const isLast = index === numbers.length - 1;
       const extent = index === 0 ? (start?.segments.at(-1) ?? null) : null;
       const opened = await this.#open(number, extent);
@@ -188,13 +188,13 @@ class LogRecovery {
           isLast &&
           truncateTo === null &&
           (await classifyTail(source, SEGMENT_HEADER_BYTES, salt, end.position)) === 'zeros';
-        if (!isUninitialized) return reportCorruption(0, 'invalid segment header');
+        if (!isUninitialized) return toCorruption(0, 'invalid segment header');
         await this.segments.pop()?.file.close();
         this.#leftovers.push(this.#path(number));
         return buildResult();
       }
       if (extent === null && (begin.position !== end.position || header?.sequence !== end.sequence)) {
-        return reportCorruption(
+        return toCorruption(
           0,
           `the segment starts at position ${begin.position}, but the previous one ends at ${end.position}`,
         );
@@ -203,15 +203,14 @@ class LogRecovery {
       if (previous !== undefined && extent === null) previous.end = begin.position;
       const from = SEGMENT_HEADER_BYTES + end.position - begin.position;
       if (from > source.size)
-        return reportCorruption(source.size, `the log ends before the checkpoint position ${end.position}`);
+        return toCorruption(source.size, `the log ends before the checkpoint position ${end.position}`);
       const task: ReplayTask = { segment: number, isLast, from: { ...end, offset: from }, salt };
       const read = await replayBatches(source, task, this.#apply, this.#corruptBodies);
-      if (read.kind === 'undecodable') return reportCorruption(read.offset, read.detail);
+      if (read.kind === 'undecodable') return toCorruption(read.offset, read.detail);
       const { offset, position, sequence } = read.end;
       const tail = await classifyTail(source, offset, salt, position);
-      if (tail === 'corrupt') return reportCorruption(offset, 'acknowledged data is corrupt (a later batch exists)');
-      if (isLast && source.isUnreadableFrom(offset))
-        return reportCorruption(offset, 'the end of the log cannot be read');
+      if (tail === 'corrupt') return toCorruption(offset, 'acknowledged data is corrupt (a later batch exists)');
+      if (isLast && source.isUnreadableFrom(offset)) return toCorruption(offset, 'the end of the log cannot be read');
       truncateTo = tail === 'torn' ? offset : null;
       end = { position, sequence, fileBytes: truncateTo ?? source.size };
       lastBatch =
@@ -245,7 +244,7 @@ class LogRecovery {
   }
 
   #toCorruption(number: number, offset: number, detail: string): LogCorruption {
-    return { kind: 'damaged', file: this.#path(number), offset, detail };
+    return { kind: 'corrupt', file: this.#path(number), offset, detail };
   }
 
   #path(number: number): string {
@@ -296,21 +295,21 @@ async function replayBatches(
     const isCorrupt = records.some(({ isBodyCorrupt }) => isBodyCorrupt);
     const isTorn = isCorrupt && task.isLast && (await readBatchHeader(source, task, next)) === null;
     if (isTorn) return { kind: 'read', lastAt: lastBatchOffset, end: at };
-    for (const found of records) {
+    for (const slice of records) {
       let record: LogRecord;
       try {
-        record = readLogRecord(found.type, new BinaryReader(payload, found.start + RECORD_HEADER_BYTES, found.end));
+        record = readLogRecord(slice.type, new BinaryReader(payload, slice.start + RECORD_HEADER_BYTES, slice.end));
       } catch (error) {
         if (!(error instanceof DecodeError)) throw error;
-        return { kind: 'undecodable', offset: at.offset + BATCH_HEADER_BYTES + found.start, detail: error.message };
+        return { kind: 'undecodable', offset: at.offset + BATCH_HEADER_BYTES + slice.start, detail: error.message };
       }
-      const recordAt = at.position + BATCH_HEADER_BYTES + found.start;
-      const recordBytes = found.end - found.start;
-      if (found.isBodyCorrupt) corruptBodies.add(recordAt + recordBytes);
+      const recordAt = at.position + BATCH_HEADER_BYTES + slice.start;
+      const recordBytes = slice.end - slice.start;
+      if (slice.isBodyCorrupt) corruptBodies.add(recordAt + recordBytes);
       apply(
         record,
-        { recordAt, recordBytes, bodyAt: found.bodyBytes === null ? 0 : recordAt + recordBytes },
-        found.bodyBytes ?? 0,
+        { recordAt, recordBytes, bodyAt: slice.bodyBytes === null ? 0 : recordAt + recordBytes },
+        slice.bodyBytes ?? 0,
       );
     }
     lastBatchOffset = at.offset;
@@ -322,11 +321,11 @@ async function replayBatches(
 async function readBatchHeader(
   source: WindowedReader,
   task: ReplayTask,
-  extent: BatchCursor,
+  cursor: BatchCursor,
 ): Promise<BatchHeader | null> {
-  const header = parseBatchHeader(await source.view(extent.offset, BATCH_HEADER_BYTES), 0, task.salt);
+  const header = parseBatchHeader(await source.view(cursor.offset, BATCH_HEADER_BYTES), 0, task.salt);
   if (header?.segment !== task.segment) return null;
-  return header.position === extent.position && header.sequence === extent.sequence ? header : null;
+  return header.position === cursor.position && header.sequence === cursor.sequence ? header : null;
 }
 
 interface RecordSlice {
@@ -370,17 +369,17 @@ async function classifyTail(
   salt: Buffer,
   position: number,
 ): Promise<'zeros' | 'torn' | 'corrupt'> {
-  let found: 'zeros' | 'torn' = 'zeros';
+  let tail: 'zeros' | 'torn' = 'zeros';
   // Windows overlap so that a header spanning two of them is not missed.
   for (let offset = from; offset < source.size; offset += WINDOW_BYTES - BATCH_HEADER_BYTES) {
     const window = await source.view(offset, Math.min(WINDOW_BYTES, source.size - offset));
-    if (!isZeros(window)) found = 'torn';
+    if (!isZeros(window)) tail = 'torn';
     for (let at = window.indexOf(BATCH_MAGIC); at >= 0; at = window.indexOf(BATCH_MAGIC, at + 1)) {
       const header = parseBatchHeader(window, at, salt);
       if (header !== null && header.durablePosition > position) return 'corrupt';
     }
   }
-  return found;
+  return tail;
 }
 
 function isZeros(bytes: Buffer): boolean {

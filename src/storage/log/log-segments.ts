@@ -1,9 +1,9 @@
 /**
  * Tracks the open segment files and maps log positions to them.
  *
- * Only unreferenced segments are removed (see log-maintenance.ts). Reads are reference counted, so a removed file stays open
- * until they complete. Each segment stores its own end position, so a position in a removed segment never resolves to a
- * neighbor.
+ * Only unreferenced segments are removed (see log-maintenance.ts). Reads are reference counted, so a removed file stays
+ * open until they complete. Each segment stores its own end position, so a position in a removed segment never resolves
+ * to a neighbor.
  *
  * Source: protocol#log.
  */
@@ -106,8 +106,8 @@ export class LogSegments {
       if ((this.#segments[middle]?.position ?? 0) <= position) low = middle + 1;
       else high = middle;
     }
-    const found = this.#segments[low - 1];
-    return found === undefined || (found.end !== null && position >= found.end) ? null : found;
+    const candidate = this.#segments[low - 1];
+    return candidate === undefined || (candidate.end !== null && position >= candidate.end) ? null : candidate;
   }
 }
 

@@ -107,7 +107,6 @@ export class WriteAheadLog {
   #durablePosition: number;
   #fileBytes: number;
   #openBatch: Batch;
-  /** The batch in flight. */
   #inFlight: Batch | null = null;
   /** The previous batch's buffer, kept for reuse. */
   #spareBuffer: BinaryWriter = new BinaryWriter(INITIAL_BUFFER_BYTES);
@@ -225,16 +224,16 @@ export class WriteAheadLog {
   /** Resolves when all changes to the key so far are durable. */
   settled(key: ObjectKey): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
-    if (changes(this.#openBatch, key)) return this.commit();
-    return this.#inFlight !== null && changes(this.#inFlight, key) ? this.#inFlight.done : DONE;
+    if (modifiesKey(this.#openBatch, key)) return this.commit();
+    return this.#inFlight !== null && modifiesKey(this.#inFlight, key) ? this.#inFlight.done : DONE;
   }
 
   /** Returns whether `settled` would resolve immediately. */
   isSettled(key: ObjectKey): boolean {
     return (
       this.#failure === null &&
-      !changes(this.#openBatch, key) &&
-      (this.#inFlight === null || !changes(this.#inFlight, key))
+      !modifiesKey(this.#openBatch, key) &&
+      (this.#inFlight === null || !modifiesKey(this.#inFlight, key))
     );
   }
 
@@ -362,7 +361,7 @@ export class WriteAheadLog {
   }
 }
 
-function changes(batch: Batch, key: ObjectKey): boolean {
+function modifiesKey(batch: Batch, key: ObjectKey): boolean {
   return batch.changesAll || (batch.keys.size > 0 && batch.keys.has(key));
 }
 

@@ -3,7 +3,7 @@
  *
  *   slow     an fsync exceeded `slowMs`; clears after `recoveryMs` without another
  *   stalled  operations are pending and none has completed for `stallMs`
- *   fatal    an fsync exceeded `stuckMs`, or a stall lasted `stallTimeoutMs`; the process exits
+ *   fatal    an fsync exceeded `syncTimeoutMs`, or a stall lasted `stallTimeoutMs`; the process exits
  *
  * Any completed operation counts as progress, so a long recovery is not mistaken for a stall.
  *
@@ -35,7 +35,7 @@ export interface DiskMonitorDeps {
 export interface DiskStall {
   /** Path of the oldest pending operation. */
   readonly path: string;
-  readonly forMs: number;
+  readonly durationMs: number;
 }
 
 export interface DiskMonitorOptions {
@@ -44,7 +44,7 @@ export interface DiskMonitorOptions {
   /** Time without a slow fsync after which the slow flag clears. */
   readonly recoveryMs: number;
   /** An fsync that takes longer than this is fatal. */
-  readonly stuckMs: number;
+  readonly syncTimeoutMs: number;
   /** Interval between checks of pending operations. */
   readonly checkIntervalMs: number;
   /** Time without an fsync after which the disk is probed. */
@@ -110,7 +110,7 @@ export class DiskMonitor {
   get stall(): DiskStall | null {
     const [oldest] = this.#pendingOperations.values();
     if (oldest === undefined || !this.#isStalled) return null;
-    return { path: oldest.path, forMs: elapsedMs(this.#lastProgressAt, this.#deps.clock.monotonicNow()) };
+    return { path: oldest.path, durationMs: elapsedMs(this.#lastProgressAt, this.#deps.clock.monotonicNow()) };
   }
 
   /** Enables idle probing with a file in the given directory. */
@@ -183,14 +183,14 @@ export class DiskMonitor {
   }
 
   #check(): void {
-    const { slowMs, stuckMs, checkIntervalMs, probeMs } = this.#options;
+    const { slowMs, syncTimeoutMs, checkIntervalMs, probeMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
     const wasPaused = elapsedMs(this.#nextCheckAt, now) > PAUSE_DETECTION_INTERVALS * checkIntervalMs;
     for (const sync of this.#pendingSyncs.values()) {
       if (wasPaused) sync.startedAt = now;
       const ageMs = elapsedMs(sync.startedAt, now);
       if (ageMs > slowMs) this.#lastSlowAt = now;
-      if (ageMs <= stuckMs) continue;
+      if (ageMs <= syncTimeoutMs) continue;
       this.#fail(new Error(`fsync timed out after ${Math.round(ageMs / 1000)} s`));
       return;
     }
@@ -202,14 +202,16 @@ export class DiskMonitor {
 
   #checkStall(now: MonotonicMs): void {
     const { stallMs, stallTimeoutMs } = this.#options;
-    const forMs = this.#pendingOperations.size === 0 ? 0 : elapsedMs(this.#lastProgressAt, now);
-    if (forMs >= stallMs !== this.#isStalled) {
+    const durationMs = this.#pendingOperations.size === 0 ? 0 : elapsedMs(this.#lastProgressAt, now);
+    if (durationMs >= stallMs !== this.#isStalled) {
       this.#isStalled = !this.#isStalled;
       this.#deps.onStall(this.stall);
     }
-    if (forMs >= stallTimeoutMs)
+    if (durationMs >= stallTimeoutMs)
       this.#fail(
-        new Error(`disk I/O stalled for ${Math.round(forMs / 1000)} s (oldest operation: ${this.stall?.path ?? ''})`),
+        new Error(
+          `disk I/O stalled for ${Math.round(durationMs / 1000)} s (oldest operation: ${this.stall?.path ?? ''})`,
+        ),
       );
   }
 

@@ -47,7 +47,7 @@ export type IdentityOutcome =
   | { readonly kind: 'identity'; readonly identity: Identity }
   | { readonly kind: 'missing' }
   | { readonly kind: 'newer'; readonly version: number }
-  | { readonly kind: 'damaged'; readonly file: string; readonly detail: string };
+  | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
 /** Returns whether the directory exists and contains an identity file. */
 export async function hasIdentityFile(disk: Disk, directory: string): Promise<boolean> {
@@ -60,7 +60,7 @@ export async function readIdentity(disk: Disk, directory: string): Promise<Ident
   const file = await disk.open(path, 'read');
   try {
     const outcome = parseIdentity((await file.read(0, MAX_FILE_BYTES)).toString('utf8'));
-    return outcome.kind === 'damaged' ? { ...outcome, file: path } : outcome;
+    return outcome.kind === 'corrupt' ? { ...outcome, file: path } : outcome;
   } finally {
     await file.close();
   }
@@ -111,15 +111,15 @@ function checksum(line: string): string {
 }
 
 function parseIdentity(text: string): IdentityOutcome {
-  const reportCorruption = (detail: string): IdentityOutcome => ({ kind: 'damaged', file: FILE_NAME, detail });
+  const toCorruption = (detail: string): IdentityOutcome => ({ kind: 'corrupt', file: FILE_NAME, detail });
   const [line = '', crcLine] = text.split('\n');
   let value: unknown;
   try {
     value = JSON.parse(line);
   } catch {
-    return reportCorruption('invalid JSON');
+    return toCorruption('invalid JSON');
   }
-  if (typeof value !== 'object' || value === null) return reportCorruption('not a JSON object');
+  if (typeof value !== 'object' || value === null) return toCorruption('not a JSON object');
   const {
     format,
     name,
@@ -133,7 +133,7 @@ function parseIdentity(text: string): IdentityOutcome {
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION) return { kind: 'newer', version: format };
-  if (crcLine !== `crc32 ${checksum(line)}`) return reportCorruption('checksum mismatch');
+  if (crcLine !== `crc32 ${checksum(line)}`) return toCorruption('checksum mismatch');
   if (
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||
@@ -149,7 +149,7 @@ function parseIdentity(text: string): IdentityOutcome {
     !Array.isArray(rejoin) ||
     !rejoin.every((address) => typeof address === 'string')
   ) {
-    return reportCorruption('missing or invalid field');
+    return toCorruption('missing or invalid field');
   }
   return {
     kind: 'identity',

@@ -71,7 +71,7 @@ export interface SpaceGuardOptions extends SpaceTuning {
 export interface SpaceView extends DiskSpace {
   readonly level: SpaceLevel;
   /** The resource that determines the level. */
-  readonly scarce: VolumeResource;
+  readonly limitingResource: VolumeResource;
   /** Reason for the last write recently rejected for lack of space, or null if there was none. */
   readonly lastRejection: string | null;
   /** Whether the log is blocked on disk space, in which case nothing can be stored. */
@@ -89,13 +89,13 @@ const REJECTION_VISIBLE_MS = 600_000;
 
 /** Describes how much of the volume's scarcest resource is free. */
 export function formatFreeSpace({
-  scarce,
+  limitingResource,
   totalBytes,
   freeBytes,
   totalInodes,
   freeInodes,
 }: Omit<SpaceView, 'level'>): string {
-  if (scarce === 'inodes') return `${freeInodes} of ${totalInodes} inodes are free`;
+  if (limitingResource === 'inodes') return `${freeInodes} of ${totalInodes} inodes are free`;
   return `${totalBytes === 0 ? 0 : Math.floor((100 * freeBytes) / totalBytes)}% of the space is free`;
 }
 
@@ -160,7 +160,7 @@ export class SpaceGuard {
     return {
       ...this.#space,
       level: this.level,
-      scarce: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
+      limitingResource: isAtLeast(bytes, inodes) ? 'bytes' : 'inodes',
       lastRejection: isRecent ? rejection.detail : null,
       isStalled: this.isStalled,
       ballastBytes: this.#ballastBytes,

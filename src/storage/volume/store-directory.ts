@@ -44,7 +44,7 @@ export interface StoreDirectoryOptions {
   readonly name: string;
   readonly keyBits: number;
   /** Test only: reuses the node ID after a disk wipe, violating R16. */
-  readonly keepsIdWithoutDisk: boolean;
+  readonly reuseIdAfterWipe: boolean;
 }
 
 export interface StoreDirectory {
@@ -61,7 +61,7 @@ export type OpenFailure =
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'in-use' }
   | {
-      readonly kind: 'damaged';
+      readonly kind: 'corrupt';
       readonly file: string;
       readonly offset: number;
       readonly detail: string;
@@ -102,13 +102,13 @@ async function openLocked(
   const { directory, name, keyBits } = options;
   const stored = await readIdentity(disk, directory);
   if (stored.kind === 'newer') return stored;
-  if (stored.kind === 'damaged') return { ...stored, offset: 0, nodeId: null, rejoin: [] };
+  if (stored.kind === 'corrupt') return { ...stored, offset: 0, nodeId: null, rejoin: [] };
   if (stored.kind === 'identity' && (stored.identity.name !== name || stored.identity.keyBits !== keyBits)) {
     return { kind: 'foreign', name: stored.identity.name, keyBits: stored.identity.keyBits };
   }
   if (stored.kind === 'missing' && (await disk.list(`${directory}/${INITIAL_LOG_NAME}`)).some(isLogFile)) {
     return {
-      kind: 'damaged',
+      kind: 'corrupt',
       file: `${directory}/node.json`,
       offset: 0,
       detail: 'the identity file is missing, but a log exists',
@@ -122,7 +122,7 @@ async function openLocked(
       : {
           name,
           keyBits,
-          nodeId: (options.keepsIdWithoutDisk ? hash('md5', name) : random.hex(16)) as NodeId,
+          nodeId: (options.reuseIdAfterWipe ? hash('md5', name) : random.hex(16)) as NodeId,
           boot: 0,
           logSalt: random.hex(SALT_BYTES),
           logName: INITIAL_LOG_NAME,
@@ -136,11 +136,11 @@ async function openLocked(
     keyBits,
     salt: Buffer.from(previous.logSalt, 'hex'),
   });
-  if (recovered.kind === 'damaged') return { ...recovered, nodeId: previous.nodeId, rejoin: previous.rejoin };
+  if (recovered.kind === 'corrupt') return { ...recovered, nodeId: previous.nodeId, rejoin: previous.rejoin };
   if (recovered.kind !== 'recovered') return recovered;
   if (previous.hasLog && recovered.segments.last() === null)
     return {
-      kind: 'damaged',
+      kind: 'corrupt',
       file: logDirectory,
       offset: 0,
       detail: 'the log is missing',

@@ -4,7 +4,7 @@
  */
 import { signRequest, type S3Request } from '../../../src/cli/canary/s3-client.ts';
 import type { Target } from '../histories/target.ts';
-import { requestTo } from '../../support/http-or-https.ts';
+import { startRequest } from '../../support/http-or-https.ts';
 
 const REQUEST_TIMEOUT_MS = 5_000;
 const KEY_COUNT = 100;
@@ -135,7 +135,7 @@ function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index:
 /** Returns the failure reason, or null on success. */
 function sendOnce({ method, url, headers, body }: S3Request): Promise<string | null> {
   return new Promise((resolve) => {
-    const call = requestTo(
+    const call = startRequest(
       url,
       { method, agent: false, headers: body === null ? headers : { ...headers, 'content-length': body.length } },
       (response) => {

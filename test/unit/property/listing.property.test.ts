@@ -37,7 +37,7 @@ function drawLayout(g: Draw, nodeCount: number, epoch: number, before: Layout | 
   const set = (): NodeId[] =>
     draw(g, fc.shuffledSubarray(ids, { minLength: Math.min(3, nodeCount), maxLength: Math.min(3, nodeCount) }));
   const randomEnds = draw(g, fc.uniqueArray(fc.nat(2 ** KEY_BITS - 1), { minLength: 1, maxLength: 5 }));
-  const ends = [...new Set([...randomEnds, ...(before?.ranges.map((arc) => arc.end as number) ?? [])])].sort(
+  const ends = [...new Set([...randomEnds, ...(before?.ranges.map((range) => range.end as number) ?? [])])].sort(
     (a, b) => a - b,
   );
   const ranges = ends.map((end) => {
@@ -66,8 +66,8 @@ function drawLaggards(
 }
 
 function hasQuorums(layout: Layout, down: ReadonlySet<NodeId>): boolean {
-  return layout.ranges.every((arc) =>
-    [arc.old, arc.new].every((set) => set.filter((id) => !down.has(id)).length > set.length / 2),
+  return layout.ranges.every((range) =>
+    [range.old, range.new].every((set) => set.filter((id) => !down.has(id)).length > set.length / 2),
   );
 }
 
@@ -111,9 +111,9 @@ function modelListing(
   const objects = new Set<string>();
   const prefixes = new Set<string>();
   for (const name of names.filter((key) => key.startsWith(prefix))) {
-    const coordinator = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-    if (coordinator < 0 || delimiter === null) objects.add(name);
-    else prefixes.add(name.slice(0, coordinator + delimiter.length));
+    const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+    if (delimiterIndex < 0 || delimiter === null) objects.add(name);
+    else prefixes.add(name.slice(0, delimiterIndex + delimiter.length));
   }
   return { objects, prefixes };
 }

@@ -20,17 +20,20 @@ import { buildStableLayout, buildMember, position, toHashedNodeId } from '../clu
 
 const keyBits = fc.integer({ min: MIN_KEY_BITS, max: MAX_KEY_BITS });
 /** Generates M and `count` positions, biased toward boundary and adjacent values. */
-const ringWithPositions = (count: number): fc.Arbitrary<{ bits: number; at: number[] }> =>
+const ringWithPositions = (count: number): fc.Arbitrary<{ bits: number; positions: number[] }> =>
   keyBits.chain((bits) => {
     const last = ringSize(bits) - 1;
     const anyPosition = fc.oneof(fc.nat(last), fc.constantFrom(0, 1, last, last - 1, Math.floor(last / 2)));
-    return fc.record({ bits: fc.constant(bits), at: fc.array(anyPosition, { minLength: count, maxLength: count }) });
+    return fc.record({
+      bits: fc.constant(bits),
+      positions: fc.array(anyPosition, { minLength: count, maxLength: count }),
+    });
   });
 
 describe('positions', () => {
   test('are in a range if and only if they lie clockwise between its start and end', () => {
     fc.assert(
-      fc.property(ringWithPositions(3), ({ bits, at: [x = 0, from = 0, to = 0] }) => {
+      fc.property(ringWithPositions(3), ({ bits, positions: [x = 0, from = 0, to = 0] }) => {
         const length = from === to ? ringSize(bits) : clockwiseDistance(from, to, bits);
         const distance = x === from ? ringSize(bits) : clockwiseDistance(from, x, bits);
         expect(isInTokenRange(x, from, to)).toBe(distance <= length);
@@ -42,7 +45,7 @@ describe('positions', () => {
 
   test('have clockwise distances in both directions that sum to the ring size', () => {
     fc.assert(
-      fc.property(ringWithPositions(2), ({ bits, at: [a = 0, b = 0] }) => {
+      fc.property(ringWithPositions(2), ({ bits, positions: [a = 0, b = 0] }) => {
         const forward = BigInt(clockwiseDistance(a, b, bits));
         expect(forward).toBe((BigInt(b) - BigInt(a) + (1n << BigInt(bits))) % (1n << BigInt(bits)));
         expect(forward + BigInt(clockwiseDistance(b, a, bits))).toBe(a === b ? 0n : 1n << BigInt(bits));
@@ -82,8 +85,8 @@ describe('a preference list', () => {
         ringWithPositions(10),
         fc.integer({ min: 1, max: 12 }),
         fc.integer({ min: 1, max: 9 }),
-        ({ bits, at }, replicaCount, nodes) => {
-          const [from = 0, ...tokens] = at;
+        ({ bits, positions }, replicaCount, nodes) => {
+          const [from = 0, ...tokens] = positions;
           const members = Array.from({ length: nodes }, (_, i) =>
             buildMember(`n${i}`, [tokens[i % tokens.length] ?? 0, tokens[(i * 3 + 1) % tokens.length] ?? 0]),
           );
@@ -117,8 +120,13 @@ describe('token allocation', () => {
   ): LayoutMember[] {
     const members: LayoutMember[] = [];
     for (const name of names) {
-      const joiner = { nodeId: toHashedNodeId(name), name, zone: '', weight: 1 };
-      members.push({ ...joiner, advertise: name, tokens: allocateTokens(joiner, members, options), state: 'member' });
+      const joiningNode = { nodeId: toHashedNodeId(name), name, zone: '', weight: 1 };
+      members.push({
+        ...joiningNode,
+        advertise: name,
+        tokens: allocateTokens(joiningNode, members, options),
+        state: 'member',
+      });
     }
     return members;
   }
@@ -134,9 +142,9 @@ describe('token allocation', () => {
         (names, bits, tokensPerNode, candidatesPerToken, replicas) => {
           const options = { keyBits: bits, replicas, tokensPerNode, candidatesPerToken };
           const members = grow(names.slice(1), options);
-          const joiner = { nodeId: toHashedNodeId(names[0] ?? ''), name: names[0] ?? '', zone: '', weight: 1 };
-          const tokens = allocateTokens(joiner, members, options);
-          expect(allocateTokens(joiner, [...members].reverse(), options)).toEqual(tokens);
+          const joiningNode = { nodeId: toHashedNodeId(names[0] ?? ''), name: names[0] ?? '', zone: '', weight: 1 };
+          const tokens = allocateTokens(joiningNode, members, options);
+          expect(allocateTokens(joiningNode, [...members].reverse(), options)).toEqual(tokens);
           const [host = '', port = ''] = (names[0] ?? '').split(':');
           expect(tokens[0]).toBe(nodeKey({ host, port: Number(port) }, bits));
           expect(tokens.length).toBeLessThanOrEqual(tokensPerNode);
@@ -155,10 +163,10 @@ describe('token allocation', () => {
     fc.assert(
       fc.property(addresses({ min: 4, max: 12 }), (names) => {
         const members = grow(names, { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 });
-        const held = [...computeRingShares(buildStableLayout(members, { keyBits: 48 })).values()].map(
+        const relativeLoads = [...computeRingShares(buildStableLayout(members, { keyBits: 48 })).values()].map(
           ({ heldShare }) => (heldShare * names.length) / 3,
         );
-        expect(Math.max(...held)).toBeLessThanOrEqual(1.2);
+        expect(Math.max(...relativeLoads)).toBeLessThanOrEqual(1.2);
       }),
       { numRuns: 12 },
     );

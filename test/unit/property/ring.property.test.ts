@@ -35,13 +35,13 @@ const members = fc
 const replicaCount = fc.integer({ min: 1, max: 5 });
 
 /** Reference implementation: walks tokens clockwise, taking unused zones first and then the skipped nodes. */
-function naiveList(all: readonly LayoutMember[], at: number, count: number): NodeId[] {
-  const order = all
+function naiveList(ringMembers: readonly LayoutMember[], pos: number, count: number): NodeId[] {
+  const order = ringMembers
     .flatMap((m) =>
-      m.tokens.map((token) => ({ nodeId: m.nodeId, zone: m.zone, distance: (token - at + RING_SIZE) % RING_SIZE })),
+      m.tokens.map((token) => ({ nodeId: m.nodeId, zone: m.zone, distance: (token - pos + RING_SIZE) % RING_SIZE })),
     )
     .sort((x, y) => x.distance - y.distance || (x.nodeId < y.nodeId ? -1 : 1));
-  const zoneCount = new Set(all.map((m) => m.zone)).size;
+  const zoneCount = new Set(ringMembers.map((m) => m.zone)).size;
   const chosen: NodeId[] = [];
   const zones = new Set<string>();
   let skipped: NodeId[] = [];
@@ -58,28 +58,28 @@ function naiveList(all: readonly LayoutMember[], at: number, count: number): Nod
       skipped = [];
     }
   }
-  return chosen.slice(0, Math.min(count, all.length));
+  return chosen.slice(0, Math.min(count, ringMembers.length));
 }
 
 describe('any ring', () => {
   test('assigns each position min(n, members) distinct nodes, in distinct zones where possible (I3)', () => {
     fc.assert(
-      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (all, n, at) => {
-        const list = buildPreferenceList(buildTokenRing(all), position(at), n);
-        expect(list).toEqual(naiveList(all, at, n));
-        expect(new Set(list).size).toBe(Math.min(n, all.length));
-        const zoneOf = new Map(all.map((m) => [m.nodeId, m.zone]));
-        const zoneCount = new Set(zoneOf.values()).size;
-        expect(new Set(list.map((id) => zoneOf.get(id))).size).toBe(Math.min(list.length, zoneCount));
+      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (ringMembers, n, pos) => {
+        const list = buildPreferenceList(buildTokenRing(ringMembers), position(pos), n);
+        expect(list).toEqual(naiveList(ringMembers, pos, n));
+        expect(new Set(list).size).toBe(Math.min(n, ringMembers.length));
+        const zoneByNode = new Map(ringMembers.map((m) => [m.nodeId, m.zone]));
+        const zoneCount = new Set(zoneByNode.values()).size;
+        expect(new Set(list.map((id) => zoneByNode.get(id))).size).toBe(Math.min(list.length, zoneCount));
       }),
     );
   });
 
   test('yields preference lists that are independent of member order', () => {
     fc.assert(
-      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (all, n, at) => {
-        expect(buildPreferenceList(buildTokenRing([...all].reverse()), position(at), n)).toEqual(
-          buildPreferenceList(buildTokenRing(all), position(at), n),
+      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (ringMembers, n, pos) => {
+        expect(buildPreferenceList(buildTokenRing([...ringMembers].reverse()), position(pos), n)).toEqual(
+          buildPreferenceList(buildTokenRing(ringMembers), position(pos), n),
         );
       }),
     );
@@ -87,23 +87,25 @@ describe('any ring', () => {
 
   test('is covered exactly once by its token ranges, and placement finds the right range', () => {
     fc.assert(
-      fc.property(members, replicaCount, (all, replicas) => {
-        const layout = buildStableLayout(all, { keyBits: KEY_BITS, replicas });
-        const ends = layout.ranges.map((arc) => arc.end);
+      fc.property(members, replicaCount, (ringMembers, replicas) => {
+        const layout = buildStableLayout(ringMembers, { keyBits: KEY_BITS, replicas });
+        const ends = layout.ranges.map((range) => range.end);
         expect(ends).toEqual([...new Set(ends)].sort((x, y) => x - y));
-        for (let at = 0; at < RING_SIZE; at++) {
-          const covering = getAllReplicaSets(layout).filter((sets) => isInTokenRange(at, sets.from, sets.end));
-          expect(covering).toEqual([findReplicaSets(layout, position(at))]);
-          expect(covering[0]?.old).toEqual(naiveList(all, at, replicas));
+        for (let pos = 0; pos < RING_SIZE; pos++) {
+          const covering = getAllReplicaSets(layout).filter((sets) => isInTokenRange(pos, sets.from, sets.end));
+          expect(covering).toEqual([findReplicaSets(layout, position(pos))]);
+          expect(covering[0]?.old).toEqual(naiveList(ringMembers, pos, replicas));
         }
         const nodeShares = [...computeRingShares(layout).values()];
         expect(nodeShares.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
-        expect(nodeShares.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(Math.min(replicas, all.length));
-        const positions = Array.from({ length: RING_SIZE }, (_, at) => at);
-        const countCoverage = (arcs: readonly TokenRange[]): number[] =>
-          positions.map((at) => arcs.filter((arc) => isInTokenRange(at, arc.from, arc.to)).length);
-        for (const { nodeId } of all) {
-          const isHeld = positions.map((at) => findReplicaSets(layout, position(at)).all.includes(nodeId));
+        expect(nodeShares.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(
+          Math.min(replicas, ringMembers.length),
+        );
+        const positions = Array.from({ length: RING_SIZE }, (_, pos) => pos);
+        const countCoverage = (ranges: readonly TokenRange[]): number[] =>
+          positions.map((pos) => ranges.filter((range) => isInTokenRange(pos, range.from, range.to)).length);
+        for (const { nodeId } of ringMembers) {
+          const isHeld = positions.map((pos) => findReplicaSets(layout, position(pos)).all.includes(nodeId));
           expect(countCoverage(findRangesHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 1 : 0)));
           expect(countCoverage(findRangesNotHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 0 : 1)));
         }
@@ -114,24 +116,24 @@ describe('any ring', () => {
 
   test('forms one cycle of successors and predecessors whose intervals cover the ring once (I4)', () => {
     fc.assert(
-      fc.property(members, fc.array(fc.nat(8)), (all, down) => {
-        const layout = buildStableLayout(all, { keyBits: KEY_BITS });
+      fc.property(members, fc.array(fc.nat(8)), (ringMembers, down) => {
+        const layout = buildStableLayout(ringMembers, { keyBits: KEY_BITS });
         const unreachable = new Set(down.map((i) => toSortableNodeId(`n${i}`)));
         const up = layout.members.filter((m) => !unreachable.has(m.nodeId));
         let covered = 0;
         const visited = new Set<NodeId>();
-        let at = up[0]?.nodeId;
-        while (at !== undefined && !visited.has(at)) {
-          visited.add(at);
-          const nodePointers = computePointers(layout, at, unreachable);
+        let pos = up[0]?.nodeId;
+        while (pos !== undefined && !visited.has(pos)) {
+          visited.add(pos);
+          const nodePointers = computePointers(layout, pos, unreachable);
           if (nodePointers === null) throw new Error('Expected pointers for a member.');
-          expect(computePointers(layout, nodePointers.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(at);
+          expect(computePointers(layout, nodePointers.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(pos);
           expect(nodePointers.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
-          const self = up.find((m) => m.nodeId === at);
+          const self = up.find((m) => m.nodeId === pos);
           const distance =
             ((self?.tokens[0] ?? 0) - (nodePointers.predecessor.tokens[0] as number) + RING_SIZE) % RING_SIZE;
           covered += distance;
-          at = nodePointers.successor.nodeId;
+          pos = nodePointers.successor.nodeId;
         }
         expect(visited.size).toBe(up.length);
         // The sum is 0 if all reachable nodes have the same key. One interval is then the whole ring.
@@ -157,7 +159,7 @@ describe('a membership change', () => {
         seen: new Map(ids.map((id) => [id, layout.epoch])),
         layoutAgeMs: 0,
         caughtUpForMs: 0,
-        caughtUp: new Map(ids.map((id) => [id, new Set(layout.ranges.map((arc) => arc.end))])),
+        caughtUp: new Map(ids.map((id) => [id, new Set(layout.ranges.map((range) => range.end))])),
         ...change,
       },
       options,
@@ -178,11 +180,11 @@ describe('a membership change', () => {
           candidatesPerToken: 2,
           members: Array.from({ length: count }, (_, i) => buildJoiningNode(name(i))),
         });
-        const joiner = buildJoiningNode(name(count));
-        const joining = decideNext(start, { joins: [joiner] });
+        const joiningNode = buildJoiningNode(name(count));
+        const joining = decideNext(start, { joins: [joiningNode] });
         for (const sets of getAllReplicaSets(joining)) {
-          expect(sets.new.filter((id) => !sets.old.includes(id) && id !== joiner.nodeId)).toEqual([]);
-          expect(sets.isMoving).toBe(sets.new.includes(joiner.nodeId));
+          expect(sets.new.filter((id) => !sets.old.includes(id) && id !== joiningNode.nodeId)).toEqual([]);
+          expect(sets.isMoving).toBe(sets.new.includes(joiningNode.nodeId));
         }
         const leavingNode = toHashedNodeId(name(0));
         const leaving = decideNext(decideNext(joining, {}), { leaves: new Set([leavingNode]) });
@@ -213,10 +215,10 @@ describe('a membership change', () => {
           );
           const stable = decideNext(moving, {});
           expect([moving.epoch, stable.epoch]).toEqual([layout.epoch + 1, layout.epoch + 2]);
-          for (let at = 0; at < RING_SIZE; at++) {
-            expect(findReplicaSets(moving, position(at)).old).toEqual(findReplicaSets(layout, position(at)).old);
-            expect(findReplicaSets(moving, position(at)).new).toEqual(findReplicaSets(stable, position(at)).old);
-            expect(findReplicaSets(stable, position(at)).old).toHaveLength(Math.min(3, stable.members.length));
+          for (let pos = 0; pos < RING_SIZE; pos++) {
+            expect(findReplicaSets(moving, position(pos)).old).toEqual(findReplicaSets(layout, position(pos)).old);
+            expect(findReplicaSets(moving, position(pos)).new).toEqual(findReplicaSets(stable, position(pos)).old);
+            expect(findReplicaSets(stable, position(pos)).old).toHaveLength(Math.min(3, stable.members.length));
           }
           expect(computePointers(stable, stable.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();
           layout = stable;

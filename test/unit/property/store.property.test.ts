@@ -106,27 +106,27 @@ const changeSpec = fc.record<ChangeSpec>({
 function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
   const n = ++model.count;
   const [key, name, b, id] = [toKey(k), toName(k), ballot(n), bodyId(n)];
-  const accept = (at: Model, record: ObjectRecord): void => {
-    const bodies = getBodies(at, k);
+  const accept = (state: Model, record: ObjectRecord): void => {
+    const bodies = getBodies(state, k);
     const referencedId = record.kind === 'object' ? record.body.bodyId : null;
-    const before = getRegister(at, k).record;
+    const before = getRegister(state, k).record;
     // R7: the replaced record's body is deleted. Staged bodies remain until they expire.
     if (before?.kind === 'object' && before.body.bodyId !== referencedId) bodies.delete(before.body.bodyId);
-    Object.assign(getRegister(at, k), { promised: b, accepted: b, record });
+    Object.assign(getRegister(state, k), { promised: b, accepted: b, record });
   };
   switch (kind) {
     case 'promise':
       return {
         begin: (store) => store.promise(key, name, b, null),
-        apply: (at) => void Object.assign(getRegister(at, k), { promised: b }),
+        apply: (state) => void Object.assign(getRegister(state, k), { promised: b }),
       };
     case 'promise with body': {
       const bytes = createBytes(n, size);
       return {
         begin: (store) => store.promise(key, name, b, { bodyId: id, bytes: Buffer.from(bytes) }),
-        apply: (at) => {
-          getRegister(at, k).promised = b;
-          getBodies(at, k).set(id, bytes);
+        apply: (state) => {
+          getRegister(state, k).promised = b;
+          getBodies(state, k).set(id, bytes);
         },
       };
     }
@@ -134,7 +134,7 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
       const bytes = createBytes(n, size);
       return {
         begin: (store) => store.stage(key, id, Buffer.from(bytes)),
-        apply: (at) => void getBodies(at, k).set(id, bytes),
+        apply: (state) => void getBodies(state, k).set(id, bytes),
       };
     }
     case 'accept object': {
@@ -145,9 +145,9 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
           await store.stage(key, id, Buffer.from(bytes));
           await store.accept(key, name, b, record);
         },
-        apply: (at) => {
-          accept(at, record);
-          getBodies(at, k).set(id, bytes);
+        apply: (state) => {
+          accept(state, record);
+          getBodies(state, k).set(id, bytes);
         },
       };
     }
@@ -164,30 +164,33 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
           expect(await writer.finish({ size: bytes.length, sha256 })).toBe('held');
           await store.accept(key, name, b, record);
         },
-        apply: (at) => {
-          accept(at, record);
-          getBodies(at, k).set(id, bytes);
+        apply: (state) => {
+          accept(state, record);
+          getBodies(state, k).set(id, bytes);
         },
       };
     }
     case 'accept tombstone':
-      return { begin: (store) => store.accept(key, name, b, tombstone(b)), apply: (at) => accept(at, tombstone(b)) };
+      return {
+        begin: (store) => store.accept(key, name, b, tombstone(b)),
+        apply: (state) => accept(state, tombstone(b)),
+      };
     case 'release': {
       const accepted = getRegister(model, k).accepted;
       return {
         begin: (store) => store.release([{ key, accepted }]),
-        apply: (at) => {
-          const { record } = getRegister(at, k);
-          if (record?.kind === 'object') getBodies(at, k).delete(record.body.bodyId);
-          at.registers.delete(k);
+        apply: (state) => {
+          const { record } = getRegister(state, k);
+          if (record?.kind === 'object') getBodies(state, k).delete(record.body.bodyId);
+          state.registers.delete(k);
         },
       };
     }
     default:
       return {
         begin: (store) => store.raiseWatermark(tokenRange(0, 0), b),
-        apply: (at) => {
-          at.watermark = maxBallot(at.watermark, b);
+        apply: (state) => {
+          state.watermark = maxBallot(state.watermark, b);
         },
       };
   }
@@ -319,8 +322,8 @@ test('the store matches the model under any sequence of mutations, restarts and 
       fc.constant(new RestartCommand()),
       fc.constant(new CrashCommand()),
       fc
-        .record({ one: changeSpec.filter(({ kind }) => kind !== 'release'), turns: fc.nat(6) })
-        .map(({ one: spec, turns: ticks }) => new CrashInChangeCommand(spec, ticks)),
+        .record({ spec: changeSpec.filter(({ kind }) => kind !== 'release'), ticks: fc.nat(6) })
+        .map(({ spec, ticks }) => new CrashInChangeCommand(spec, ticks)),
     ],
     { maxCommands: 40 },
   );

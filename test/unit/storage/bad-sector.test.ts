@@ -158,7 +158,7 @@ describe('an unreadable sector', () => {
     const before = disk.snapshot().get(path);
     const clock = testClock();
     const outcome = await runWithClock(clock, openStore(sectors.wrap(disk.boot()), {}, { clock }));
-    expect(outcome).toMatchObject({ kind: 'damaged', file: path, detail: 'the end of the log cannot be read' });
+    expect(outcome).toMatchObject({ kind: 'corrupt', file: path, detail: 'the end of the log cannot be read' });
     expect(disk.snapshot().get(path)).toEqual(before);
   });
 

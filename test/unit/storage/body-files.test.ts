@@ -46,8 +46,8 @@ function largeRecord(n: number, bytes: Buffer, version = n): LiveRecord {
   return { ...record, body: { ...record.body, sha256: sha256(bytes), where: 'file' } };
 }
 
-async function openWriter(store: LocalStore, n: number, at: ObjectKey = key): Promise<BodyWriter> {
-  const writer = await store.openBody(at, bodyId(n), 'sha256');
+async function openWriter(store: LocalStore, n: number, targetKey: ObjectKey = key): Promise<BodyWriter> {
+  const writer = await store.openBody(targetKey, bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   return writer;
 }
@@ -57,15 +57,15 @@ async function appendFrom(writer: BodyWriter, bytes: Buffer, end = bytes.length)
     await writer.append(bytes.subarray(at, Math.min(at + CHUNK, end)));
 }
 
-async function stageFile(store: LocalStore, n: number, bytes: Buffer, at: ObjectKey = key): Promise<void> {
-  const writer = await openWriter(store, n, at);
+async function stageFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
+  const writer = await openWriter(store, n, targetKey);
   await appendFrom(writer, bytes);
   expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
 }
 
-async function putFile(store: LocalStore, n: number, bytes: Buffer, at: ObjectKey = key): Promise<void> {
-  await stageFile(store, n, bytes, at);
-  await store.accept(at, `name ${n}`, ballot(n), largeRecord(n, bytes));
+async function putFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
+  await stageFile(store, n, bytes, targetKey);
+  await store.accept(targetKey, `name ${n}`, ballot(n), largeRecord(n, bytes));
 }
 
 const listFiles = (disk: ReturnType<typeof testSimDisk>, directory: string): string[] =>
@@ -613,7 +613,7 @@ describe('a body file', () => {
       const read = await Promise.all(
         Array.from({ length: 150 }, (_, i) => store.readBody(keyAt(i + 1), bodyId(i + 1), 0, 2000)),
       );
-      expect(read.every((found, i) => found?.bytes.equals(makeBody(i + 1, 2000)) === true)).toBe(true);
+      expect(read.every((result, i) => result?.bytes.equals(makeBody(i + 1, 2000)) === true)).toBe(true);
     }
     await store.close();
   });
@@ -746,9 +746,9 @@ describe('orphaned and missing body files', () => {
     await port.remove(getBodyPath(bodyId(1)));
     await port.remove(getBodyPath(bodyId(2)));
     for (let boot = 0; boot < 2; boot++) {
-      const found = await openRecordingCorruption(disk);
-      store = found.store;
-      expect(found.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
+      const result = await openRecordingCorruption(disk);
+      store = result.store;
+      expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
       expect(store.head(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
       expect([1, 2].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, false]);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
@@ -819,11 +819,11 @@ describe('corruption', () => {
     await putFile(store, 1, bytes);
     await store.close();
     disk.flipBit(getBodyPath(bodyId(1)), position, 1);
-    const found = await openRecordingCorruption(disk);
-    store = found.store;
+    const result = await openRecordingCorruption(disk);
+    store = result.store;
     expect(store.hasBody(key, bodyId(1))).toBe(true);
     expect(await store.readBody(key, bodyId(1), offset, 10)).toBeNull();
-    expect(found.corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
+    expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
     expect(store.hasBody(key, bodyId(1))).toBe(false);
     await stageFile(store, 1, bytes);
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
@@ -858,7 +858,7 @@ describe('corruption', () => {
 describe('chunks appended during a write', () => {
   /** Appends one chunk, then three more while its write is in flight. `first` determines that write's outcome. */
   async function appendDuringWrite(first: () => Promise<void>): Promise<{ writes: number[]; statuses: string[] }> {
-    const disk = testSimDisk('gathered').boot();
+    const disk = testSimDisk('batched').boot();
     const store = await mustOpenStore(disk, OPTIONS);
     const writes: number[] = [];
     const { promise: gate, resolve: resume } = Promise.withResolvers<void>();

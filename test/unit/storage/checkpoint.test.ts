@@ -311,7 +311,7 @@ describe('checkpoints', () => {
     for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 70, 1);
     const before = disk.snapshot();
     const outcome = await openStore(disk.boot(), FREQUENT_CHECKPOINTS);
-    expect(outcome).toMatchObject({ kind: 'damaged', file: listFiles(disk, '.ckpt').sort().at(-1) });
+    expect(outcome).toMatchObject({ kind: 'corrupt', file: listFiles(disk, '.ckpt').sort().at(-1) });
     expect(disk.snapshot()).toEqual(before);
   });
 
@@ -321,7 +321,7 @@ describe('checkpoints', () => {
     for (const path of listFiles(disk, '.ckpt')) await port.remove(path);
     await port.syncDirectory(LOG);
     expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({
-      kind: 'damaged',
+      kind: 'corrupt',
       detail: expect.stringMatching(/^segment \d+ is missing$/),
     });
   });
@@ -345,7 +345,7 @@ describe('checkpoints', () => {
     const file = await disk.boot().open(last, 'update');
     await file.truncate(100);
     await file.sync();
-    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'damaged', file: last });
+    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'corrupt', file: last });
   });
 
   test('fails startup if a referenced segment is missing', async () => {
@@ -354,7 +354,7 @@ describe('checkpoints', () => {
     const port = disk.boot();
     await port.remove(first);
     await port.syncDirectory(LOG);
-    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'damaged' });
+    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'corrupt' });
   });
 
   test('tolerates corrupt headers in segments before the checkpoint', async () => {
@@ -370,7 +370,7 @@ describe('checkpoints', () => {
     const file = await disk.boot().open(listFiles(disk, '.seg').sort()[0] ?? '', 'update');
     await file.truncate(0);
     await file.sync();
-    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'damaged' });
+    expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'corrupt' });
   });
 
   test('fsyncs the directory after every rename', async () => {

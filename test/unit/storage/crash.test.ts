@@ -258,7 +258,7 @@ describe('corruption', () => {
       disk.flipBit(LOG, position, position % 8);
       const before = disk.snapshot().get(LOG);
       const outcome = await openStore(disk.boot());
-      expect(outcome).toMatchObject({ kind: 'damaged', file: LOG });
+      expect(outcome).toMatchObject({ kind: 'corrupt', file: LOG });
       expect(before !== undefined && disk.snapshot().get(LOG)?.equals(before)).toBe(true);
     }
   });
@@ -297,14 +297,14 @@ describe('corruption', () => {
     await (await port.open(`${DIRECTORY}/log/000002.seg`, 'create')).close();
     await port.syncDirectory(`${DIRECTORY}/log`);
     // A segment is created only after the previous one is durable, so this cannot be a torn write.
-    expect((await openStore(disk.boot())).kind).toBe(isCorrupt ? 'damaged' : 'opened');
+    expect((await openStore(disk.boot())).kind).toBe(isCorrupt ? 'corrupt' : 'opened');
   });
 
   test('of the identity file fails startup', async () => {
     for (const position of [2, 30, 60, 100, 140]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(`${DIRECTORY}/node.json`, position, 0);
-      expect(await openStore(disk.boot())).toMatchObject({ kind: 'damaged', file: `${DIRECTORY}/node.json` });
+      expect(await openStore(disk.boot())).toMatchObject({ kind: 'corrupt', file: `${DIRECTORY}/node.json` });
     }
   });
 
@@ -350,7 +350,7 @@ describe('corruption', () => {
     await file.write(offset, [record]);
     await file.sync();
     expect(await openStore(disk.boot())).toMatchObject({
-      kind: 'damaged',
+      kind: 'corrupt',
       detail: 'unknown log record type 99',
       offset,
     });

@@ -6,7 +6,7 @@ import { testClock, testRandom, type TestClock } from './test-disk.ts';
 const OPTIONS: DiskMonitorOptions = {
   slowMs: 1_000,
   recoveryMs: 10_000,
-  stuckMs: 10_000,
+  syncTimeoutMs: 10_000,
   checkIntervalMs: 250,
   probeMs: 5_000,
   stallMs: 3_000,
@@ -18,7 +18,7 @@ interface Fixture {
   /** Latency of fsyncs. */
   readonly latency: { minMs: number; maxMs: number };
   readonly otherLatency: { minMs: number; maxMs: number };
-  readonly watch: DiskMonitor;
+  readonly monitor: DiskMonitor;
   readonly failures: unknown[];
   readonly syncs: number[];
   /** Path reported for each stall, and null for each recovery. */
@@ -39,7 +39,7 @@ async function createFixture(): Promise<Fixture> {
   const failures: unknown[] = [];
   const syncs: number[] = [];
   const stalls: (string | null)[] = [];
-  const watch = new DiskMonitor(
+  const monitor = new DiskMonitor(
     {
       disk: port,
       clock,
@@ -61,34 +61,34 @@ async function createFixture(): Promise<Fixture> {
       for (let i = 0; i < 20; i++) await Promise.resolve();
     }
   };
-  return { clock, latency, otherLatency, watch, failures, syncs, stalls, advance };
+  return { clock, latency, otherLatency, monitor, failures, syncs, stalls, advance };
 }
 
 describe('DiskMonitor', () => {
   test('flags the disk as slow after a slow fsync and clears the flag later', async () => {
-    const { watch, latency, advance, failures, syncs } = await createFixture();
-    const file = await watch.disk.open('/data/file', 'create');
+    const { monitor, latency, advance, failures, syncs } = await createFixture();
+    const file = await monitor.disk.open('/data/file', 'create');
     await file.sync();
-    expect(watch.isSlow).toBe(false);
+    expect(monitor.isSlow).toBe(false);
     Object.assign(latency, { minMs: 3_000, maxMs: 3_000 });
     const syncing = file.sync();
     await advance(1_500);
-    expect(watch.isSlow).toBe(true);
+    expect(monitor.isSlow).toBe(true);
     await advance(2_000);
     await syncing;
     Object.assign(latency, { minMs: 0, maxMs: 0 });
     await advance(9_000);
-    expect(watch.isSlow).toBe(true);
+    expect(monitor.isSlow).toBe(true);
     await advance(2_000);
-    expect(watch.isSlow).toBe(false);
+    expect(monitor.isSlow).toBe(false);
     expect(failures).toEqual([]);
     expect(syncs).toEqual([0, 3_000]);
-    await watch.stop();
+    await monitor.stop();
   });
 
   test('fails once when an fsync exceeds the timeout', async () => {
-    const { watch, latency, advance, failures } = await createFixture();
-    const file = await watch.disk.open('/data/file', 'create');
+    const { monitor, latency, advance, failures } = await createFixture();
+    const file = await monitor.disk.open('/data/file', 'create');
     Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
     void file.writeDurably(0, [Buffer.from('x')]);
     await advance(10_000);
@@ -100,8 +100,8 @@ describe('DiskMonitor', () => {
   });
 
   test('does not mistake a process pause for a disk timeout', async () => {
-    const { watch, latency, advance, clock, failures } = await createFixture();
-    const file = await watch.disk.open('/data/file', 'create');
+    const { monitor, latency, advance, clock, failures } = await createFixture();
+    const file = await monitor.disk.open('/data/file', 'create');
     Object.assign(latency, { minMs: 32_000, maxMs: 32_000 });
     void file.sync();
     const before = clock.monotonicNow;
@@ -111,8 +111,8 @@ describe('DiskMonitor', () => {
   });
 
   test('probes an idle disk', async () => {
-    const { watch, latency, advance, failures, syncs } = await createFixture();
-    watch.enableProbe('/data');
+    const { monitor, latency, advance, failures, syncs } = await createFixture();
+    monitor.enableProbe('/data');
     await advance(5_500);
     expect(syncs.length).toBe(1);
     Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
@@ -121,15 +121,15 @@ describe('DiskMonitor', () => {
   });
 
   test('reports a stalled disk and fails after the stall timeout', async () => {
-    const { watch, otherLatency, advance, failures, stalls } = await createFixture();
+    const { monitor, otherLatency, advance, failures, stalls } = await createFixture();
     Object.assign(otherLatency, { minMs: 100_000, maxMs: 100_000 });
-    void watch.disk.list('/data/log');
+    void monitor.disk.list('/data/log');
     await advance(2_000);
-    expect([stalls, watch.stall]).toEqual([[], null]);
+    expect([stalls, monitor.stall]).toEqual([[], null]);
     await advance(2_000);
     expect(stalls).toEqual(['/data/log']);
-    expect(watch.isSlow).toBe(true);
-    expect(watch.stall?.forMs).toBeGreaterThan(3_000);
+    expect(monitor.isSlow).toBe(true);
+    expect(monitor.stall?.durationMs).toBeGreaterThan(3_000);
     await advance(50_000);
     expect(failures).toEqual([]);
     await advance(10_000);
@@ -137,8 +137,8 @@ describe('DiskMonitor', () => {
   });
 
   test('does not fail while slow operations keep completing', async () => {
-    const { watch, otherLatency, advance, failures, stalls } = await createFixture();
-    const file = await watch.disk.open('/data/file', 'create');
+    const { monitor, otherLatency, advance, failures, stalls } = await createFixture();
+    const file = await monitor.disk.open('/data/file', 'create');
     Object.assign(otherLatency, { minMs: 2_500, maxMs: 2_500 });
     const reading = (async () => {
       for (let i = 0; i < 100; i++) await file.read(0, 1);
@@ -149,6 +149,6 @@ describe('DiskMonitor', () => {
     const late = file.read(0, 1);
     await advance(6_000);
     await late;
-    expect([failures, stalls, watch.stall]).toEqual([[], ['/data/file', null], null]);
+    expect([failures, stalls, monitor.stall]).toEqual([[], ['/data/file', null], null]);
   });
 });

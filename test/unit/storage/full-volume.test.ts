@@ -186,7 +186,7 @@ describe('a full volume', () => {
     expect(store.spaceView().lastRejection).toContain('inodes');
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
-    expect(store.spaceView()).toMatchObject({ level: 'read-only', scarce: 'inodes' });
+    expect(store.spaceView()).toMatchObject({ level: 'read-only', limitingResource: 'inodes' });
     expect(store.checkCapacity(keyAt(2000), 'client')?.message).toContain('inodes');
     await store.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await store.close();

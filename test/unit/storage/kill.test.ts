@@ -42,7 +42,7 @@ const readState = (store: LocalStore): readonly number[] => [
 describe('after a process kill', () => {
   test.each(['killed', 'sync failed'])('recovered state survives a power failure (%s)', async (fault) => {
     let operations = 0;
-    const baseline = createDisk('whole', (count) => {
+    const baseline = createDisk('baseline', (count) => {
       operations = count;
     });
     await write(await mustOpenStore(baseline.boot(), SMALL));
@@ -64,8 +64,8 @@ describe('after a process kill', () => {
       disk.crash();
       const afterPowerLoss = readState(await mustOpenStore(disk.boot(), SMALL));
       for (const [i, value] of recovered.entries())
-        expect({ endAt: faultAt, i, isKept: (afterPowerLoss[i] ?? 0) >= value }).toEqual({
-          endAt: faultAt,
+        expect({ faultAt, i, isKept: (afterPowerLoss[i] ?? 0) >= value }).toEqual({
+          faultAt,
           i,
           isKept: true,
         });

@@ -190,7 +190,7 @@ describe('registers', () => {
     const first = store.promise(key, 'n', ballot(1), null);
     await expect(store.promise(key, 'x'.repeat(2000), ballot(2), null)).rejects.toThrow(RangeError);
     await expect(store.promise(key, 'n', ballot(2, 2 ** 40), null)).rejects.toThrow(RangeError);
-    await expect(store.stage(key, 'no hex' as never, body)).rejects.toThrow(RangeError);
+    await expect(store.stage(key, 'not hex' as never, body)).rejects.toThrow(RangeError);
     await first;
     store = await restart(store, disk);
     expect(store.head(key)?.promised).toEqual(ballot(1));
@@ -288,14 +288,14 @@ describe('token ranges', () => {
     const store = await mustOpenStore(testSimDisk('1').boot());
     for (const position of positions) await store.promise(keyAt(position), 'n', ballot(1), null);
     const scanPositions = (from: number, to: number, limit: number): number[] => {
-      const found: number[] = [];
+      const result: number[] = [];
       for (let after = null as ReturnType<typeof keyAt> | null, isLast = false; !isLast;) {
         const page = store.scan(tokenRange(from, to), after, limit);
-        found.push(...page.entries.map((entry) => parseInt(entry.key.slice(0, 12), 16)));
+        result.push(...page.entries.map((entry) => parseInt(entry.key.slice(0, 12), 16)));
         after = page.entries.at(-1)?.key ?? after;
         isLast = page.isLast;
       }
-      return found;
+      return result;
     };
     for (const limit of [1, 2, 100]) {
       expect(scanPositions(0, 0x000100000000, limit)).toEqual([1, 0x0000ffffffff, 0x000100000000]);
@@ -414,7 +414,7 @@ describe('opening a store', () => {
     await store.close();
     const port = disk.boot();
     await port.remove(`${DIRECTORY}/node.json`);
-    expect(await openStore(port)).toMatchObject({ kind: 'damaged', file: `${DIRECTORY}/node.json` });
+    expect(await openStore(port)).toMatchObject({ kind: 'corrupt', file: `${DIRECTORY}/node.json` });
   });
 
   test.each(['immediately', 'after another restart'])(
@@ -432,7 +432,7 @@ describe('opening a store', () => {
       for (const path of [...disk.snapshot().keys()].filter((path) => path.startsWith(`${DIRECTORY}/log/`)))
         await port.remove(path);
       await port.syncDirectory(`${DIRECTORY}/log`);
-      expect(await openStore(port)).toMatchObject({ kind: 'damaged', file: `${DIRECTORY}/log`, nodeId: store.nodeId });
+      expect(await openStore(port)).toMatchObject({ kind: 'corrupt', file: `${DIRECTORY}/log`, nodeId: store.nodeId });
     },
   );
 
@@ -442,10 +442,10 @@ describe('opening a store', () => {
     await put(store);
     await store.close();
     const port = disk.boot();
-    const found = await readIdentity(port, DIRECTORY);
-    if (found.kind !== 'identity') throw new Error(found.kind);
-    expect(found.identity.hasLog).toBe(true);
-    await writeIdentity(port, DIRECTORY, { ...found.identity, hasLog: false });
+    const result = await readIdentity(port, DIRECTORY);
+    if (result.kind !== 'identity') throw new Error(result.kind);
+    expect(result.identity.hasLog).toBe(true);
+    await writeIdentity(port, DIRECTORY, { ...result.identity, hasLog: false });
     const reopened = await mustOpenStore(disk.boot());
     expect(reopened.head(key)?.kind).toBe('object');
     await reopened.close();
@@ -460,7 +460,7 @@ describe('opening a store', () => {
       const ids = [1, 2].map(async (disk) => {
         const store = await mustOpenStore(
           testSimDisk('1').boot(),
-          { keepsIdWithoutDisk: isRuleDisabled },
+          { reuseIdAfterWipe: isRuleDisabled },
           { random: testRandom(`${disk}`) },
         );
         await store.close();
@@ -488,7 +488,7 @@ describe('opening a store', () => {
     await store.close();
     const port = disk.boot();
     await port.remove(`${DIRECTORY}/log/000002.seg`);
-    expect(await openStore(port)).toMatchObject({ kind: 'damaged', detail: 'segment 2 is missing' });
+    expect(await openStore(port)).toMatchObject({ kind: 'corrupt', detail: 'segment 2 is missing' });
   });
 
   test('rejects a directory in a newer format', async () => {

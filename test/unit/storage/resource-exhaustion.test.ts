@@ -40,12 +40,12 @@ const tick = (): Promise<void> =>
 
 /** Advances the clock until `work` settles, so that the store's retries run. */
 async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
-  const state = { isOver: false };
+  const state = { isSettled: false };
   const settled = work.finally(() => {
-    state.isOver = true;
+    state.isSettled = true;
   });
   settled.catch(() => undefined);
-  for (let i = 0; i < 1000 && !state.isOver; i++) {
+  for (let i = 0; i < 1000 && !state.isSettled; i++) {
     clock.advance(10);
     await tick();
   }
@@ -127,7 +127,7 @@ test('resource exhaustion during an idle probe is not a disk failure', async () 
     {
       slowMs: 1_000,
       recoveryMs: 10_000,
-      stuckMs: 10_000,
+      syncTimeoutMs: 10_000,
       checkIntervalMs: 250,
       probeMs: 5_000,
       stallMs: 3_000,

@@ -30,7 +30,7 @@ export async function dumpStore(store: LocalStore, staged: readonly StagedBody[]
     watermarks: Array.from({ length: 64 }, (_, i) => store.watermark(keyAt(i * 2 ** 42))),
     layout: store.layout(),
     slot: store.slot(),
-    caught: [...store.caughtUpRanges()],
+    caughtUpRanges: [...store.caughtUpRanges()],
     bootstrapNode: store.promisedBootstrapNode(),
     peers: [1, 2, 3].map((n) => store.getPeerPosition(node(n))),
     nodeId: store.nodeId,

@@ -43,7 +43,7 @@ export const storeOptions: LocalStoreOptions = {
   },
   resolveBeforeSync: false,
   unlinkBeforeSync: false,
-  keepsIdWithoutDisk: false,
+  reuseIdAfterWipe: false,
 };
 
 export function storeDeps(disk: Disk, deps: Partial<LocalStoreDeps> = {}): LocalStoreDeps {

@@ -293,7 +293,7 @@ export class MemoryStore implements RepairStore {
   }
 
   caughtUpRanges(): ReadonlySet<Position> {
-    return this.#state.node.caught;
+    return this.#state.node.caughtUpRanges;
   }
 
   promisedBootstrapNode(): NodeId | null {
