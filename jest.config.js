@@ -24,7 +24,7 @@ const SLOW_TESTS = [
   'test/simulation/must-fail/register-rules.test.ts',
   'test/simulation/must-fail/shrinking.test.ts',
   'test/simulation/must-fail/whole-node-body-rules.test.ts',
-  'test/simulation/must-fail/whole-node-erasure-rules.test.ts',
+  'test/simulation/must-fail/whole-node-tombstone-gc-rules.test.ts',
   'test/simulation/swarm/layouts.test.ts',
   'test/simulation/swarm/registers.test.ts',
   'test/simulation/swarm/s3.test.ts',

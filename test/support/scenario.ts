@@ -62,7 +62,7 @@ export class Scenario {
         ...tuning,
       },
       outAfterMs: 600_000,
-      versionsOf: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
+      getVersions: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
       rules,
     });
     const sync = { minMs: SYNC_MS, maxMs: SYNC_MS };

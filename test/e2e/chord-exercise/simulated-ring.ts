@@ -23,7 +23,7 @@ export class SimulatedRing implements ExerciseRing {
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
       outAfterMs: 600_000,
-      versionsOf: () => PROTOCOL_VERSIONS,
+      getVersions: () => PROTOCOL_VERSIONS,
       rules: ALL_RULES,
     });
     this.#cluster = new SimCluster(

@@ -25,7 +25,7 @@ const MAX_SEARCH_STEPS = 2_000_000;
 
 const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
   initial: OBJECT_MODEL.initial,
-  text: OBJECT_MODEL.text,
+  serialize: OBJECT_MODEL.serialize,
   step(state, op, result) {
     const modelOp = toModelOp(op);
     if (result === null) return OBJECT_MODEL.step(state, modelOp, null);

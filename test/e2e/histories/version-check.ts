@@ -180,7 +180,7 @@ function createStackModel(contents: Contents, entries: readonly FileEntry[]): Ve
   };
   return {
     initial: [],
-    text: (stack) => stack.join(),
+    serialize: (stack) => stack.join(),
     step(stack, op, result) {
       const current = stack.at(-1);
       switch (op.f) {

@@ -60,7 +60,7 @@ describe('corruption on one replica', () => {
   });
 
   test('a corrupt record is not served and is repaired', async () => {
-    await runScenario(async (scenario, [a, b, c]) => {
+    await runScenario(async (scenario, [a, , c]) => {
       const name = 'a name that is easy to find';
       await scenario.put(a, name, SMALL_BODY);
       await scenario.sleep(1_000);
@@ -78,7 +78,6 @@ describe('corruption on one replica', () => {
       expect(await scenario.get(c, name)).toBe(SMALL_BODY);
       a.start();
       await scenario.waitUntilQuiescent();
-      void b;
     });
   });
 
@@ -107,7 +106,7 @@ describe('corruption on one replica', () => {
   });
 
   test('a corrupt body file is quarantined and fetched from another replica', async () => {
-    await runScenario(async (scenario, [a, b, c]) => {
+    await runScenario(async (scenario, [a, , c]) => {
       const marker = 'here is the middle of a large body';
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
@@ -149,7 +148,6 @@ describe('corruption on one replica', () => {
         )[1].includes(marker),
       ).toBe(true);
       await scenario.checkBodies(c);
-      void b;
     });
   });
 });

@@ -101,10 +101,10 @@ function getVersion(outcome: PutOutcome): string {
 describe('a write retried with the same idempotency key', () => {
   test('returns the original result through any node after seven other writes', async () => {
     await runScenario(async (clients) => {
-      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT);
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT);
       await clients.writeOthers(RECORD_HISTORY_LENGTH - 1);
       for (const node of clients.nodes) {
-        const retry = await clients.put(node, RETRIED_OP_ID, 'mine', IF_ABSENT);
+        const retry = await clients.put(node, RETRIED_OP_ID, 'original', IF_ABSENT);
         expect(retry).toMatchObject({ kind: 'stored', isCreated: true });
         expect(getVersion(retry)).toBe(getVersion(first));
       }
@@ -115,13 +115,13 @@ describe('a write retried with the same idempotency key', () => {
   test('returns the original result after 100 other writes, even through a restarted node', async () => {
     await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
-      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT);
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT);
       await clients.writeOthers(100);
       clients.node(2).crash();
       clients.node(2).start();
       await scenario.waitUntilQuiescent();
       for (const node of nodes)
-        expect(getVersion(await clients.put(node, RETRIED_OP_ID, 'mine', IF_ABSENT))).toBe(getVersion(first));
+        expect(getVersion(await clients.put(node, RETRIED_OP_ID, 'original', IF_ABSENT))).toBe(getVersion(first));
       expect(await clients.readText()).toBe('other 99');
     });
   });
@@ -130,12 +130,12 @@ describe('a write retried with the same idempotency key', () => {
     await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
       const sentAt = scenario.sim.clock.wallNow();
-      await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', UNCONDITIONAL, sentAt);
+      await clients.put(clients.node(0), RETRIED_OP_ID, 'original', UNCONDITIONAL, sentAt);
       await clients.writeOthers(RECORD_HISTORY_LENGTH + 1);
       for (const node of nodes) node.crash();
       for (const node of nodes) node.start();
       await scenario.waitUntilQuiescent();
-      expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'mine', UNCONDITIONAL, sentAt)).toMatchObject({
+      expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'original', UNCONDITIONAL, sentAt)).toMatchObject({
         kind: 'unknown',
       });
       expect(await clients.readText()).toBe('other 8');
@@ -148,24 +148,24 @@ describe('a write retried with the same idempotency key', () => {
   test("is applied as a new write if the key has no timestamp and has left every replica's history", async () => {
     await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
-      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine');
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original');
       await clients.writeOthers(RECORD_HISTORY_LENGTH);
       for (const node of nodes) node.crash();
       for (const node of nodes) node.start();
       await scenario.waitUntilQuiescent();
-      expect(getVersion(await clients.put(clients.node(1), RETRIED_OP_ID, 'mine'))).not.toBe(getVersion(first));
-      expect(await clients.readText()).toBe('mine');
+      expect(getVersion(await clients.put(clients.node(1), RETRIED_OP_ID, 'original'))).not.toBe(getVersion(first));
+      expect(await clients.readText()).toBe('original');
     });
   });
 
   test('is rejected if the request differs', async () => {
     await runScenario(async (clients) => {
-      await clients.put(clients.node(0), RETRIED_OP_ID, 'mine');
+      await clients.put(clients.node(0), RETRIED_OP_ID, 'original');
       const rejection = { kind: 'not-applied', code: 'DHT_ERR_KEY_REUSED' };
       expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'other')).toMatchObject(rejection);
-      expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'mine', IF_ABSENT)).toMatchObject(rejection);
+      expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'original', IF_ABSENT)).toMatchObject(rejection);
       expect(await clients.remove(clients.node(2), RETRIED_OP_ID)).toMatchObject(rejection);
-      expect(await clients.readText()).toBe('mine');
+      expect(await clients.readText()).toBe('original');
     });
   });
 
@@ -181,9 +181,9 @@ describe('a write retried with the same idempotency key', () => {
 
   test('does not resurrect a deleted object while the tombstone exists', async () => {
     await runScenario(async (clients) => {
-      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine');
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original');
       await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
-      expect(getVersion(await clients.put(clients.node(2), RETRIED_OP_ID, 'mine'))).toBe(getVersion(first));
+      expect(getVersion(await clients.put(clients.node(2), RETRIED_OP_ID, 'original'))).toBe(getVersion(first));
       expect(await clients.readText()).toBe(null);
     });
   });
@@ -201,13 +201,13 @@ describe('a write retried with the same idempotency key', () => {
       async (clients) => {
         const { scenario, nodes } = clients;
         const sentAt = scenario.sim.clock.wallNow();
-        await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT, sentAt);
+        await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt);
         await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
         await scenario.until(
           () => nodes.every((node) => scenario.program(node).store.totals().tombstones === 0),
           () => 'the tombstone is purged',
         );
-        expect(await clients.put(clients.node(2), RETRIED_OP_ID, 'mine', IF_ABSENT, sentAt)).toMatchObject({
+        expect(await clients.put(clients.node(2), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt)).toMatchObject({
           kind: 'unknown',
         });
         expect(await clients.readText()).toBe(null);
@@ -219,7 +219,7 @@ describe('a write retried with the same idempotency key', () => {
   test('is deduplicated after all of the original replicas have been replaced', async () => {
     await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
-      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'mine', IF_ABSENT);
+      const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT);
       await clients.writeOthers(2);
       const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.add(name, NODE_NAMES, 3));
       await scenario.until(
@@ -237,7 +237,7 @@ describe('a write retried with the same idempotency key', () => {
       }
       const newClients = new Clients(scenario, newNodes);
       for (const node of newNodes)
-        expect(getVersion(await newClients.put(node, RETRIED_OP_ID, 'mine', IF_ABSENT))).toBe(getVersion(first));
+        expect(getVersion(await newClients.put(node, RETRIED_OP_ID, 'original', IF_ABSENT))).toBe(getVersion(first));
       expect(await newClients.readText()).toBe('other 1');
     });
   });

@@ -73,7 +73,7 @@ describe('a healthy cluster', () => {
       expect(attempts(a)[0]).toBe(1);
       expect(attempts(a)[1]).toBeGreaterThan(0);
       expect(cluster.value(a, 'dht_ring_join_duration_seconds')).toBe(1);
-      const d = cluster.scenario.add('d:1', ['nobody:1', 'a:1'], 1);
+      const d = cluster.scenario.add('d:1', ['absent:1', 'a:1'], 1);
       await cluster.scenario.waitUntilQuiescent();
       expect(attempts(d).slice(0, 3)).toEqual([1, 0, 0]);
       expect(attempts(d)[3]).toBeGreaterThan(0);

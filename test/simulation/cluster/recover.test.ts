@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
-import { hasher, objectKey } from '../../../src/common/domain/hasher.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 
@@ -31,14 +31,13 @@ function recover(scenario: Scenario, node: SimNode, acceptDataLoss = true): Prom
 function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
   const program = scenario.program(node);
   const { keyBits } = must(program.layout(), 'a layout');
-  hasher(name, keyBits);
   return program.store.head(objectKey(name, keyBits))?.kind === 'object';
 }
 
 describe('recovery after permanent quorum loss', () => {
   test('one of two nodes lost: the survivor serves all objects and admits new nodes', async () => {
-    await runScenario(2, async (scenario, [survivors, lost]) => {
-      const [a, b] = [must(survivors, 'a node'), must(lost, 'a node')];
+    await runScenario(2, async (scenario, [survivor, lost]) => {
+      const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
       for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
       expect(scenario.program(a).service.ring().warnings.join()).toContain(
         'one node failure makes its data unavailable',
@@ -65,8 +64,8 @@ describe('recovery after permanent quorum loss', () => {
   });
 
   test('one of two nodes lost: recovery succeeds after the survivor restarts', async () => {
-    await runScenario(2, async (scenario, [survivors, lost]) => {
-      const [a, b] = [must(survivors, 'a node'), must(lost, 'a node')];
+    await runScenario(2, async (scenario, [survivor, lost]) => {
+      const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
       for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
       b.lose();
       a.crash();

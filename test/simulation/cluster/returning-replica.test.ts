@@ -24,12 +24,12 @@ async function runScenario(
 
 /** Counts the keys whose accepted ballots differ between two nodes. */
 function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
-  const [storeA, other] = [scenario.program(a).store, scenario.program(b).store];
+  const [storeA, storeB] = [scenario.program(a).store, scenario.program(b).store];
   const keys = new Set(
-    [storeA, other].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
+    [storeA, storeB].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
   );
   return [...keys].filter(
-    (key) => !equalBallots(storeA.head(key)?.accepted ?? ZERO_BALLOT, other.head(key)?.accepted ?? ZERO_BALLOT),
+    (key) => !equalBallots(storeA.head(key)?.accepted ?? ZERO_BALLOT, storeB.head(key)?.accepted ?? ZERO_BALLOT),
   ).length;
 }
 
@@ -82,7 +82,7 @@ describe('a replica that missed individual writes', () => {
       await scenario.sleep(100);
       c.crash();
       await scenario.sleep(3_000);
-      await scenario.put(a, 'file 3', 'meanwhile');
+      await scenario.put(a, 'file 3', 'during outage');
       await scenario.sleep(3_000);
       const status = scenario.program(a).service.ring();
       expect(status).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
@@ -104,7 +104,7 @@ describe('a replica that was unavailable', () => {
     await runScenario(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 300, 'before');
       c.crash();
-      await putAll(scenario, a, 500, 'meanwhile');
+      await putAll(scenario, a, 500, 'during outage');
       expect(countDivergentKeys(scenario, a, b)).toBe(0);
       c.start();
       await scenario.waitUntilQuiescent();
@@ -125,7 +125,7 @@ describe('a replica that was unavailable', () => {
       await putAll(scenario, a, 50, 'before');
       await scenario.sleep(100);
       c.crash();
-      await putAll(scenario, a, 30, 'meanwhile');
+      await putAll(scenario, a, 30, 'during outage');
       await scenario.sleep(3_000);
       for (const node of [a, b]) node.crash();
       for (const node of [a, b, c]) node.start();
@@ -148,7 +148,7 @@ describe('a replica that was unavailable', () => {
       scenario.partition(a, c);
       scenario.partition(b, c);
       await scenario.sleep(5_000);
-      await putAll(scenario, a, 60, 'meanwhile');
+      await putAll(scenario, a, 60, 'during outage');
       scenario.heal(a, c);
       scenario.heal(b, c);
       expect(countDivergentKeys(scenario, a, c)).toBe(60);

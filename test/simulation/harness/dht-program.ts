@@ -13,7 +13,7 @@ export interface DhtProgramOptions {
   /** Virtual milliseconds before a down member is automatically removed. */
   readonly outAfterMs: number;
   /** Returns the protocol versions for each new process of the named node, using that process's `random`. */
-  readonly versionsOf: (name: string, random: Random) => VersionSpan;
+  readonly getVersions: (name: string, random: Random) => VersionSpan;
   /** ALL_RULES, except in must-fail tests. */
   readonly rules: Rules;
 }
@@ -37,7 +37,7 @@ export function createDhtProgram(options: DhtProgramOptions): StartProgram {
         outAfterMs: options.outAfterMs,
         metricsPerPeer: true,
         transport: 'plaintext',
-        versions: options.versionsOf(`${nodeConfig.host}:${nodeConfig.port}`, ports.random),
+        versions: options.getVersions(`${nodeConfig.host}:${nodeConfig.port}`, ports.random),
         tuning: options.tuning,
       },
     );

@@ -72,11 +72,11 @@ export class DisasterRun {
     for (const name of names) void this.#write(name, pick(this.#deps.random, survivors));
     await sim.clock.sleep(disaster.writesMs);
     for (const [i, node] of lost.entries()) {
-      if (i === 0 && disaster.doesOneReturn) node.crash();
+      if (i === 0 && disaster.hasReturningNode) node.crash();
       else node.lose();
     }
-    const recoveryNode = survivors[disaster.asked % survivors.length] as SimNode;
-    // A node with a corrupt log correctly refuses to start here, because the cluster may need its data.
+    const recoveryNode = survivors[disaster.survivorIndex % survivors.length] as SimNode;
+    // A node with a corrupt log correctly fails to start here, because the cluster may need its data.
     if (disaster.isSurvivorRestarted && !recoveryNode.disk.hasCorruptFile(SEGMENT_SUFFIX))
       await this.#restart(recoveryNode);
     await sim.clock.sleep(FAILURE_WAIT_MS);
@@ -202,11 +202,11 @@ export class DisasterRun {
     for (const [name, { tag: survivingTag, isCertain }] of survivingValues) {
       if (!isCertain) continue;
       const tag = await workload.get('checker', name, random, 'whole');
-      const formatted = (value: string | null): string => (value === null ? 'nothing' : value.slice(0, 8));
+      const formatTag = (value: string | null): string => (value === null ? 'nothing' : value.slice(0, 8));
       if (tag === undefined) sim.fail(`"${name}" can't be read ${phase} after a recovery`);
       else if (tag !== survivingTag && tag !== this.#lastTag.get(name))
         sim.fail(
-          `"${name}" holds ${formatted(tag)} ${phase} after a recovery, a survivor held ${formatted(survivingTag)}`,
+          `"${name}" holds ${formatTag(tag)} ${phase} after a recovery, a survivor held ${formatTag(survivingTag)}`,
         );
       const { old } = findReplicaSets(before, hasher(name, before.keyBits));
       if (tag === undefined || !isMajority(old, survivorIds)) continue;
@@ -234,8 +234,8 @@ export class DisasterRun {
   }
 }
 
-const isMajority = (ids: readonly NodeId[], of: ReadonlySet<NodeId>): boolean =>
-  2 * ids.filter((id) => of.has(id)).length > ids.length;
+const isMajority = (ids: readonly NodeId[], available: ReadonlySet<NodeId>): boolean =>
+  2 * ids.filter((id) => available.has(id)).length > ids.length;
 
 /** Selects nodes, starting at `first`, until the rest lack a voter or replica majority. At least one node survives. */
 function selectNodesToLose(layout: Layout, nodes: readonly SimNode[], first: number): readonly SimNode[] {

@@ -7,7 +7,7 @@
  * Restoring a snapshot also requires that peers have recorded the node's later log position (see R16), so it happens
  * only after the log has grown and the cluster has been quiescent for a while.
  */
-import type { FaultOf } from './fault.ts';
+import type { FaultByKind } from './fault.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { DiskSnapshot } from './sim-disk.ts';
 import { SEGMENT_SUFFIX } from './sim-disk.ts';
@@ -29,16 +29,18 @@ const POLL_MS = 100;
 export interface DiskLossesDeps {
   readonly sim: Simulation;
   readonly cluster: SimCluster;
-  readonly upNode: (number: number) => SimNode | null;
+  readonly pickRunningNode: (index: number) => SimNode | null;
   readonly isFinished: () => boolean;
   readonly sleep: (delayMs: number) => Promise<unknown>;
 }
 
-type Loss = FaultOf<'wipe' | 'wipe-moving' | 'old-snapshot' | 'body-rot' | 'log-rot' | 'loss'>;
+type Loss = FaultByKind<
+  'wipe' | 'wipe-during-rebalance' | 'old-snapshot' | 'body-corruption' | 'log-corruption' | 'loss'
+>;
 
 export class DiskLosses {
   readonly #deps: DiskLossesDeps;
-  #isMissing = false;
+  #hasUnrepairedLoss = false;
   /** Whether the last corrupted file is intact again. Until then only one other disk may hold its data. */
   #isFileRepaired: () => boolean = () => true;
 
@@ -47,42 +49,42 @@ export class DiskLosses {
   }
 
   /** Whether a disk loss is still unrepaired. */
-  isMissing(): boolean {
-    return this.#isMissing;
+  hasUnrepairedLoss(): boolean {
+    return this.#hasUnrepairedLoss;
   }
 
   /** Injects the fault. Returns false if its precondition was not met in time. */
-  async inject(fault: Loss, note: (node: SimNode) => void): Promise<boolean> {
+  async inject(fault: Loss, onInject: (node: SimNode) => void): Promise<boolean> {
     switch (fault.kind) {
       case 'wipe':
         return await this.#injectLoss(
           () => this.#isIntact(),
           fault.victim,
-          note,
+          onInject,
           (node) => this.#wipe(node, fault.downMs),
         );
-      case 'wipe-moving':
+      case 'wipe-during-rebalance':
         return await this.#injectLoss(
           () => this.#isMoving(),
           fault.victim,
-          note,
+          onInject,
           (node) => this.#wipe(node, fault.downMs),
         );
       case 'old-snapshot':
-        return await this.#restoreSnapshot(fault, note);
-      case 'body-rot':
+        return await this.#restoreSnapshot(fault, onInject);
+      case 'body-corruption':
         return await this.#injectLoss(
           () => this.#isIntact(),
           fault.victim,
-          note,
-          (node) => this.#corruptBody(node, fault.place),
+          onInject,
+          (node) => this.#corruptBody(node, fault.position),
         );
-      case 'log-rot':
-        return await this.#corruptLog(fault, note);
+      case 'log-corruption':
+        return await this.#corruptLog(fault, onInject);
       case 'loss': {
         const isReady = (): boolean =>
           this.#isIntact() && this.#deps.cluster.nodes().length >= MIN_MEMBERS_FOR_NODE_LOSS;
-        return await this.#injectLoss(isReady, fault.victim, note, (node) => {
+        return await this.#injectLoss(isReady, fault.victim, onInject, (node) => {
           node.lose();
           return Promise.resolve(true);
         });
@@ -93,20 +95,20 @@ export class DiskLosses {
   async #injectLoss(
     isReady: () => boolean,
     victim: number,
-    note: (node: SimNode) => void,
-    lose: (node: SimNode) => Promise<boolean>,
+    onInject: (node: SimNode) => void,
+    applyLoss: (node: SimNode) => Promise<boolean>,
   ): Promise<boolean> {
-    const { sim, cluster, upNode, isFinished } = this.#deps;
+    const { sim, cluster, pickRunningNode, isFinished } = this.#deps;
     if (!(await sim.waitUntil(() => isFinished() || isReady(), PRECONDITION_TIMEOUT_MS, POLL_MS)) || isFinished())
       return false;
-    const node = upNode(victim);
+    const node = pickRunningNode(victim);
     if (node === null) return false;
-    note(node);
-    this.#isMissing = true;
-    const wasInjected = await lose(node);
+    onInject(node);
+    this.#hasUnrepairedLoss = true;
+    const wasInjected = await applyLoss(node);
     const isRepaired = (): boolean => cluster.isQuiescent() && this.#isFileRepaired();
     await sim.waitUntil(() => isFinished() || isRepaired(), REPAIR_TIMEOUT_MS, POLL_MS);
-    this.#isMissing = !isRepaired();
+    this.#hasUnrepairedLoss = !isRepaired();
     return wasInjected;
   }
 
@@ -118,16 +120,16 @@ export class DiskLosses {
   }
 
   async #restoreSnapshot(
-    { victim, ageMs, downMs }: FaultOf<'old-snapshot'>,
-    note: (node: SimNode) => void,
+    { victim, ageMs, downMs }: FaultByKind<'old-snapshot'>,
+    onInject: (node: SimNode) => void,
   ): Promise<boolean> {
-    const { sim, upNode, sleep, isFinished } = this.#deps;
+    const { sim, pickRunningNode, sleep, isFinished } = this.#deps;
     if (
       !(await sim.waitUntil(() => isFinished() || this.#isIntact(), PRECONDITION_TIMEOUT_MS, POLL_MS)) ||
       isFinished()
     )
       return false;
-    const node = upNode(victim);
+    const node = pickRunningNode(victim);
     const before = node?.program() ?? null;
     if (node === null || before === null) return false;
     const snapshot: DiskSnapshot = node.disk.takeSnapshot();
@@ -139,7 +141,7 @@ export class DiskLosses {
     return await this.#injectLoss(
       () => this.#isIntact(),
       victim,
-      note,
+      onInject,
       async (current) => {
         if (current !== node) return false;
         node.restore(snapshot, this.#peerNames(node));
@@ -163,39 +165,42 @@ export class DiskLosses {
   }
 
   /** Flips one bit in an older part of a segment. As with snapshots, peers must have recorded a later log position. */
-  async #corruptLog({ victim, place }: FaultOf<'log-rot'>, note: (node: SimNode) => void): Promise<boolean> {
-    const { sim, upNode, isFinished } = this.#deps;
+  async #corruptLog(
+    { victim, position }: FaultByKind<'log-corruption'>,
+    onInject: (node: SimNode) => void,
+  ): Promise<boolean> {
+    const { sim, pickRunningNode, isFinished } = this.#deps;
     if (
       !(await sim.waitUntil(() => isFinished() || this.#isIntact(), PRECONDITION_TIMEOUT_MS, POLL_MS)) ||
       isFinished()
     )
       return false;
-    const node = upNode(victim);
+    const node = pickRunningNode(victim);
     const nodeId = node?.currentId() ?? null;
     if (node === null || nodeId === null) return false;
     const segments = node.disk.files().filter(([path, bytes]) => path.endsWith(SEGMENT_SUFFIX) && bytes > 0);
-    const file = segments[place % Math.max(1, segments.length)];
+    const file = segments[position % Math.max(1, segments.length)];
     if (file === undefined || !(await this.#waitForPositionGossip(node, nodeId)) || isFinished()) return false;
     const [path, bytes] = file;
     return await this.#injectLoss(
       () => this.#isIntact(),
       victim,
-      note,
+      onInject,
       (current) => {
         if (current !== node || !node.disk.files().some(([other]) => other === path)) return Promise.resolve(false);
-        this.#flip(node, path, place % bytes, place % 8);
+        this.#flip(node, path, position % bytes, position % 8);
         return Promise.resolve(true);
       },
     );
   }
 
   /** Flips one bit in a body file. */
-  #corruptBody(node: SimNode, place: number): Promise<boolean> {
+  #corruptBody(node: SimNode, position: number): Promise<boolean> {
     const bodies = node.disk.files().filter(([path, bytes]) => path.includes('/bodies/') && bytes > 0);
-    const file = bodies[place % Math.max(1, bodies.length)];
+    const file = bodies[position % Math.max(1, bodies.length)];
     if (file === undefined) return Promise.resolve(false);
     const [path, bytes] = file;
-    this.#flip(node, path, place % bytes, place % 8);
+    this.#flip(node, path, position % bytes, position % 8);
     return Promise.resolve(true);
   }
 
@@ -214,7 +219,7 @@ export class DiskLosses {
 
   #isIntact(): boolean {
     const { cluster } = this.#deps;
-    return !this.#isMissing && cluster.nodes().length >= MIN_MEMBERS_FOR_DISK_LOSS && cluster.isQuiescent();
+    return !this.#hasUnrepairedLoss && cluster.nodes().length >= MIN_MEMBERS_FOR_DISK_LOSS && cluster.isQuiescent();
   }
 
   /**
@@ -223,7 +228,7 @@ export class DiskLosses {
    */
   #isMoving(): boolean {
     const { cluster } = this.#deps;
-    if (this.#isMissing) return false;
+    if (this.#hasUnrepairedLoss) return false;
     const nodes = cluster.nodes();
     const layouts = cluster.programs().flatMap((program) => program.layout() ?? []);
     const first = layouts[0];

@@ -10,11 +10,11 @@ import { LARGE_TARGETS, SMALL_TARGETS, type SearchTarget } from './explorer/targ
 const MAX_STATES = 12_000_000;
 
 function explore(
-  { name, open }: SearchTarget,
+  { name, createSpace }: SearchTarget,
   statesMax: number,
-): { readonly states: number; readonly seconds: number; readonly isRight: boolean } {
+): { readonly states: number; readonly seconds: number; readonly isPassing: boolean } {
   const start = process.hrtime.bigint();
-  const { states, transitions, depth, isComplete, violation } = search(open(), statesMax);
+  const { states, transitions, depth, isComplete, violation } = search(createSpace(), statesMax);
   const seconds = Number(process.hrtime.bigint() - start) / 1e9;
   const extent = isComplete ? 'complete' : violation === null ? 'INCOMPLETE' : 'stopped';
   console.log(
@@ -25,7 +25,7 @@ function explore(
     console.log(
       [`  VIOLATION: ${violation.message}`, ...violation.trace.map((action, i) => `  ${i + 1}. ${action}`)].join('\n'),
     );
-  return { states, seconds, isRight: violation === null };
+  return { states, seconds, isPassing: violation === null };
 }
 
 const USAGE = `Usage: npm run sim:explore -- [OPTION...]
@@ -50,6 +50,6 @@ const states = results.reduce((sum, result) => sum + result.states, 0);
 const seconds = results.reduce((sum, result) => sum + result.seconds, 0);
 console.log(
   `${results.length} scopes, ${states} states, ${seconds.toFixed(1)} s, ${Math.round(states / seconds)} states/s ` +
-    `on one core, ${results.filter(({ isRight }) => !isRight).length} with a violation`,
+    `on one core, ${results.filter(({ isPassing }) => !isPassing).length} with a violation`,
 );
-process.exitCode = results.every(({ isRight }) => isRight) ? 0 : 1;
+process.exitCode = results.every(({ isPassing }) => isPassing) ? 0 : 1;

@@ -19,18 +19,15 @@ export interface PlannedFault {
   readonly fault: Fault;
 }
 
-/**
- * Permanent fault of a node outside the core: crashed, partitioned (both ways, inbound, outbound), paused, or disk
- * full. These values are stored in case files.
- */
-export type PermanentFault = 'down' | 'cut off' | 'deaf' | 'mute' | 'standing still' | 'without space';
+/** Permanent fault of a node outside the core. */
+export type PermanentFault = 'down' | 'partitioned' | 'inbound-blocked' | 'outbound-blocked' | 'paused' | 'disk-full';
 export const PERMANENT_FAULTS: readonly PermanentFault[] = [
   'down',
-  'cut off',
-  'deaf',
-  'mute',
-  'standing still',
-  'without space',
+  'partitioned',
+  'inbound-blocked',
+  'outbound-blocked',
+  'paused',
+  'disk-full',
 ];
 
 /** Liveness mode: the faults of consecutive nodes, starting at index `first` modulo the node count. */
@@ -45,12 +42,12 @@ export interface Disaster {
   readonly first: number;
   /** Virtual milliseconds between the last writes and the failure. */
   readonly writesMs: number;
-  /** Index of the survivor that runs the recovery. The field name is stored in case files. */
-  readonly asked: number;
+  /** Index of the survivor that runs the recovery. */
+  readonly survivorIndex: number;
   /** That survivor also crashes and restarts. */
   readonly isSurvivorRestarted: boolean;
   /** The first lost machine returns with its disk after the recovery. */
-  readonly doesOneReturn: boolean;
+  readonly hasReturningNode: boolean;
 }
 
 export interface FaultPlan {
@@ -62,11 +59,11 @@ export interface FaultPlan {
   readonly network: NetworkFaults;
   readonly faults: readonly PlannedFault[];
   /** Null if all nodes are healed at the end. */
-  readonly coreEnd: LivenessPlan | null;
+  readonly livenessMode: LivenessPlan | null;
   /** Null if a majority always survives. */
   readonly disaster: Disaster | null;
   /** Add a crash and a join if the planned ones were skipped. */
-  readonly mayAdd: boolean;
+  readonly addsFallbackFaults: boolean;
 }
 
 export interface FaultPlanOptions {
@@ -98,7 +95,7 @@ const FILE_OPERATIONS: readonly FileOperation[] = ['open', 'write', 'write', 're
 const AREAS: readonly FileArea[] = ['log', 'staging', 'bodies', 'any'];
 const BURST_PROBABILITY = 1 / 6;
 const BURST_MS = 1500;
-const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-moving', 'crash'];
+const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-during-rebalance', 'crash'];
 
 export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
@@ -120,10 +117,10 @@ export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit
     durationMs,
     network: drawNetworkFaults(random),
     faults: faults.sort((a, b) => a.atMs - b.atMs),
-    coreEnd: chance(random, options.livenessModeShare)
+    livenessMode: chance(random, options.livenessModeShare)
       ? { first: random.below(1000), states: [0, 1, 2].map(() => pick(random, PERMANENT_FAULTS)) }
       : null,
-    mayAdd: true,
+    addsFallbackFaults: true,
   };
 }
 
@@ -133,9 +130,9 @@ export function drawDisaster(random: Random, share: number): Disaster | null {
   return {
     first: random.below(1000),
     writesMs: random.below(30),
-    asked: random.below(1000),
+    survivorIndex: random.below(1000),
     isSurvivorRestarted: chance(random, 0.3),
-    doesOneReturn: chance(random, 0.5),
+    hasReturningNode: chance(random, 0.5),
   };
 }
 
@@ -177,7 +174,7 @@ function drawFault(kind: FaultKind, random: Random): Fault {
     case 'crash':
     case 'kill':
     case 'wipe':
-    case 'wipe-moving':
+    case 'wipe-during-rebalance':
       return { kind, victim, downMs: drawDuration(random) };
     case 'body-crash':
       return { kind, victim, operation: pick(random, BODY_FILE_OPERATIONS), downMs: drawDuration(random) };
@@ -193,7 +190,7 @@ function drawFault(kind: FaultKind, random: Random): Fault {
       };
     case 'crash-all':
       return { kind, downMs: drawDuration(random) };
-    case 'absence':
+    case 'long-outage':
       return { kind, victim, downMs: Math.floor(between(random, 8_000, 25_000)) };
     case 'old-snapshot':
       return { kind, victim, ageMs: Math.floor(between(random, 3000, 8000)), downMs: drawDuration(random) };
@@ -207,10 +204,10 @@ function drawFault(kind: FaultKind, random: Random): Fault {
       return { kind, sides: 1 + random.below(0xfffe), durationMs: drawDuration(random) };
     case 'partial-partition':
       return { kind, links: random.below(2 ** 30) & random.below(2 ** 30), durationMs: drawDuration(random) };
-    case 'one-way-cut':
+    case 'one-way-partition':
       return { kind, from: victim, to: random.below(1000), durationMs: drawDuration(random) };
     case 'repeat':
-      return { kind, victim, lateMs: drawDuration(random) };
+      return { kind, victim, delayMs: drawDuration(random) };
     case 'delay-spike':
       return { kind, delayMs: Math.floor(between(random, 20, 1500)), durationMs: drawDuration(random) };
     case 'clock-skew':
@@ -240,9 +237,9 @@ function drawFault(kind: FaultKind, random: Random): Fault {
       };
     case 'disk-full':
       return { kind, victim, freeBytes: Math.floor(random.float() ** 2 * 200_000), durationMs: drawDuration(random) };
-    case 'body-rot':
-    case 'log-rot':
-      return { kind, victim, place: random.below(2 ** 30) };
+    case 'body-corruption':
+    case 'log-corruption':
+      return { kind, victim, position: random.below(2 ** 30) };
     case 'pause':
       return { kind, victim, durationMs: drawDuration(random) };
   }

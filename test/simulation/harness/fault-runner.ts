@@ -6,7 +6,7 @@
  */
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import { DiskLosses } from './disk-losses.ts';
-import type { Fault, FaultKind, FaultOf } from './fault.ts';
+import type { Fault, FaultKind, FaultByKind } from './fault.ts';
 import { formatFault } from './fault.ts';
 import type { FaultPlan } from './fault-plan.ts';
 import { injectNetworkFault } from './network-faults.ts';
@@ -41,7 +41,7 @@ export class FaultRunner {
     this.#deps = deps;
     this.#losses = new DiskLosses({
       ...deps,
-      upNode: (index) => this.#pickRunningNode(index),
+      pickRunningNode: (index) => this.#pickRunningNode(index),
       isFinished: () => this.#isFinished,
       sleep: (delayMs) => this.#sleep(delayMs),
     });
@@ -59,7 +59,7 @@ export class FaultRunner {
         await this.#injectAndCount(fault);
       }),
     );
-    if (!plan.mayAdd) return;
+    if (!plan.addsFallbackFaults) return;
     // Every run needs a crash and a layout change, even if the planned ones were skipped.
     if (!this.hasHappened('crash', 'crash-all'))
       await this.#injectAndCount({ kind: 'crash-all', downMs: FALLBACK_DOWNTIME_MS });
@@ -92,7 +92,7 @@ export class FaultRunner {
   async #inject(fault: Fault): Promise<boolean> {
     switch (fault.kind) {
       case 'crash':
-      case 'absence':
+      case 'long-outage':
         return await this.#crash(this.#pickRunningNode(fault.victim), fault, fault.downMs);
       case 'kill':
         return await this.#kill(this.#pickRunningNode(fault.victim), fault);
@@ -103,10 +103,10 @@ export class FaultRunner {
       case 'crash-all':
         return await this.#crashAll(fault, fault.downMs);
       case 'wipe':
-      case 'wipe-moving':
+      case 'wipe-during-rebalance':
       case 'old-snapshot':
-      case 'body-rot':
-      case 'log-rot':
+      case 'body-corruption':
+      case 'log-corruption':
       case 'loss':
         return await this.#losses.inject(fault, (node) => {
           this.#logFault(fault, node);
@@ -119,7 +119,7 @@ export class FaultRunner {
         return await this.#leave(fault, fault.victim);
       case 'partition':
       case 'partial-partition':
-      case 'one-way-cut':
+      case 'one-way-partition':
       case 'delay-spike':
       case 'reset':
       case 'repeat':
@@ -170,7 +170,7 @@ export class FaultRunner {
     return true;
   }
 
-  async #kill(node: SimNode | null, fault: FaultOf<'kill'>): Promise<boolean> {
+  async #kill(node: SimNode | null, fault: FaultByKind<'kill'>): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
     node.kill();
@@ -181,7 +181,7 @@ export class FaultRunner {
 
   async #crashAtOperation(
     node: SimNode | null,
-    fault: FaultOf<'body-crash' | 'log-crash' | 'log-kill'>,
+    fault: FaultByKind<'body-crash' | 'log-crash' | 'log-kill'>,
   ): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
@@ -225,7 +225,7 @@ export class FaultRunner {
       .views()
       .filter(({ state, nodeId }) => state === 'serving' && !leaving.has(nodeId)).length;
     // No node leaves during a disk replacement, because too few might remain to take over its replicas.
-    if (node === null || remainingCount <= this.#membersMin || this.#losses.isMissing()) return false;
+    if (node === null || remainingCount <= this.#membersMin || this.#losses.hasUnrepairedLoss()) return false;
     this.#logFault(fault, node);
     const outcome = await Promise.race([node.program()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
     return outcome?.kind === 'leaving';
@@ -249,7 +249,7 @@ export class FaultRunner {
     return true;
   }
 
-  async #clockJump(node: SimNode | null, fault: FaultOf<'clock-jump'>): Promise<boolean> {
+  async #clockJump(node: SimNode | null, fault: FaultByKind<'clock-jump'>): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
     node.skew.skewMs += fault.jumpMs;
@@ -258,7 +258,7 @@ export class FaultRunner {
     return true;
   }
 
-  async #diskFull(node: SimNode | null, fault: FaultOf<'disk-full'>): Promise<boolean> {
+  async #diskFull(node: SimNode | null, fault: FaultByKind<'disk-full'>): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
     node.disk.setCapacity(node.disk.usedBytes() + fault.freeBytes);

@@ -1,6 +1,6 @@
 /**
  * Fault definitions as plain data, so that a plan can be printed, shrunk and replayed. `victim` is taken modulo the
- * node count at injection time, so a fault applies to any cluster. Kinds and field names are stored in case files.
+ * node count at injection time, so a fault applies to any cluster.
  *
  * There is no fault for lost or reordered messages. Traffic uses simulated TCP, where packet loss appears as delay.
  * Requests are lost when connections break, and `repeat` duplicates them. Source: protocol#tests.
@@ -34,11 +34,11 @@ export type Fault =
   /** One node restarts with an empty disk. Waits until earlier losses are repaired. */
   | { readonly kind: 'wipe'; readonly victim: number; readonly downMs: number }
   /** A wipe during a range movement. */
-  | { readonly kind: 'wipe-moving'; readonly victim: number; readonly downMs: number }
-  /** Permanent loss of a node and its disk, which requires automatic removal. Waits like a wipe. */
+  | { readonly kind: 'wipe-during-rebalance'; readonly victim: number; readonly downMs: number }
+  /** Permanent loss of a node and its disk, requiring automatic removal. Waits until earlier losses are repaired. */
   | { readonly kind: 'loss'; readonly victim: number }
   /** An outage long enough for automatic removal, after which the node returns with its disk. */
-  | { readonly kind: 'absence'; readonly victim: number; readonly downMs: number }
+  | { readonly kind: 'long-outage'; readonly victim: number; readonly downMs: number }
   /** One node's disk is restored from a snapshot taken `ageMs` earlier. */
   | { readonly kind: 'old-snapshot'; readonly victim: number; readonly ageMs: number; readonly downMs: number }
   | { readonly kind: 'join' }
@@ -47,11 +47,11 @@ export type Fault =
   | { readonly kind: 'partition'; readonly sides: number; readonly durationMs: number }
   /** Disconnects some pairs of nodes while others still reach both. `links` has one bit per pair. */
   | { readonly kind: 'partial-partition'; readonly links: number; readonly durationMs: number }
-  | { readonly kind: 'one-way-cut'; readonly from: number; readonly to: number; readonly durationMs: number }
+  | { readonly kind: 'one-way-partition'; readonly from: number; readonly to: number; readonly durationMs: number }
   /** Resets all connections of one node. */
   | { readonly kind: 'reset'; readonly victim: number }
   /** Replays the most recent requests on each of the victim's connections after a long delay. */
-  | { readonly kind: 'repeat'; readonly victim: number; readonly lateMs: number }
+  | { readonly kind: 'repeat'; readonly victim: number; readonly delayMs: number }
   | { readonly kind: 'delay-spike'; readonly delayMs: number; readonly durationMs: number }
   /** Permanently skews a wall clock. */
   | { readonly kind: 'clock-skew'; readonly victim: number; readonly skewMs: number }
@@ -81,9 +81,9 @@ export type Fault =
   /** Temporarily limits free space to `freeBytes`. */
   | { readonly kind: 'disk-full'; readonly victim: number; readonly freeBytes: number; readonly durationMs: number }
   /** Flips a bit in a body file. Waits until earlier losses are repaired. */
-  | { readonly kind: 'body-rot'; readonly victim: number; readonly place: number }
+  | { readonly kind: 'body-corruption'; readonly victim: number; readonly position: number }
   /** Flips a bit in a log segment, below the position recorded by peers. Waits until earlier losses are repaired. */
-  | { readonly kind: 'log-rot'; readonly victim: number; readonly place: number }
+  | { readonly kind: 'log-corruption'; readonly victim: number; readonly position: number }
   /** Suspends the process, as in a frozen container or a long GC pause. */
   | { readonly kind: 'pause'; readonly victim: number; readonly durationMs: number };
 
@@ -97,13 +97,13 @@ export const FAULT_KINDS: readonly FaultKind[] = [
   'log-kill',
   'crash-all',
   'wipe',
-  'wipe-moving',
+  'wipe-during-rebalance',
   'old-snapshot',
   'join',
   'leave',
   'partition',
   'partial-partition',
-  'one-way-cut',
+  'one-way-partition',
   'reset',
   'repeat',
   'delay-spike',
@@ -115,14 +115,14 @@ export const FAULT_KINDS: readonly FaultKind[] = [
   'staging-error',
   'no-space',
   'disk-full',
-  'body-rot',
+  'body-corruption',
   'pause',
   'loss',
-  'absence',
-  'log-rot',
+  'long-outage',
+  'log-corruption',
 ];
 
-export type FaultOf<K extends FaultKind> = Extract<Fault, { readonly kind: K }>;
+export type FaultByKind<K extends FaultKind> = Extract<Fault, { readonly kind: K }>;
 
 export function formatFault(fault: Fault): string {
   const { kind, ...fields } = fault;

@@ -56,7 +56,8 @@ export class Recording {
   }
 
   /**
-   * Returns the HELLO and the requests, or nothing if there are no requests. Copied, because receivers mutate frames.
+   * Returns the HELLO and the requests, or an empty list if there are no requests. Returns copies, because receivers
+   * mutate frames.
    */
   frames(): readonly Buffer[] {
     return this.#hello === null || this.#frames.length === 0

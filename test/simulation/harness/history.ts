@@ -26,7 +26,7 @@ export class History {
     return this.#logicalTime++;
   }
 
-  /** Records an invocation and returns its entry ID. The outcome is unknown until `returned` or `drop` is called. */
+  /** Records an invocation and returns its entry ID. The outcome is unknown until `recordResult` or `drop`. */
   invoke(client: string, name: string, op: ModelOp): number {
     return (
       this.#entries.push({ client, key: name, op, invokeAt: this.#logicalTime++, returnAt: null, result: null }) - 1

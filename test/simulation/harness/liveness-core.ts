@@ -82,13 +82,13 @@ export class LivenessCore {
       if (joiningNode === null) sim.note('fault', `permanent fault: ${node.name} ${state}`);
       const others = joiningNode === null ? cluster.nodes().filter((other) => other !== node) : [joiningNode];
       for (const other of others) {
-        if (state === 'cut off' || state === 'mute') network.block(node.name, other.name);
-        if (state === 'cut off' || state === 'deaf') network.block(other.name, node.name);
+        if (state === 'partitioned' || state === 'outbound-blocked') network.block(node.name, other.name);
+        if (state === 'partitioned' || state === 'inbound-blocked') network.block(other.name, node.name);
       }
       if (joiningNode !== null) continue;
       if (state === 'down') node.crash();
-      if (state === 'standing still') node.pause();
-      if (state === 'without space') node.disk.setCapacity(node.disk.usedBytes());
+      if (state === 'paused') node.pause();
+      if (state === 'disk-full') node.disk.setCapacity(node.disk.usedBytes());
     }
   }
 

@@ -57,7 +57,7 @@ function loadCase(): RunCase | null {
 /** Executes and prints the run. Returns whether it passed. */
 async function runAndPrint(run: WholeNodeRun, chart: MessageChart | null): Promise<boolean> {
   current = run;
-  if (chart !== null) run.drawInto(chart);
+  if (chart !== null) run.attachChart(chart);
   const result = await run.run();
   if (chart === null) for (const line of result.lines) console.log(line);
   else console.log(chart.toText());

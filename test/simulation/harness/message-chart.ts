@@ -54,22 +54,22 @@ export class MessageChart {
   readonly #rowsMax: number;
   readonly #rows: Row[] = [];
   #omitted = 0;
-  #isOver = false;
+  #hasEnded = false;
 
   constructor(rowsMax: number) {
     this.#rowsMax = rowsMax;
   }
 
   frame(atMs: number, from: string, to: string, bytes: Buffer): void {
-    const text = this.#isOver ? null : formatFrame(bytes);
+    const text = this.#hasEnded ? null : formatFrame(bytes);
     if (text !== null) this.#add({ atMs, from, to, text });
   }
 
   /** Adds a transcript line. The first violation ends the chart. */
   line(atMs: number, source: string, text: string): void {
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     this.#add({ atMs, from: null, to: null, text: `${source}: ${text}` });
-    if (source === 'VIOLATION') this.#isOver = true;
+    if (source === 'VIOLATION') this.#hasEnded = true;
   }
 
   toText(): string {

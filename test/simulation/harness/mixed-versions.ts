@@ -14,7 +14,7 @@ const { min, max } = PROTOCOL_VERSIONS;
 
 export class MixedVersions {
   readonly isMixed: boolean;
-  #isOver = false;
+  #hasEnded = false;
 
   constructor(random: Random) {
     this.isMixed = chance(random, MIXED_SEED_SHARE);
@@ -23,13 +23,13 @@ export class MixedVersions {
   /** Returns the protocol versions for a starting process, using that process's `random`. */
   drawVersions(random: Random): VersionSpan {
     const versionRandom = random.fork('versions');
-    return this.isMixed && !this.#isOver && chance(versionRandom, OLD_VERSION_SHARE)
+    return this.isMixed && !this.#hasEnded && chance(versionRandom, OLD_VERSION_SHARE)
       ? { min, max: min + versionRandom.below(max - min) }
       : PROTOCOL_VERSIONS;
   }
 
   /** Makes all later processes use the current version. */
   end(): void {
-    this.#isOver = true;
+    this.#hasEnded = true;
   }
 }

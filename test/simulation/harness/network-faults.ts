@@ -1,12 +1,12 @@
 /** Injects the network faults of a plan. */
 import { assertNever } from '../../../src/common/domain/assert.ts';
-import type { FaultOf } from './fault.ts';
+import type { FaultByKind } from './fault.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { SimNetwork } from './sim-network.ts';
 import type { Simulation } from './simulation.ts';
 
-export type NetworkFault = FaultOf<
-  'partition' | 'partial-partition' | 'one-way-cut' | 'delay-spike' | 'reset' | 'repeat'
+export type NetworkFault = FaultByKind<
+  'partition' | 'partial-partition' | 'one-way-partition' | 'delay-spike' | 'reset' | 'repeat'
 >;
 
 export interface NetworkFaultsDeps {
@@ -30,8 +30,8 @@ export async function injectNetworkFault(
     }
     case 'repeat': {
       const name = names[fault.victim % names.length];
-      const repeated = name === undefined ? 0 : network.repeat(name, fault.lateMs);
-      await sleep(fault.lateMs);
+      const repeated = name === undefined ? 0 : network.repeat(name, fault.delayMs);
+      await sleep(fault.delayMs);
       return repeated > 0;
     }
     case 'delay-spike':
@@ -41,7 +41,7 @@ export async function injectNetworkFault(
       return true;
     case 'partition':
     case 'partial-partition':
-    case 'one-way-cut': {
+    case 'one-way-partition': {
       const links = selectBlockedLinks(fault, names);
       for (const [from, to] of links) network.block(from, to);
       sim.note('fault', `blocked links: ${links.map(([from, to]) => `${from}>${to}`).join(' ') || 'none'}`);
@@ -56,11 +56,11 @@ export async function injectNetworkFault(
 
 /** Returns the directed links that the fault blocks. */
 function selectBlockedLinks(
-  fault: FaultOf<'partition' | 'partial-partition' | 'one-way-cut'>,
+  fault: FaultByKind<'partition' | 'partial-partition' | 'one-way-partition'>,
   names: readonly string[],
 ): readonly (readonly [string, string])[] {
   switch (fault.kind) {
-    case 'one-way-cut': {
+    case 'one-way-partition': {
       const from = names[fault.from % names.length];
       const to = names[fault.to % names.length];
       return from === undefined || to === undefined || from === to ? [] : [[from, to]];

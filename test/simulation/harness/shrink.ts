@@ -56,7 +56,7 @@ export class Shrinker {
     if (violation === null) return null;
     this.#kind = normalizeViolation(violation);
     let smallest = await this.#shrinkFaults(start);
-    for (const change of [{ network: HEALTHY_NETWORK }, { coreEnd: null }, { disaster: null }])
+    for (const change of [{ network: HEALTHY_NETWORK }, { livenessMode: null }, { disaster: null }])
       smallest = (await this.#reproduce({ ...smallest, plan: { ...smallest.plan, ...change } })) ?? smallest;
     smallest = await this.#shrinkOperations(smallest);
     return await this.#shrinkFaults(smallest);
@@ -65,12 +65,12 @@ export class Shrinker {
   async #shrinkFaults(start: RunCase): Promise<RunCase> {
     const withFaults = (runCase: RunCase, faults: RunCase['plan']['faults']): RunCase => ({
       ...runCase,
-      plan: { ...runCase.plan, faults, mayAdd: false },
+      plan: { ...runCase.plan, faults, addsFallbackFaults: false },
     });
     // Disable the fallback crash and join, which would otherwise replace the removed faults.
-    const bare = (await this.#reproduce(withFaults(start, start.plan.faults))) ?? start;
-    if (bare === start && start.plan.mayAdd) return start;
-    return await this.#reduce(bare, bare.plan.faults, withFaults, 'faults');
+    const withoutFallback = (await this.#reproduce(withFaults(start, start.plan.faults))) ?? start;
+    if (withoutFallback === start && start.plan.addsFallbackFaults) return start;
+    return await this.#reduce(withoutFallback, withoutFallback.plan.faults, withFaults, 'faults');
   }
 
   async #shrinkOperations(start: RunCase): Promise<RunCase> {

@@ -73,7 +73,7 @@ export class SimCluster {
         sim,
         disk,
         latencies,
-        attachment: attachment,
+        attachment,
         startProgram,
         names: () => this.nodes().map((other) => other.name),
       },
@@ -160,7 +160,7 @@ export class SimCluster {
     // A restored snapshot has regressed epochs and registers until the node detects the rollback.
     if (isChanged && layout !== null && !node.isRolledBack()) {
       this.#lastSamples.set(node, { program, layout, changes });
-      const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => fingerprint(layout));
+      const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
       if (isNew) for (const violation of checkReplicaSets(layout)) this.#deps.sim.fail(violation);
       this.#registers.observe(node.name, nodeId as NodeId, layout, program.store);
     }
@@ -178,7 +178,7 @@ function formatAddress({ service }: NodeProgram): string {
   return `${host}:${port}`;
 }
 
-function fingerprint(layout: Layout): string {
+function computeFingerprint(layout: Layout): string {
   const writer = new BinaryWriter();
   writeLayout(writer, layout);
   return hash('sha256', writer.finish());

@@ -61,7 +61,7 @@ export interface DiskSnapshot {
 
 /** Disk state owned by one process. */
 interface ProcessState {
-  isOver: boolean;
+  isDead: boolean;
   readonly timers: Set<Timer>;
   readonly locks: Set<string>;
 }
@@ -72,12 +72,13 @@ export const SEGMENT_SUFFIX = '.seg';
 export class SimDisk {
   readonly #deps: SimDiskDeps;
   readonly #options: SimDiskOptions;
-  #watched: { readonly operation: SimDiskOperation; readonly where: string; readonly run: () => void } | null = null;
+  #watched: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null =
+    null;
   readonly #directories = new Set<string>();
   #durable = new Map<string, SimFile>();
   #entries = new Map<string, SimFile>();
   #unsynced: EntryChange[] = [];
-  #process: ProcessState = { isOver: true, timers: new Set(), locks: new Set() };
+  #process: ProcessState = { isDead: true, timers: new Set(), locks: new Set() };
   #operationCount = 0;
   #capacityBytes: number;
   /** Maximum number of files and directories; 0 means unlimited. */
@@ -85,7 +86,12 @@ export class SimDisk {
   #faultCount = 0;
   readonly #corruptPaths = new Set<string>();
   readonly #corruptFiles = new WeakSet<SimFile>();
-  #faults: { readonly operation: SimDiskOperation; readonly code: string; skip: number; readonly where: string }[] = [];
+  #faults: {
+    readonly operation: SimDiskOperation;
+    readonly code: string;
+    skip: number;
+    readonly pathFilter: string;
+  }[] = [];
 
   constructor(deps: SimDiskDeps, options: SimDiskOptions) {
     this.#deps = deps;
@@ -95,14 +101,14 @@ export class SimDisk {
 
   /** Returns the Disk port for a new process. Crashes the previous process if it is still running. */
   boot(): Disk {
-    if (!this.#process.isOver) this.crash();
-    this.#process = { isOver: false, timers: new Set(), locks: new Set() };
+    if (!this.#process.isDead) this.crash();
+    this.#process = { isDead: false, timers: new Set(), locks: new Set() };
     return new DiskHandle(this, this.#process);
   }
 
   /** Kills the process. Completed writes stay in the page cache; pending operations are dropped. */
   kill(): void {
-    this.#process.isOver = true;
+    this.#process.isDead = true;
     for (const timer of this.#process.timers) timer.cancel();
     this.#process.timers.clear();
   }
@@ -127,9 +133,9 @@ export class SimDisk {
     this.#directories.clear();
   }
 
-  /** Fails one `operation` on a path containing `where` with `code` (EIO, ENOSPC), after `skip` matching operations. */
-  failNext(operation: SimDiskOperation, code: string, skip = 0, where = ''): void {
-    this.#faults.push({ operation, code, skip, where });
+  /** Fails one `operation` on a path containing `pathFilter` with `code`, after `skip` matching operations. */
+  failNext(operation: SimDiskOperation, code: string, skip = 0, pathFilter = ''): void {
+    this.#faults.push({ operation, code, skip, pathFilter });
   }
 
   /** Returns the number of injected and out-of-space errors so far. */
@@ -170,9 +176,9 @@ export class SimDisk {
     return [...this.#entries].map(([path, file]) => [path, file.size] as const).sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
-  /** Calls `run` once after the next matching operation on a path containing `where`. Replaces any previous watch. */
+  /** Calls `run` after the next matching operation on a path containing `pathFilter`. Replaces any earlier watch. */
   watchNext(
-    watched: { readonly operation: SimDiskOperation; readonly where: string; readonly run: () => void } | null,
+    watched: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null,
   ): void {
     this.#watched = watched;
   }
@@ -217,16 +223,16 @@ export class SimDisk {
     return new Map(paths.map((path) => [path, this.#entries.get(path)?.read(0, Infinity) ?? Buffer.alloc(0)]));
   }
 
-  /** Runs `act` after the operation's latency if the process is still alive. Rejects instead if a fault is injected. */
+  /** Runs `action` after the operation's latency if the process is still alive. Rejects if a fault is injected. */
   run<T>(
     process: ProcessState,
     operation: SimDiskOperation,
     path: string,
-    act: () => T,
+    action: () => T,
     onFault?: () => void,
   ): Promise<T> {
-    if (!process.isOver) this.#deps.onOperation?.(operation, ++this.#operationCount);
-    if (process.isOver) return new Promise(neverSettles);
+    if (!process.isDead) this.#deps.onOperation?.(operation, ++this.#operationCount);
+    if (process.isDead) return new Promise(neverSettles);
     const fault = this.#takeFault(operation, path);
     return new Promise((resolve, reject) => {
       const finish = (): void => {
@@ -237,7 +243,7 @@ export class SimDisk {
           return;
         }
         try {
-          resolve(act());
+          resolve(action());
         } catch (error) {
           reject(error as Error);
         }
@@ -358,14 +364,14 @@ export class SimDisk {
 
   #notifyWatcher(operation: SimDiskOperation, path: string): void {
     const watched = this.#watched;
-    if (watched === null || watched.operation !== operation || !path.includes(watched.where)) return;
+    if (watched === null || watched.operation !== operation || !path.includes(watched.pathFilter)) return;
     this.#watched = null;
     watched.run();
   }
 
   #takeFault(operation: SimDiskOperation, path: string): string | null {
     if (this.#faults.length === 0) return null;
-    const index = this.#faults.findIndex((fault) => fault.operation === operation && path.includes(fault.where));
+    const index = this.#faults.findIndex((fault) => fault.operation === operation && path.includes(fault.pathFilter));
     const fault = this.#faults[index];
     if (fault === undefined) return null;
     if (fault.skip > 0) {
@@ -502,8 +508,8 @@ class FileHandle implements DiskFile {
     return Promise.resolve();
   }
 
-  #run<T>(operation: SimDiskOperation, act: () => T, onFault?: () => void): Promise<T> {
+  #run<T>(operation: SimDiskOperation, action: () => T, onFault?: () => void): Promise<T> {
     if (this.#isClosed) return Promise.reject(diskError('EBADF', operation));
-    return this.#disk.run(this.#process, operation, this.#path, act, onFault);
+    return this.#disk.run(this.#process, operation, this.#path, action, onFault);
   }
 }

@@ -76,7 +76,7 @@ export class SimNetwork {
   #watcher: FrameWatcher | null = null;
   #isRecording = false;
   /** Frame reassembly and recording state per sender, while frames are watched or recorded. */
-  readonly #taps = new Map<SimStream, { readonly cutter: FrameSplitter; readonly recording: Recording | null }>();
+  readonly #taps = new Map<SimStream, { readonly splitter: FrameSplitter; readonly recording: Recording | null }>();
   readonly #outboundStreams = new WeakSet<SimStream>();
 
   constructor(deps: SimNetworkDeps, faults: NetworkFaults) {
@@ -104,7 +104,7 @@ export class SimNetwork {
   }
 
   /** Replays recent requests to the node on new connections. Returns the number of connections replayed. */
-  repeat(to: string, lateMs: number): number {
+  repeat(to: string, delayMs: number): number {
     const { clock } = this.#deps;
     const recordings = [...this.#taps.values()]
       .flatMap(({ recording }) => recording ?? [])
@@ -114,7 +114,7 @@ export class SimNetwork {
       .map((recording) => ({ from: recording.from, frames: recording.frames() }))
       .filter(({ frames }) => frames.length > 0);
     for (const { from, frames } of replays)
-      clock.after(lateMs, () => {
+      clock.after(delayMs, () => {
         this.#replay(from, to, frames);
       });
     return replays.length;
@@ -191,10 +191,13 @@ export class SimNetwork {
     let tap = this.#taps.get(sender);
     if (tap === undefined) {
       const isRequesting = this.#isRecording && this.#outboundStreams.has(sender);
-      tap = { cutter: new FrameSplitter(), recording: isRequesting ? new Recording(sender.node, sender.remote) : null };
+      tap = {
+        splitter: new FrameSplitter(),
+        recording: isRequesting ? new Recording(sender.node, sender.remote) : null,
+      };
       this.#taps.set(sender, tap);
     }
-    for (const frame of tap.cutter.push(bytes)) {
+    for (const frame of tap.splitter.push(bytes)) {
       tap.recording?.add(frame);
       this.#watcher?.(sender.node, sender.remote, frame);
     }
@@ -214,9 +217,9 @@ export class SimNetwork {
         const port = this.#ports.get(target);
         const owner = port?.node ?? target;
         if (this.#link.isBlocked(node, owner) || this.#link.isBlocked(owner, node)) {
-          const leftMs = timeoutMs - (clock.monotonicNow() - startedAt);
-          if (leftMs <= 0) reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
-          else clock.after(Math.min(RETRANSMIT_MS, leftMs), attempt);
+          const remainingMs = timeoutMs - (clock.monotonicNow() - startedAt);
+          if (remainingMs <= 0) reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
+          else clock.after(Math.min(RETRANSMIT_MS, remainingMs), attempt);
           return;
         }
         if (this.#getGeneration(node) !== generation) return;

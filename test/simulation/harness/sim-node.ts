@@ -114,8 +114,8 @@ interface NodeProcess {
   /** Disk fault count at process start. Any later fault makes an exit expected. */
   readonly faultsBefore: number;
   readonly gate: ProcessGate;
-  readonly died: Promise<void>;
-  readonly onDeath: () => void;
+  readonly exited: Promise<void>;
+  readonly onExit: () => void;
   program: NodeProgram | null;
   /** Whether client requests are accepted. False during shutdown. */
   isOpen: boolean;
@@ -196,7 +196,7 @@ export class SimNode {
     return {
       name: this.name,
       objects: process.program.service.objects,
-      died: process.died,
+      exited: process.exited,
       date: () => (this.#deps.sim.clock.wallNow() + this.skew.skewMs) as WallMs,
       deliver: (run) => {
         process.gate.deliver(run);
@@ -209,12 +209,12 @@ export class SimNode {
     if (this.#process !== null || this.#isGone) return;
     const { sim, attachment } = this.#deps;
     const gate = new ProcessGate(sim.clock);
-    const { promise: died, resolve: onDeath } = Promise.withResolvers<void>();
+    const { promise: exited, resolve: onExit } = Promise.withResolvers<void>();
     const process: NodeProcess = {
       faultsBefore: this.disk.faultCount(),
       gate,
-      died,
-      onDeath,
+      exited,
+      onExit,
       program: null,
       isOpen: true,
     };
@@ -283,7 +283,7 @@ export class SimNode {
         else this.kill();
       });
     };
-    this.disk.watchNext({ operation, where: AREA_PATHS[area], run });
+    this.disk.watchNext({ operation, pathFilter: AREA_PATHS[area], run });
   }
 
   /**
@@ -374,7 +374,7 @@ export class SimNode {
     if (process === null) return;
     assert(process.program !== null && !this.#isPaused, 'only a running node can be stopped');
     process.isOpen = false;
-    await Promise.race([process.program.stop(), process.died]);
+    await Promise.race([process.program.stop(), process.exited]);
     // Let events due at this instant run.
     await this.#deps.sim.clock.sleep(1);
     if (this.#process !== process) return;
@@ -424,6 +424,6 @@ export class SimNode {
     this.#isPaused = false;
     process.gate.kill();
     this.#deps.attachment.disconnect();
-    process.onDeath();
+    process.onExit();
   }
 }

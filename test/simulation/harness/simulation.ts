@@ -45,7 +45,7 @@ export class Simulation {
   readonly #options: SimulationOptions;
   readonly #queue = new EventQueue();
   readonly #violations: string[] = [];
-  #isOver = false;
+  #hasEnded = false;
   #end: () => void = () => {};
 
   constructor(options: SimulationOptions) {
@@ -112,12 +112,12 @@ export class Simulation {
     for (let i = 1; i < EVENT_BATCH_SIZE; i++) setImmediate(this.#step);
     setImmediate(() => {
       this.#step();
-      if (!this.#isOver) this.#startBatch();
+      if (!this.#hasEnded) this.#startBatch();
     });
   }
 
   readonly #step = (): void => {
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     const event = this.#queue.pop();
     if (event === null) {
       this.#abort('deadlock: no event is left');
@@ -129,7 +129,7 @@ export class Simulation {
       this.#abort(`the run exceeded ${this.#options.durationMsMax / 1000} virtual seconds`);
     else if (this.transcript.events() > this.#options.eventsMax)
       this.#abort(`the run exceeded ${this.#options.eventsMax} events`);
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     const run = event.run as () => void;
     event.run = null;
     try {
@@ -140,13 +140,13 @@ export class Simulation {
   };
 
   #abort(text: string): void {
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     this.fail(text);
     this.#finish();
   }
 
   #finish(): void {
-    this.#isOver = true;
+    this.#hasEnded = true;
     this.#end();
   }
 }

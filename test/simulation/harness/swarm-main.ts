@@ -1,12 +1,19 @@
 /**
  * Entry point of `npm run sim:swarm`. Runs a range of seeds, each with its own fault mix, on whole nodes or a single
- * component. Prints progress, failing seeds with replay commands, and counters. `--twice K` reruns every Kth whole-node
+ * component. Prints progress, failing seeds with replay commands, and counters. `--twice N` reruns every Nth whole-node
  * seed and compares digests to detect nondeterminism.
  */
 import { spawn } from 'node:child_process';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
-import { addPartTotals, PARTS, NO_PART_TOTALS, runPartSeeds, type Part, type PartTotals } from './component-swarm.ts';
+import {
+  addComponentTotals,
+  COMPONENTS,
+  NO_COMPONENT_TOTALS,
+  runComponentSeeds,
+  type Component,
+  type ComponentTotals,
+} from './component-swarm.ts';
 import { formatErrorStack } from './simulation.ts';
 import { createSwarmRun } from './swarm-run.ts';
 import type { SwarmTotals } from './swarm-summary.ts';
@@ -17,16 +24,16 @@ const PROGRESS_SEEDS = 25;
 /** A process stops after this many failing seeds. */
 const MAX_FAILED_SEEDS = 10;
 /** Component seeds between progress lines. */
-const PART_CHUNK = 1_000;
+const COMPONENT_BATCH_SIZE = 1_000;
 
 /** Results for a range of seeds. */
 interface BatchResult {
   readonly failed: number;
   readonly totals: SwarmTotals;
-  readonly part: PartTotals;
+  readonly component: ComponentTotals;
 }
 
-const EMPTY_RESULT: BatchResult = { failed: 0, totals: NO_TOTALS, part: NO_PART_TOTALS };
+const EMPTY_RESULT: BatchResult = { failed: 0, totals: NO_TOTALS, component: NO_COMPONENT_TOTALS };
 
 /** Runs whole-node seeds in this process. */
 async function runSeeds(from: number, seeds: number, twice: number): Promise<BatchResult> {
@@ -59,33 +66,33 @@ async function runSeeds(from: number, seeds: number, twice: number): Promise<Bat
   return { ...EMPTY_RESULT, totals, failed };
 }
 
-async function runPartOnly(part: Part, from: number, seeds: number): Promise<BatchResult> {
-  let totals = NO_PART_TOTALS;
-  for (let done = 0; done < seeds && totals.failed < MAX_FAILED_SEEDS; done += PART_CHUNK) {
-    const chunk = await runPartSeeds(
-      part,
+async function runComponentBatch(component: Component, from: number, seeds: number): Promise<BatchResult> {
+  let totals = NO_COMPONENT_TOTALS;
+  for (let done = 0; done < seeds && totals.failed < MAX_FAILED_SEEDS; done += COMPONENT_BATCH_SIZE) {
+    const chunk = await runComponentSeeds(
+      component,
       from + done,
-      Math.min(PART_CHUNK, seeds - done),
+      Math.min(COMPONENT_BATCH_SIZE, seeds - done),
       MAX_FAILED_SEEDS,
       (seed, violation) => {
-        console.log(`seed ${seed} of ${part} FAILED\n  ${violation}`);
+        console.log(`seed ${seed} of ${component} FAILED\n  ${violation}`);
       },
     );
-    totals = addPartTotals(totals, chunk);
-    console.log(`${totals.seeds} of ${seeds} seeds of ${part} from ${from} done, ${totals.failed} failed`);
+    totals = addComponentTotals(totals, chunk);
+    console.log(`${totals.seeds} of ${seeds} seeds of ${component} from ${from} done, ${totals.failed} failed`);
   }
-  return { ...EMPTY_RESULT, failed: totals.failed, part: totals };
+  return { ...EMPTY_RESULT, failed: totals.failed, component: totals };
 }
 
 /** Splits the seeds across child processes. */
 async function runJobs(from: number, seeds: number, jobs: number, extraArgs: readonly string[]): Promise<BatchResult> {
-  const part = Math.ceil(seeds / jobs);
-  const parts = Array.from({ length: jobs }, (_, job) => ({
-    from: from + job * part,
-    seeds: Math.min(part, seeds - job * part),
+  const seedsPerJob = Math.ceil(seeds / jobs);
+  const batches = Array.from({ length: jobs }, (_, job) => ({
+    from: from + job * seedsPerJob,
+    seeds: Math.min(seedsPerJob, seeds - job * seedsPerJob),
   }));
   const results = await Promise.all(
-    parts
+    batches
       .filter((batch) => batch.seeds > 0)
       .map(
         (batch) =>
@@ -123,7 +130,7 @@ async function runJobs(from: number, seeds: number, jobs: number, extraArgs: rea
     (a, b) => ({
       failed: a.failed + b.failed,
       totals: addTotals(a.totals, b.totals),
-      part: addPartTotals(a.part, b.part),
+      component: addComponentTotals(a.component, b.component),
     }),
     EMPTY_RESULT,
   );
@@ -135,7 +142,7 @@ Runs many seeds, each with its own fault mix, and prints the failures. Exits wit
   --seeds 100       number of seeds
   --from 1          first seed
   --jobs 1          number of parallel processes
-  --part NAME       simulate one component: ${PARTS.join(', ')}
+  --part NAME       simulate one component: ${COMPONENTS.join(', ')}
   --twice 0         rerun every Nth seed and compare digests (0 disables)
   --json            print the totals as JSON on the last line`;
 
@@ -149,9 +156,9 @@ const { values } = parseToolArguments(USAGE, {
     json: { type: 'boolean', default: false },
   },
 });
-const part = values.part === undefined ? null : PARTS.find((name) => name === values.part);
-if (part === undefined)
-  exitWithUsage(USAGE, `unknown part "${String(values.part)}"; expected one of: ${PARTS.join(', ')}`);
+const component = values.part === undefined ? null : COMPONENTS.find((name) => name === values.part);
+if (component === undefined)
+  exitWithUsage(USAGE, `unknown component "${String(values.part)}"; expected one of: ${COMPONENTS.join(', ')}`);
 const [from, seeds, jobs, twice] = [
   Number(values.from),
   Number(values.seeds),
@@ -163,11 +170,13 @@ const startedSeconds = process.uptime();
 async function runAll(): Promise<BatchResult> {
   if (jobs > 1)
     return await runJobs(from, seeds, jobs, [
-      ...(part === null ? [] : ['--part', part as string]),
+      ...(component === null ? [] : ['--part', component as string]),
       '--twice',
       String(twice),
     ]);
-  return part === null ? await runSeeds(from, seeds, twice) : await runPartOnly(part as Part, from, seeds);
+  return component === null
+    ? await runSeeds(from, seeds, twice)
+    : await runComponentBatch(component as Component, from, seeds);
 }
 
 const result = await runAll();
@@ -175,11 +184,11 @@ if (values.json) {
   console.log(JSON.stringify(result));
 } else {
   const { totals } = result;
-  const seedCount = part === null ? totals.seeds : result.part.seeds;
+  const seedCount = component === null ? totals.seeds : result.component.seeds;
   console.log(
-    part === null
+    component === null
       ? formatTotals(totals)
-      : `${seedCount} seeds of ${part}: ${Object.entries(result.part.counts)
+      : `${seedCount} seeds of ${component}: ${Object.entries(result.component.counts)
           .map(([name, count]) => `${count} ${name}`)
           .join(', ')}`,
   );

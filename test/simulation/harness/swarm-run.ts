@@ -28,8 +28,8 @@ const SIM_BODIES: BodyLimits = {
 const SHORT_STAGING_TTL_MS = 400;
 
 /** Automatic removal delays. On half of the seeds, removal happens within the run. */
-const OUT_AFTER_SHORT_MS = 5_000;
-const OUT_AFTER_MS: readonly number[] = [500, OUT_AFTER_SHORT_MS, 600_000, 600_000];
+const SHORT_REMOVAL_DELAY_MS = 5_000;
+const REMOVAL_DELAYS_MS: readonly number[] = [500, SHORT_REMOVAL_DELAY_MS, 600_000, 600_000];
 /** Tombstone retention: minimal, moderate, or longer than the run. */
 const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.tombstoneGc.ageMs];
 const FAST_TOMBSTONE_GC = { settledMs: 100, staggerMs: 500, passMs: 250, stepMs: 5, scanBatchSize: 3 };
@@ -78,7 +78,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
     ...SIM_BODIES,
     stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
   };
-  const outAfterMs = pick(random, OUT_AFTER_MS);
+  const outAfterMs = pick(random, REMOVAL_DELAYS_MS);
   const keyBits = pick(random, [16, 48]);
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
   const versions = new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions'));
@@ -105,14 +105,14 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
       tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
     },
     outAfterMs,
-    versionsOf: (_name, processRandom) => versions.drawVersions(processRandom),
+    getVersions: (_name, processRandom) => versions.drawVersions(processRandom),
     rules,
   });
   return new WholeNodeRun(program, {
     simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
-      removesLostNodes: outAfterMs <= OUT_AFTER_SHORT_MS,
+      removesLostNodes: outAfterMs <= SHORT_REMOVAL_DELAY_MS,
       initialNodesMin: 1,
       initialNodesMax: 5,
       durationMs: 20_000,

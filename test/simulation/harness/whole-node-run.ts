@@ -3,7 +3,7 @@
  *
  * 1. Boot: all initial nodes start serving.
  *
- * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode (liveness-core.ts).
+ * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode.
  *
  * 3. Quiescence: within a time limit, every node must serve in one stable layout.
  *
@@ -150,7 +150,7 @@ export class WholeNodeRun {
   }
 
   /** Records every message and transcript line in the chart. */
-  drawInto(chart: MessageChart): void {
+  attachChart(chart: MessageChart): void {
     this.#network.watchFrames((from, to, frame) => {
       chart.frame(this.#sim.clock.nowMs(), from, to, frame);
     });
@@ -186,7 +186,7 @@ export class WholeNodeRun {
     if (!(await this.#waitForQuiescence(this.#options.bootMsMax, 'started'))) return;
     await Promise.all([this.#workload.run(), this.#faults.run(plan)]);
     this.#faults.finish();
-    if (plan.coreEnd !== null) await this.#runLivenessMode(plan.coreEnd);
+    if (plan.livenessMode !== null) await this.#runLivenessMode(plan.livenessMode);
     if (this.#sim.hasFailed()) return;
     await this.#upgrade();
     this.#sim.note('run', 'all faults have ended');
@@ -219,11 +219,11 @@ export class WholeNodeRun {
   /** Starts the initial nodes, which either bootstrap together or join through an earlier node. */
   #boot(count: number): void {
     const names = Array.from({ length: count }, () => `node:${this.#nextPort++}`);
-    const isTogether = chance(this.#random, 0.5);
+    const isJointBootstrap = chance(this.#random, 0.5);
     for (const [index, name] of names.entries()) {
       const port = Number(name.slice('node:'.length));
-      const seeds = isTogether ? names : index === 0 ? [] : [pick(this.#random, names.slice(0, index))];
-      this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: isTogether ? count : 1 });
+      const seeds = isJointBootstrap ? names : index === 0 ? [] : [pick(this.#random, names.slice(0, index))];
+      this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: isJointBootstrap ? count : 1 });
     }
   }
 

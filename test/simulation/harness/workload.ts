@@ -32,7 +32,7 @@ import type { SimClock } from './sim-clock.ts';
 import { chance, pick } from './sim-random.ts';
 
 /** Weighted body sizes, concentrated around the inline, chunk and lag limits. */
-function bodySizes({
+function getBodySizes({
   inlineBytesMax,
   chunkBytes,
   lagBytesMax,
@@ -53,7 +53,7 @@ function bodySizes({
 
 /** Fraction of operations on the hot key, in normal and in high-contention runs. */
 const HOT_SHARE = 0.3;
-const BUSY_SHARE = 0.85;
+const HIGH_CONTENTION_SHARE = 0.85;
 /** Fraction of writes that retry after a long delay, so that many other writes intervene. */
 const LATE_RETRY_SHARE = 0.25;
 const MAX_LATE_RETRY_MS = 15_000;
@@ -66,7 +66,7 @@ export interface Gateway {
   readonly name: string;
   readonly objects: ObjectService;
   /** Resolves when the node dies, which breaks the client's connection. */
-  readonly died: Promise<void>;
+  readonly exited: Promise<void>;
   /** Returns the time in the node's Date response header. */
   readonly date: () => WallMs;
   /** Runs a callback in the node's process. Deferred while the process is paused, dropped if it is dead. */
@@ -103,7 +103,7 @@ export interface WorkloadOptions {
 /** Counts by operation kind and outcome. */
 export type WorkloadCounts = Map<string, number>;
 
-type Attempt<T> = T | { readonly kind: 'no-gateway' } | { readonly kind: 'broken' };
+type Attempt<T> = T | { readonly kind: 'no-gateway' } | { readonly kind: 'disconnected' };
 
 const NO_GATEWAY = { kind: 'no-gateway' } as const;
 
@@ -127,7 +127,7 @@ interface Write {
   readonly label: string;
   readonly random: Random;
   readonly maxAttempts: number;
-  readonly sent: WriteIdentity;
+  readonly initialIdentity: WriteIdentity;
 }
 
 export class Workload {
@@ -157,7 +157,7 @@ export class Workload {
     const clientName = `client ${client}`;
     const { clock } = this.#deps;
     const endAt = clock.nowMs() + this.#options.durationMsMax;
-    const hotShare = chance(this.#deps.random.fork('busy name'), 0.3) ? BUSY_SHARE : HOT_SHARE;
+    const hotShare = chance(this.#deps.random.fork('busy name'), 0.3) ? HIGH_CONTENTION_SHARE : HOT_SHARE;
     for (let i = 0; i < this.#options.operationsPerClient && clock.nowMs() < endAt; i++) {
       const random = this.#deps.random.fork(`${clientName}, operation ${i}`);
       await clock.sleep(random.float() * this.#options.thinkMsMax);
@@ -165,7 +165,7 @@ export class Workload {
       this.operations.push(`${client}/${i}`);
       const name = chance(random, hotShare) ? (this.#options.names[0] as string) : pick(random, this.#options.names);
       const roll = random.float();
-      if (roll < 0.38) await this.get(clientName, name, random, 'some');
+      if (roll < 0.38) await this.get(clientName, name, random, 'partial');
       else if (roll < 0.8) await this.put(clientName, name, random);
       else if (roll < 0.95) await this.remove(clientName, name, random);
       else await this.list(clientName, random);
@@ -173,7 +173,7 @@ export class Workload {
   }
 
   /**
-   * Performs a linearizable read with retries. With `some`, a large body may be read partially, and the read may abort
+   * Linearizable read with retries. With `partial`, a large body may be read partially, and the read may abort
    * if the object is replaced or a node dies.
    *
    * @returns The value's tag, null if absent, or undefined if every attempt failed.
@@ -182,7 +182,7 @@ export class Workload {
     clientName: string,
     name: string,
     random: Random,
-    part: 'whole' | 'some',
+    readMode: 'whole' | 'partial',
   ): Promise<string | null | undefined> {
     const entryId = this.#invoke(clientName, name, { kind: 'get' });
     let hasReturned = false;
@@ -199,7 +199,8 @@ export class Workload {
         if (!hasReturned) this.#recordResult(clientName, entryId, name, 'get', { kind: 'value', tag });
         hasReturned = true;
         if (outcome.kind === 'absent' || outcome.body !== null || gateway === null) return tag;
-        if ((await this.#readBody(clientName, gateway, name, outcome, random, part)) || part === 'some') return tag;
+        if ((await this.#readBody(clientName, gateway, name, outcome, random, readMode)) || readMode === 'partial')
+          return tag;
       }
       await this.#backOff(random);
     }
@@ -214,28 +215,28 @@ export class Workload {
     name: string,
     found: GetOutcome & { readonly kind: 'found' },
     random: Random,
-    part: 'whole' | 'some',
+    readMode: 'whole' | 'partial',
   ): Promise<boolean> {
     const { record, open } = found;
     const { size } = record.body;
     const tag = getWriteTag(record);
-    const isRange = part === 'some' && chance(random, 0.5);
+    const isRange = readMode === 'partial' && chance(random, 0.5);
     const offset = isRange ? random.below(size) : 0;
     const range: ByteRange = { offset, length: isRange ? 1 + random.below(size - offset) : size };
     const label = isRange ? 'read range' : 'read whole';
-    const maxDelayMs = part === 'some' && chance(random, 0.4) ? 1500 : 0;
+    const maxDelayMs = readMode === 'partial' && chance(random, 0.4) ? 1500 : 0;
     const reader = open(range);
     const chunks: Buffer[] = [];
-    const cancelOffset = part === 'some' && chance(random, 0.1) ? random.below(range.length) : Infinity;
+    const cancelOffset = readMode === 'partial' && chance(random, 0.1) ? random.below(range.length) : Infinity;
     for (let bytes = 0; ;) {
       const next = await this.#step(gateway, () => reader.next());
-      if (next === 'broken') {
+      if (next === 'disconnected') {
         this.#recordOutcome(
           clientName,
           name,
           label,
           `aborted after ${bytes} of ${range.length} bytes of ${tag.slice(0, 8)}`,
-          'broken',
+          'disconnected',
         );
         return false;
       }
@@ -246,7 +247,7 @@ export class Workload {
         gateway.deliver(() => {
           reader.cancel();
         });
-        this.#recordOutcome(clientName, name, label, 'cancelled', 'cancelled');
+        this.#recordOutcome(clientName, name, label, 'canceled', 'canceled');
         return true;
       }
       await this.#deps.clock.sleep(random.float() * maxDelayMs);
@@ -264,12 +265,12 @@ export class Workload {
 
   /** Performs a small unconditional put. Returns false if there was no definite outcome. */
   async putSmall(clientName: string, name: string, random: Random): Promise<boolean> {
-    const { tag, sent } = this.#newOperation(random);
+    const { tag, initialIdentity } = this.#newOperation(random);
     const body = generateBody(tag, 100);
     this.#deps.history.recordDigest(tag, hash('sha256', body));
     const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: { kind: 'none' } });
     return await this.#write<PutOutcome>(
-      { clientName, entryId, name, label: 'put', random, maxAttempts: this.#options.attemptsMax, sent },
+      { clientName, entryId, name, label: 'put', random, maxAttempts: this.#options.attemptsMax, initialIdentity },
       (identity, objects) =>
         objects.put({
           name,
@@ -283,7 +284,7 @@ export class Workload {
   }
 
   async put(clientName: string, name: string, random: Random): Promise<void> {
-    const { tag, sent } = this.#newOperation(random);
+    const { tag, initialIdentity } = this.#newOperation(random);
     const body = generateBody(tag, drawSize(random, this.#options.bodies));
     const isLarge = body.length > this.#options.bodies.inlineBytesMax;
     if (body.length > 0 && chance(random, 0.1)) return await this.#failedUpload(clientName, name, random, tag, body);
@@ -300,7 +301,7 @@ export class Workload {
         label: isLarge ? 'put large' : 'put',
         random,
         maxAttempts: this.#drawMaxAttempts(random),
-        sent,
+        initialIdentity,
       },
       (identity, objects, gateway) =>
         isStreamed
@@ -334,7 +335,7 @@ export class Workload {
           kind === 'rejected' ? { code: 'DHT_ERR_DIGEST_MISMATCH', detail: 'injected digest mismatch' } : null,
       }),
     );
-    if (outcome.kind !== 'not-applied' && outcome.kind !== 'broken')
+    if (outcome.kind !== 'not-applied' && outcome.kind !== 'disconnected')
       this.#deps.fail(`${kind} upload of "${name}" ended as ${outcome.kind}`);
     this.#recordOutcome(clientName, name, 'upload', `${kind}: ${outcome.kind}`, kind);
   }
@@ -409,19 +410,27 @@ export class Workload {
   }
 
   async remove(clientName: string, name: string, random: Random): Promise<void> {
-    const { sent } = this.#newOperation(random);
+    const { initialIdentity } = this.#newOperation(random);
     const { condition, model } = this.#drawCondition(name, random);
     const entryId = this.#invoke(clientName, name, { kind: 'delete', condition: model });
     await this.#write<DeleteOutcome>(
-      { clientName, entryId, name, label: 'delete', random, maxAttempts: this.#drawMaxAttempts(random), sent },
+      {
+        clientName,
+        entryId,
+        name,
+        label: 'delete',
+        random,
+        maxAttempts: this.#drawMaxAttempts(random),
+        initialIdentity,
+      },
       (identity, objects) => objects.delete({ name, condition, ...identity }),
     );
   }
 
   /** Creates the idempotency key for a write and the tag that identifies its value. */
-  #newOperation(random: Random): { readonly tag: string; readonly sent: WriteIdentity } {
+  #newOperation(random: Random): { readonly tag: string; readonly initialIdentity: WriteIdentity } {
     const opId = random.hex(16) as OpId;
-    return { tag: getOperationPrefix(opId), sent: { opId, firstSentMs: this.#deps.clock.wallNow() } };
+    return { tag: getOperationPrefix(opId), initialIdentity: { opId, firstSentMs: this.#deps.clock.wallNow() } };
   }
 
   /** Draws the number of attempts for a write. */
@@ -435,11 +444,11 @@ export class Workload {
    * retried after an unknown outcome. Returns false if there was no definite outcome.
    */
   async #write<T extends PutOutcome | DeleteOutcome>(
-    { clientName, entryId, name, label, random, maxAttempts, sent }: Write,
+    { clientName, entryId, name, label, random, maxAttempts, initialIdentity }: Write,
     operation: (identity: WriteIdentity, objects: ObjectService, gateway: Gateway) => Promise<T>,
   ): Promise<boolean> {
     let isUncertain = false;
-    let identity = sent;
+    let identity = initialIdentity;
     const maxBackoffMs = chance(random, LATE_RETRY_SHARE) ? MAX_LATE_RETRY_MS : MAX_BACKOFF_MS;
     for (let attempt = 0; attempt < maxAttempts && !(isUncertain && identity.opId === null); attempt++) {
       const gateway = this.#pickGateway(random);
@@ -466,7 +475,7 @@ export class Workload {
           if (outcome.code !== 'DHT_ERR_EARLIER_TRY_UNKNOWN') isUncertain = true;
           else if (!isUncertain) identity = NO_IDENTITY;
           break;
-        case 'broken':
+        case 'disconnected':
           isUncertain = true;
           break;
         case 'not-applied':
@@ -490,25 +499,25 @@ export class Workload {
     return gateways.length === 0 ? null : pick(random, gateways);
   }
 
-  /** Calls the node. Returns `broken` if it dies before responding. */
+  /** Calls the node. Returns `disconnected` if it dies before responding. */
   async #call<T>(
     gateway: Gateway,
     operation: (objects: ObjectService, gateway: Gateway) => Promise<T>,
   ): Promise<Attempt<T>> {
     return await Promise.race([
       operation(gateway.objects, gateway),
-      gateway.died.then(() => ({ kind: 'broken' as const })),
+      gateway.exited.then(() => ({ kind: 'disconnected' as const })),
     ]);
   }
 
-  /** Runs one step of a streaming operation in the node. Returns `broken` if the step fails or the node dies. */
-  async #step<T>(gateway: Gateway, step: () => Promise<T>): Promise<T | 'broken'> {
-    const done = new Promise<T | 'broken'>((resolve) => {
+  /** Runs one step of a streaming operation in the node. Returns `disconnected` if the step fails or the node dies. */
+  async #step<T>(gateway: Gateway, step: () => Promise<T>): Promise<T | 'disconnected'> {
+    const done = new Promise<T | 'disconnected'>((resolve) => {
       gateway.deliver(() => {
-        step().then(resolve, () => resolve('broken'));
+        step().then(resolve, () => resolve('disconnected'));
       });
     });
-    return await Promise.race([done, gateway.died.then(() => 'broken' as const)]);
+    return await Promise.race([done, gateway.exited.then(() => 'disconnected' as const)]);
   }
 
   #drawCondition(name: string, random: Random): { readonly condition: WriteCondition; readonly model: ModelCondition } {
@@ -589,7 +598,7 @@ export function getWriteTag({ meta, ops }: LiveRecord): string {
 const formatBodyId = (bodyId: BodyId): string => bodyId.slice(0, 8);
 
 function drawSize(random: Random, bodies: BodyLimits): number {
-  const sizes = bodySizes(bodies);
+  const sizes = getBodySizes(bodies);
   let roll = random.below(sizes.reduce((sum, [, weight]) => sum + weight, 0));
   for (const [bytes, weight] of sizes) {
     roll -= weight;

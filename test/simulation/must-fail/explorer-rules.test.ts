@@ -6,7 +6,7 @@ import type { ChainScope } from '../harness/explorer/chain-scope.ts';
 import { SMALL_CHAIN_SCOPES } from '../harness/explorer/chain-scopes.ts';
 import { ChainSpace } from '../harness/explorer/chain-space.ts';
 import { toNodeId, type RegisterScope } from '../harness/explorer/register-scope.ts';
-import { get, MOVE_SCOPE, PLAIN_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
+import { get, MOVEMENT_SCOPE, BASE_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
 import { RegisterSpace } from '../harness/explorer/register-space.ts';
 import { startAfter, search } from '../harness/explorer/search.ts';
 import { SinceSpace } from '../harness/explorer/since-space.ts';
@@ -15,12 +15,12 @@ import { SINCE_SCOPE } from '../harness/explorer/targets.ts';
 const MAX_STATES = 100_000;
 
 const PURGE_SCOPE: RegisterScope = {
-  ...PLAIN_SCOPE,
+  ...BASE_SCOPE,
   hasTombstoneGc: true,
   actors: [put('none', 10), remove('none', 11)],
 };
 
-const CRASH_SCOPE: RegisterScope = { ...PLAIN_SCOPE, hasCrashes: true };
+const CRASH_SCOPE: RegisterScope = { ...BASE_SCOPE, hasCrashes: true };
 
 const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: RegisterScope])[] = [
   [
@@ -31,42 +31,46 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: Regist
   [
     'R5, the same ballot is promised twice',
     'promiseStrictlyAbove',
-    { ...PLAIN_SCOPE, actors: [put('none', 10), put('none', 10), get()] },
+    { ...BASE_SCOPE, actors: [put('none', 10), put('none', 10), get()] },
   ],
   ['R6, an ACCEPT below the watermark', 'watermarkStopsAccept', PURGE_SCOPE],
-  ['R8, a read without write-back', 'readWriteBack', { ...PLAIN_SCOPE, actors: [put('none', 10), get()] }],
+  ['R8, a read without write-back', 'readWriteBack', { ...BASE_SCOPE, actors: [put('none', 10), get()] }],
   [
     'R8, a one-round read compares versions instead of ballots',
     'readEqualBallots',
-    { ...PLAIN_SCOPE, actors: [put('none', 10), put('first', 11), get(12), get()] },
+    { ...BASE_SCOPE, actors: [put('none', 10), put('first', 11), get(12), get()] },
   ],
   [
     'R9, a retry is applied twice',
     'idempotentRetry',
-    { ...PLAIN_SCOPE, actors: [put('none', 10, 12), put('none', 11), get()] },
+    { ...BASE_SCOPE, actors: [put('none', 10, 12), put('none', 11), get()] },
   ],
   [
     'R9, a retry after its history was purged',
     'retryAsksErased',
-    { ...PLAIN_SCOPE, initial: 'absent', hasTombstoneGc: true, actors: [put('none', 10, 12), remove('none', 11)] },
+    { ...BASE_SCOPE, initial: 'absent', hasTombstoneGc: true, actors: [put('none', 10, 12), remove('none', 11)] },
   ],
   [
     'R10, anti-entropy ignores a promise',
     'copyObeysPromise',
-    { ...PLAIN_SCOPE, maxRepairs: 1, actors: [put('none', 10), put('first', 11), get()] },
+    { ...BASE_SCOPE, maxRepairs: 1, actors: [put('none', 10), put('first', 11), get()] },
   ],
   ['R12, anti-entropy below the watermark', 'watermarkStopsCopy', { ...PURGE_SCOPE, maxRepairs: 1 }],
   ['R13, a tombstone is purged with only a majority', 'eraseNeedsAll', PURGE_SCOPE],
   [
     'R13, a purge without a recheck',
     'eraseChecksAgain',
-    { ...PLAIN_SCOPE, hasTombstoneGc: true, actors: [remove('none', 11), put('none', 12)] },
+    { ...BASE_SCOPE, hasTombstoneGc: true, actors: [remove('none', 11), put('none', 12)] },
   ],
   ['R13, a purge that does not raise the watermark', 'eraseRaisesWatermark', PURGE_SCOPE],
-  ['L7, a quorum of the new replica set only', 'jointQuorum', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
-  ['L7, no epoch fence', 'epochFence', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
-  ["L8, retained replicas don't catch up", 'retainedCatchUp', { ...MOVE_SCOPE, actors: [put('none', 10)] }],
-  ['L10, stale registers are kept', 'sinceDiscard', { ...MOVE_SCOPE, initial: 'erased', staleNodes: [toNodeId('d')] }],
+  ['L7, a quorum of the new replica set only', 'jointQuorum', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
+  ['L7, no epoch fence', 'epochFence', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
+  ["L8, retained replicas don't catch up", 'retainedCatchUp', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
+  [
+    'L10, stale registers are kept',
+    'sinceDiscard',
+    { ...MOVEMENT_SCOPE, initial: 'purged', staleNodes: [toNodeId('d')] },
+  ],
 ];
 
 describe('the register model checker finds a violation with a rule disabled:', () => {
@@ -92,7 +96,11 @@ describe('the register model checker finds a violation with a rule disabled:', (
  * replica set then changes.
  */
 describe('the register model checker finds a violation in catch-up with R1 disabled', () => {
-  const scope: RegisterScope = { ...MOVE_SCOPE, hasCrashes: true, actors: [put('none', 10), put('first', 11), get()] };
+  const scope: RegisterScope = {
+    ...MOVEMENT_SCOPE,
+    hasCrashes: true,
+    actors: [put('none', 10), put('first', 11), get()],
+  };
   test.each([
     ['when the replica holding the record leaves', 'A', 'B', 'C'],
     ['when the replica holding the record stays', 'B', 'A', 'C'],
@@ -117,7 +125,7 @@ describe('the register model checker finds a violation in catch-up with R1 disab
 test('the register model checker finds a violation when ballots omit the epoch (R2) and R11 is disabled', () => {
   const rules = { ...ALL_RULES, catchUpKeepsPromises: false };
   const scope: RegisterScope = {
-    ...MOVE_SCOPE,
+    ...MOVEMENT_SCOPE,
     rules,
     actors: [put('first', 20), put('none', 10)],
     isEpochInBallot: false,
@@ -127,7 +135,7 @@ test('the register model checker finds a violation when ballots omit the epoch (
   expect(faulty.violation?.message).toMatch('would return');
 }, 60_000);
 
-const [CHANGE_SCOPE, , MOVE_END_SCOPE, , LEAVE_SCOPE] = SMALL_CHAIN_SCOPES as readonly [
+const [CHANGE_SCOPE, , COMPLETION_SCOPE, , LEAVE_SCOPE] = SMALL_CHAIN_SCOPES as readonly [
   ChainScope,
   ChainScope,
   ChainScope,
@@ -143,7 +151,7 @@ const CHAIN_CASES: readonly (readonly [
   [
     'L1, the slot is read before the carried layout is adopted',
     { adoptBeforeSlot: false },
-    MOVE_END_SCOPE,
+    COMPLETION_SCOPE,
     /next epoch/,
   ],
   ["L1, a vote isn't durable before its reply", { voteDurable: false }, CHANGE_SCOPE, /fork/],
@@ -165,7 +173,7 @@ describe('the layout chain model checker finds a violation with a rule disabled:
 });
 
 describe('the model checker for `since` finds a violation with L10 disabled:', () => {
-  test.each([{ since: 'ignored' }, { since: 'stable' }, { since: 'arc' }] as const)(
+  test.each([{ since: 'ignored' }, { since: 'stable' }, { since: 'per-range' }] as const)(
     '%p',
     (change) => {
       const faulty = search(new SinceSpace({ ...SINCE_SCOPE, ...change }), MAX_STATES);

@@ -1,4 +1,4 @@
-/** The shrinker reduces a failing full-node run with an injected bug to a few faults and operations. */
+/** The shrinker reduces a failing whole-node run with an injected bug to a few faults and operations. */
 import { expect, test } from '@jest/globals';
 import { MessageChart } from '../harness/message-chart.ts';
 import { serializeCase, parseCase } from '../harness/run-case.ts';
@@ -19,7 +19,7 @@ test('a run that accepts a record without its body shrinks to a small case that 
     expect(shrunkCase?.operations?.length).toBeLessThanOrEqual(40);
     const replay = createCaseRun(parseCase(serializeCase(shrunkCase ?? initialCase)), 0);
     const chart = new MessageChart(1000);
-    replay.drawInto(chart);
+    replay.attachChart(chart);
     expect((await replay.run()).violations[0]).toMatch(/without holding its body/);
     expect(chart.toText()).toMatch(/(->|<-).*\| +(prepare|accept|page|records) \d+/);
     expect(chart.toText().split('\n').at(-1)).toMatch(/VIOLATION/);

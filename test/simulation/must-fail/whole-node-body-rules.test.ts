@@ -1,5 +1,5 @@
 /**
- * The full-node swarm must find a violation when a rule about object bodies is disabled. Body files exist only on full
+ * The whole-node swarm must find a violation when an object body rule is disabled. Body files exist only on whole
  * nodes; register-rules.test.ts covers the other register rules in memory.
  */
 import { describe, expect, test } from '@jest/globals';
@@ -16,7 +16,7 @@ async function findFirstViolation(rules: Rules): Promise<{ readonly seed: number
   return null;
 }
 
-describe('the full-node simulation finds a violation with a body rule disabled:', () => {
+describe('the whole-node simulation finds a violation with a body rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     [
       'R6, a record is accepted without its body',

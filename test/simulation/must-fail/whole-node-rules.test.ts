@@ -1,5 +1,5 @@
 /**
- * Directed full-node scenarios that pass with all rules and fail with one rule disabled. This shows that the node
+ * Directed whole-node scenarios that pass with all rules and fail with one rule disabled. This shows that the node
  * enforces the rule and that the checkers detect its absence.
  */
 import { describe, expect, test } from '@jest/globals';
@@ -58,7 +58,7 @@ const powerFailureAfterAck: Script = async (scenario) => {
 };
 
 /** A read returns a value held by one replica, which is then partitioned. The next read must return the same value. */
-const readThenReadElsewhere: Script = async (scenario) => {
+const readFromTwoQuorums: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   await scenario.put(a, 'file', 'first');
   void scenario.put(a, 'file', 'second');
@@ -171,12 +171,12 @@ const rangeLostAndRegained: Script = async (scenario) => {
     ),
   );
   const offlineNode = must(last, 'the last replica');
-  const y = must(first, 'the first replica');
-  await scenario.put(y, name, 'of long ago');
+  const firstReplica = must(first, 'the first replica');
+  await scenario.put(firstReplica, name, 'stale value');
   offlineNode.crash();
   const d = scenario.add(joiningNode, NODE_NAMES, 1);
   const isStable = (members: number) => (): boolean => {
-    const layout = y.program()?.layout();
+    const layout = firstReplica.program()?.layout();
     return layout?.phase === 'stable' && layout.members.length === members;
   };
   await scenario.until(
@@ -185,8 +185,12 @@ const rangeLostAndRegained: Script = async (scenario) => {
   );
   await scenario.program(d).service.leave();
   await scenario.until(isStable(3), () => 'the node has left');
-  expect(scenario.findReplicas(name, y)).toEqual([y.name, must(second, 'the second replica').name, offlineNode.name]);
-  const { epoch } = must(scenario.program(y).layout(), 'a layout');
+  expect(scenario.findReplicas(name, firstReplica)).toEqual([
+    firstReplica.name,
+    must(second, 'the second replica').name,
+    offlineNode.name,
+  ]);
+  const { epoch } = must(scenario.program(firstReplica).layout(), 'a layout');
   offlineNode.start();
   await scenario.until(
     () => offlineNode.program()?.layout()?.epoch === epoch,
@@ -291,7 +295,7 @@ const oneReplicaSurvives: Script = async (scenario) => {
 /** Returns an object key that hashes just before the joining node's token, making that node its first replica. */
 function findKeyOwnedBy(members: readonly string[], joiningNode: string): string {
   const hashNodeName = (name: string): number => hasher(name.replace(':', ''), KEY_BITS);
-  const keys = members.map(hashNodeName).sort((offlineNode, y) => offlineNode - y);
+  const keys = members.map(hashNodeName).sort((a, b) => a - b);
   const end = hashNodeName(joiningNode);
   const start = keys.findLast((key) => key < end) ?? must(keys.at(-1), 'a key');
   for (let i = 0; ; i++) {
@@ -300,9 +304,9 @@ function findKeyOwnedBy(members: readonly string[], joiningNode: string): string
   }
 }
 
-const CASES: readonly (readonly [title: string, rule: keyof Rules, play: Script, violation: RegExp])[] = [
+const CASES: readonly (readonly [title: string, rule: keyof Rules, script: Script, violation: RegExp])[] = [
   ['acknowledge before fsync', 'replyAfterFsync', powerFailureAfterAck, /not linearizable/],
-  ['read without write-back', 'readWriteBack', readThenReadElsewhere, /not linearizable/],
+  ['read without write-back', 'readWriteBack', readFromTwoQuorums, /not linearizable/],
   ['a retry is applied twice', 'idempotentRetry', retryAfterLostReplies, /not linearizable/],
   ['a late retry is applied twice', 'retryAsksSinceSent', lateRetry, /not linearizable/],
   ['only joining nodes catch up', 'retainedCatchUp', joiningNodeCrashes, /not linearizable/],
@@ -328,7 +332,7 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, play: Script,
   ['accept without a body', 'acceptNeedsBody', recordWithoutItsBody, /without holding its body/],
 ];
 
-describe('directed full-node scenarios', () => {
+describe('directed whole-node scenarios', () => {
   test.each(CASES)('fail only with the rule disabled: %s', async (_title, rule, script, violation) => {
     const withRule = new Scenario(ALL_RULES);
     expect(await withRule.run(() => script(withRule))).toEqual([]);

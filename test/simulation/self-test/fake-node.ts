@@ -34,14 +34,14 @@ export type InjectedBug =
   | 'two layouts'
   | 'mixed versions'
   | 'partial upload stored'
-  | 'unlisted name'
+  | 'unlisted key'
   | 'listed twice'
   | 'listed by UTF-16'
   | 'stuck layout';
 
 const KEY_BITS = 16;
 /** Larger bodies are streamed in chunks. */
-export const INLINE_BYTES_MAX = 4096;
+export const MAX_INLINE_BYTES = 4096;
 const CHUNK_BYTES = 1000;
 /** Number of writes after which the `stuck layout` bug blocks joins. */
 const STUCK_WRITES = 30;
@@ -142,7 +142,7 @@ export class FakeCluster {
           const isStale = this.#bug === 'stale read' && adapters.random.below(20) === 0;
           const cell = (isStale ? this.#before : this.cells).get(request.name);
           if (cell === undefined || cell.record === null) return { kind: 'absent' };
-          const isLarge = cell.body.length > INLINE_BYTES_MAX;
+          const isLarge = cell.body.length > MAX_INLINE_BYTES;
           return {
             kind: 'found',
             record: cell.record,
@@ -239,7 +239,7 @@ export class FakeCluster {
       }),
     );
     // Skip the page size of the final listing, so that only the history check can detect this bug.
-    if (this.#bug === 'unlisted name' && limit !== 3) entries.delete('a/file 1');
+    if (this.#bug === 'unlisted key' && limit !== 3) entries.delete('a/file 1');
     const all = [...entries].sort(order);
     const isAfterCursor = (name: string): boolean =>
       this.#bug === 'listed twice' ? order(name, cursor ?? '') >= 0 : cursor === null || order(name, cursor) > 0;

@@ -54,8 +54,8 @@ describe('the linearizability checker', () => {
     expect(check(put(0, 1, 'a', true), cas('b', 'a', { kind: 'precondition-failed' }))).toBe('violation');
   });
   test('checks keys independently and reports the failing key', () => {
-    const found = checkLinearizability([put(0, 1, 'a', true, 'x'), get(2, 3, 'a', 'y')], OBJECT_MODEL, 10_000);
-    expect(found).toMatchObject({ kind: 'violation', key: 'y' });
+    const result = checkLinearizability([put(0, 1, 'a', true, 'x'), get(2, 3, 'a', 'y')], OBJECT_MODEL, 10_000);
+    expect(result).toMatchObject({ kind: 'violation', key: 'y' });
   });
   test('returns undecided at the step limit', () => {
     const pendingPuts = Array.from({ length: 12 }, (_, i) => put(0, null, `${i}`));

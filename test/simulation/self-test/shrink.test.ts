@@ -18,16 +18,16 @@ const START: RunCase = {
     durationMs: 1000,
     network: { ...HEALTHY_NETWORK, lossProbability: 0.1 },
     faults: Array.from({ length: 12 }, (_, i) => crashAt(i)),
-    coreEnd: null,
+    livenessMode: null,
     disaster: null,
-    mayAdd: true,
+    addsFallbackFaults: true,
   },
 };
 
-function shrink(violationOf: (runCase: RunCase) => string | null, runsMax = 500): Promise<RunCase | null> {
+function shrink(findViolation: (runCase: RunCase) => string | null, runsMax = 500): Promise<RunCase | null> {
   return new Shrinker(
     {
-      findViolation: (runCase) => Promise.resolve(violationOf(runCase)),
+      findViolation: (runCase) => Promise.resolve(findViolation(runCase)),
       listOperations: () => OPERATIONS,
       onProgress: () => {},
     },
@@ -48,7 +48,7 @@ describe('shrinking', () => {
     expect(minimized?.plan.faults.map(({ atMs }) => atMs)).toEqual([3, 8]);
     expect(minimized?.operations).toEqual(['1/5', '3/39']);
     expect(minimized?.plan.network).toEqual(HEALTHY_NETWORK);
-    expect(minimized?.plan.mayAdd).toBe(false);
+    expect(minimized?.plan.addsFallbackFaults).toBe(false);
   });
 
   test('does not accept a different failure as a reproduction', async () => {

@@ -10,7 +10,7 @@ async function createFile(disk: Disk, path: string, text: string): Promise<DiskF
 }
 
 /** Returns the distinct contents of the path after crashes with many seeds. */
-async function afterCrashes(
+async function collectCrashOutcomes(
   prepare: (disk: Disk) => Promise<void>,
   path: string,
 ): Promise<ReadonlySet<string | undefined>> {
@@ -29,7 +29,7 @@ async function afterCrashes(
 describe('SimDisk crash', () => {
   test('keeps a file whose content and directory were synced', async () => {
     expect(
-      await afterCrashes(async (disk) => {
+      await collectCrashOutcomes(async (disk) => {
         const file = await createFile(disk, '/d/a', 'kept');
         await file.sync();
         await disk.syncDirectory('/d');
@@ -39,7 +39,7 @@ describe('SimDisk crash', () => {
 
   test('may lose a synced file whose directory was not synced', async () => {
     expect(
-      await afterCrashes(async (disk) => {
+      await collectCrashOutcomes(async (disk) => {
         await (await createFile(disk, '/d/a', 'kept')).sync();
       }, '/d/a'),
     ).toEqual(new Set([undefined, 'kept']));
@@ -47,7 +47,7 @@ describe('SimDisk crash', () => {
 
   test('keeps, loses, tears or reorders unsynced writes', async () => {
     const a = 'a'.repeat(512);
-    const contents = await afterCrashes(async (disk) => {
+    const contents = await collectCrashOutcomes(async (disk) => {
       const file = await disk.open('/d/a', 'create');
       await disk.syncDirectory('/d');
       await file.write(0, [Buffer.from(a)]);
@@ -62,7 +62,7 @@ describe('SimDisk crash', () => {
 
   test('keeps or rolls back an unsynced overwrite or rename', async () => {
     expect(
-      await afterCrashes(async (disk) => {
+      await collectCrashOutcomes(async (disk) => {
         const file = await createFile(disk, '/d/a', 'old');
         await file.sync();
         await disk.syncDirectory('/d');
@@ -70,7 +70,7 @@ describe('SimDisk crash', () => {
       }, '/d/a'),
     ).toEqual(new Set(['old', 'new']));
     expect(
-      await afterCrashes(async (disk) => {
+      await collectCrashOutcomes(async (disk) => {
         for (const name of ['a', 'b']) await (await createFile(disk, `/d/${name}`, name)).sync();
         await disk.syncDirectory('/d');
         await disk.rename('/d/a', '/d/b');

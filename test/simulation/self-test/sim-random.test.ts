@@ -1,23 +1,23 @@
 import { describe, expect, test } from '@jest/globals';
 import { SimRandom } from '../harness/sim-random.ts';
 
-const draws = (random: SimRandom, count: number): number[] => Array.from({ length: count }, () => random.word());
+const drawWords = (random: SimRandom, count: number): number[] => Array.from({ length: count }, () => random.word());
 
 describe('SimRandom', () => {
   test('produces the same sequence for the same seed and a different one for another', () => {
-    expect(draws(new SimRandom('seed 1'), 100)).toEqual(draws(new SimRandom('seed 1'), 100));
-    expect(draws(new SimRandom('seed 1'), 4)).not.toEqual(draws(new SimRandom('seed 2'), 4));
+    expect(drawWords(new SimRandom('seed 1'), 100)).toEqual(drawWords(new SimRandom('seed 1'), 100));
+    expect(drawWords(new SimRandom('seed 1'), 4)).not.toEqual(drawWords(new SimRandom('seed 2'), 4));
   });
 
-  test('forks depend only on the label, not on earlier draws', () => {
+  test('forks depend only on the label, not on earlier drawWords', () => {
     const fresh = new SimRandom('seed 7');
     const used = new SimRandom('seed 7');
-    draws(used, 1000);
-    expect(draws(used.fork('disk'), 10)).toEqual(draws(fresh.fork('disk'), 10));
-    expect(draws(fresh.fork('disk'), 10)).not.toEqual(draws(fresh.fork('network'), 10));
+    drawWords(used, 1000);
+    expect(drawWords(used.fork('disk'), 10)).toEqual(drawWords(fresh.fork('disk'), 10));
+    expect(drawWords(fresh.fork('disk'), 10)).not.toEqual(drawWords(fresh.fork('network'), 10));
   });
 
-  test('draws uniformly below a bound, including bounds above 32 bits', () => {
+  test('drawWords uniformly below a bound, including bounds above 32 bits', () => {
     const random = new SimRandom('seed 3');
     const counts = new Array<number>(8).fill(0);
     for (let i = 0; i < 80_000; i++) counts[random.below(8)]! += 1;

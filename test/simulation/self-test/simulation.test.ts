@@ -34,12 +34,12 @@ describe('Simulation', () => {
   });
 
   test('runs simultaneous events in scheduling order', async () => {
-    const seen: number[] = [];
+    const order: number[] = [];
     await run(1, async (sim) => {
-      for (let i = 0; i < 100; i++) sim.clock.after(10, () => seen.push(i));
+      for (let i = 0; i < 100; i++) sim.clock.after(10, () => order.push(i));
       await sim.clock.sleep(11);
     });
-    expect(seen).toEqual(Array.from({ length: 100 }, (_, i) => i));
+    expect(order).toEqual(Array.from({ length: 100 }, (_, i) => i));
   });
 
   test('drains all microtasks of an event before the next one', async () => {

@@ -4,7 +4,7 @@ import { addRun, NO_TOTALS, findCoverageGaps } from '../harness/swarm-summary.ts
 import type { WholeNodeRunResult } from '../harness/whole-node-run.ts';
 import { WholeNodeRun } from '../harness/whole-node-run.ts';
 import type { InjectedBug } from './fake-node.ts';
-import { INLINE_BYTES_MAX, FakeCluster } from './fake-node.ts';
+import { MAX_INLINE_BYTES, FakeCluster } from './fake-node.ts';
 
 function run(seed: number, bug: InjectedBug): Promise<WholeNodeRunResult> {
   const cluster = new FakeCluster(bug);
@@ -26,7 +26,7 @@ function run(seed: number, bug: InjectedBug): Promise<WholeNodeRunResult> {
       durationMsMax: 60_000,
       thinkMsMax: 1400,
       attemptsMax: 6,
-      bodies: { ...BODY_LIMITS, inlineBytesMax: INLINE_BYTES_MAX, chunkBytes: 8192, lagBytesMax: 16_384 },
+      bodies: { ...BODY_LIMITS, inlineBytesMax: MAX_INLINE_BYTES, chunkBytes: 8192, lagBytesMax: 16_384 },
     },
     namesMin: 4,
     namesMax: 8,
@@ -58,7 +58,16 @@ describe('WholeNodeRun with fake nodes', () => {
     // Fake nodes have no frames, data files, range movements or automatic removal.
     expect(
       findCoverageGaps(totals).filter(
-        (name) => !['repeat', 'body-rot', 'log-rot', 'log-crash', 'log-kill', 'wipe-moving', 'loss'].includes(name),
+        (name) =>
+          ![
+            'repeat',
+            'body-corruption',
+            'log-corruption',
+            'log-crash',
+            'log-kill',
+            'wipe-during-rebalance',
+            'loss',
+          ].includes(name),
       ),
     ).toEqual([]);
   });
@@ -77,7 +86,7 @@ describe('WholeNodeRun with fake nodes', () => {
     ['two layouts', /two layouts of epoch/],
     ['mixed versions', /reading \d+ bytes .* returned different bytes/],
     ['partial upload stored', /aborted upload .* ended as stored|that was never written/],
-    ['unlisted name', /did not list "a\/file 1"/],
+    ['unlisted key', /did not list "a\/file 1"/],
     ['listed twice', /out of order|does not terminate/],
     ['listed by UTF-16', /out of order/],
     ['stuck layout', /the core made no progress within 60000 ms: node:\d+ is not a member/],

@@ -7,11 +7,11 @@ import { SMALL_TARGETS } from '../harness/explorer/targets.ts';
 const MAX_STATES = 200_000;
 
 describe('no reachable state violates an invariant:', () => {
-  test.each(SMALL_TARGETS.map(({ name, open }) => [name, open] as const))(
+  test.each(SMALL_TARGETS.map(({ name, createSpace }) => [name, createSpace] as const))(
     '%s',
-    (name, open) => {
+    (name, createSpace) => {
       const start = performance.now();
-      const { states, transitions, isComplete, violation } = search(open(), MAX_STATES);
+      const { states, transitions, isComplete, violation } = search(createSpace(), MAX_STATES);
       const seconds = (performance.now() - start) / 1000;
       console.log(
         `explorer, ${name}: ${states} states, ${transitions} transitions, ${Math.round(states / seconds)} states/s`,
@@ -28,10 +28,10 @@ describe('no reachable state violates an invariant:', () => {
 test.each(['register: two cond', 'layout chain: the only', 'since: two'])(
   'the search is deterministic: %s',
   (start) => {
-    const { open } = must(
+    const { createSpace } = must(
       SMALL_TARGETS.find(({ name }) => name.startsWith(start)),
       'the scope',
     );
-    expect(search(open(), MAX_STATES)).toEqual(search(open(), MAX_STATES));
+    expect(search(createSpace(), MAX_STATES)).toEqual(search(createSpace(), MAX_STATES));
   },
 );

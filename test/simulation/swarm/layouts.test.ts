@@ -27,7 +27,7 @@ test('random changes and faults never fork a layout, lose or resurrect data, or 
     ['crashes', 1],
     ['wipes', 0.2],
     ['losses', 0.1],
-    ['outs', 0.1],
+    ['removals', 0.1],
     ['joins', 2],
     ['leaves', 1],
     ['partitions', 2],

@@ -11,8 +11,8 @@ const BOOTSTRAP_SEEDS = 1000;
 test(`${SEEDS} randomized runs converge to one ring with correct pointers and no pending join or leave`, () => {
   const totals: Record<string, number> = {};
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const { problems, counts } = runMembershipStress(seed);
-    if (problems.length > 0) throw new Error(`seed ${seed}: ${problems.join('; ')}`);
+    const { violations, counts } = runMembershipStress(seed);
+    if (violations.length > 0) throw new Error(`seed ${seed}: ${violations.join('; ')}`);
     for (const [name, count] of Object.entries(counts)) totals[name] = (totals[name] ?? 0) + count;
   }
   for (const name of ['crashes', 'wipes', 'losses', 'joins', 'leaves', 'partitions', 'epochs'])

@@ -4,7 +4,7 @@ import { runS3Ring } from '../harness/s3/s3-ring-run.ts';
 import { runS3 } from '../harness/s3/s3-run.ts';
 
 const SEEDS = 100;
-/** A full-node seed takes about 15 times as long as an in-memory seed. */
+/** A whole-node seed takes about 15 times as long as an in-memory seed. */
 const FULL_NODE_SEEDS = 5;
 
 test('with all rules enabled, every key matches a serial order of operations and nothing is orphaned', async () => {
@@ -32,7 +32,7 @@ test('with all rules enabled, every key matches a serial order of operations and
     expect(totals.get(name)).toBeGreaterThan(0);
 }, 120_000);
 
-test('the S3 invariants hold on full nodes under crashes and partitions', async () => {
+test('the S3 invariants hold on whole nodes under crashes and partitions', async () => {
   const failures: string[] = [];
   for (let seed = 1; seed <= FULL_NODE_SEEDS; seed++) {
     const { violation } = await runS3Ring(seed, ALL_RULES);

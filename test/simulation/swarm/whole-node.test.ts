@@ -1,5 +1,5 @@
 /**
- * Runs the full-node swarm in two child processes. Every seed includes several keys and body sizes, a crash and a
+ * Runs the whole-node swarm in two child processes. Every seed includes several keys and body sizes, a crash and a
  * layout change. Event counts are printed and checked so that the run cannot pass vacuously.
  */
 import { spawn } from 'node:child_process';
@@ -41,7 +41,7 @@ function runProgram(
   });
 }
 
-describe('the full-node simulation', () => {
+describe('the whole-node simulation', () => {
   test(
     `satisfies every invariant on ${SEEDS} seeds`,
     async () => {

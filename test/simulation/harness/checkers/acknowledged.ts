@@ -31,7 +31,7 @@ export function checkAcknowledged(
   const key = objectKey(name, layout.keyBits);
   const sets = findReplicaSets(layout, hasher(name, layout.keyBits));
   const replicas = sets.isMoving ? sets.old : sets.new;
-  const lacking = replicas.filter((id) => {
+  const missingReplicas = replicas.filter((id) => {
     const node = nodes.find(({ nodeId }) => nodeId === id);
     if (node === undefined) return false;
     const head = node.store.head(key);
@@ -39,9 +39,9 @@ export function checkAcknowledged(
       return compareBallots(node.store.watermark(key), version) < 0;
     return head.bodyId !== null && !node.store.hasBody(key, head.bodyId);
   });
-  if (2 * (replicas.length - lacking.length) > replicas.length) return null;
+  if (2 * (replicas.length - missingReplicas.length) > replicas.length) return null;
   return (
-    `"${name}" was acknowledged at version ${versionText}, which ${lacking.length} of its ${replicas.length} ` +
+    `"${name}" was acknowledged at version ${versionText}, which ${missingReplicas.length} of its ${replicas.length} ` +
     "replicas don't hold"
   );
 }

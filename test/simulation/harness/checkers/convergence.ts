@@ -20,13 +20,13 @@ interface ReplicaState {
 
 /**
  * @param programs - All nodes of a quiescent cluster.
- * @param wasClockWrong - Whether any wall clock was skewed during the run.
+ * @param hadClockFault - Whether any wall clock was skewed during the run.
  * @returns The divergence, or null.
  */
 export function checkConvergence(
   names: readonly string[],
   programs: readonly NodeProgram[],
-  wasClockWrong: boolean,
+  hadClockFault: boolean,
 ): string | null {
   const layout = programs[0]?.layout() ?? null;
   if (layout === null) return 'no layout';
@@ -45,7 +45,7 @@ export function checkConvergence(
           watermark: store.watermark(key),
         };
       });
-    if (new Set(states.map(formatAccepted)).size > 1 && !(wasClockWrong && isBeingPurged(states))) {
+    if (new Set(states.map(formatAccepted)).size > 1 && !(hadClockFault && isBeingPurged(states))) {
       const details = states.map((state) => `${state.address} has ${formatAccepted(state)}`);
       return `the replicas of "${name}" differ: ${details.join(', ')}`;
     }

@@ -26,7 +26,7 @@ export interface SequentialModel<State, Op, Result> {
   /** Returns the next state, or null if `result` is impossible in this state. A null `result` means unknown. */
   step(state: State, op: Op, result: Result | null): State | null;
   /** Returns a string that uniquely identifies the state. */
-  text(state: State): string;
+  serialize(state: State): string;
 }
 
 export type LinearizabilityResult<Op, Result> =
@@ -67,8 +67,8 @@ function checkKey<State, Op, Result>(
 ): LinearizabilityResult<Op, Result> {
   const entries = unsorted.toSorted((a, b) => a.invokeAt - b.invokeAt);
   const done = new Uint8Array(entries.length);
-  let completedLeft = entries.filter((entry) => entry.returnAt !== null).length;
-  const seen = new Set<string>();
+  let remainingCompleted = entries.filter((entry) => entry.returnAt !== null).length;
+  const visited = new Set<string>();
   const stack: Frame<State>[] = [];
   let best: { prefix: HistoryEntry<Op, Result>[]; stuck: HistoryEntry<Op, Result>[] } | null = null;
   let state = model.initial;
@@ -80,10 +80,10 @@ function checkKey<State, Op, Result>(
   const toMemoKey = (next: State): string => {
     let text = `${first}:`;
     for (let i = first; i < entries.length; i++) if (done[i] === 1) text += `${i},`;
-    return text + model.text(next);
+    return text + model.serialize(next);
   };
 
-  while (completedLeft > 0) {
+  while (remainingCompleted > 0) {
     if (++steps > stepsMax) return { kind: 'undecided', key };
     // An entry is a candidate if it was invoked before any remaining entry returned.
     let earliestReturn = Infinity;
@@ -92,7 +92,7 @@ function checkKey<State, Op, Result>(
       if (entry === undefined || entry.invokeAt > earliestReturn) break;
       if (done[i] === 0 && entry.returnAt !== null && entry.returnAt < earliestReturn) earliestReturn = entry.returnAt;
     }
-    let placed = false;
+    let isLinearized = false;
     for (let at = from; at < 2 * entries.length; at++) {
       const isPendingPass = at >= entries.length;
       const i = isPendingPass ? at - entries.length : at;
@@ -104,32 +104,32 @@ function checkKey<State, Op, Result>(
       }
       if (done[i] === 1 || (entry.returnAt === null) !== isPendingPass) continue;
       const next = model.step(state, entry.op, entry.result);
-      if (next === null || (entry.returnAt === null && model.text(next) === model.text(state))) continue;
+      if (next === null || (entry.returnAt === null && model.serialize(next) === model.serialize(state))) continue;
       done[i] = 1;
       const memo = toMemoKey(next);
-      if (seen.has(memo)) {
+      if (visited.has(memo)) {
         done[i] = 0;
         continue;
       }
-      seen.add(memo);
+      visited.add(memo);
       stack.push({ index: i, at, state });
-      if (entry.returnAt !== null) completedLeft--;
+      if (entry.returnAt !== null) remainingCompleted--;
       state = next;
       while (done[first] === 1) first++;
       from = 0;
-      placed = true;
+      isLinearized = true;
       break;
     }
-    if (placed) continue;
+    if (isLinearized) continue;
     if (best === null || stack.length > best.prefix.length) {
-      const isOpen = (entry: HistoryEntry<Op, Result>, i: number): boolean =>
+      const isCandidate = (entry: HistoryEntry<Op, Result>, i: number): boolean =>
         done[i] === 0 && entry.invokeAt <= earliestReturn;
-      best = { prefix: stack.flatMap((frame) => entries[frame.index] ?? []), stuck: entries.filter(isOpen) };
+      best = { prefix: stack.flatMap((frame) => entries[frame.index] ?? []), stuck: entries.filter(isCandidate) };
     }
     const frame = stack.pop();
     if (frame === undefined) return { kind: 'violation', key, ...best };
     done[frame.index] = 0;
-    if (entries[frame.index]?.returnAt !== null) completedLeft++;
+    if (entries[frame.index]?.returnAt !== null) remainingCompleted++;
     state = frame.state;
     first = Math.min(first, frame.index);
     from = frame.at + 1;

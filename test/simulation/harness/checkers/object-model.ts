@@ -51,11 +51,11 @@ export const OBJECT_MODEL: SequentialModel<ObjectCell, ModelOp, ModelResult> = {
       return result === null || (result.kind === 'value' && result.tag === state.tag) ? state : null;
     if (!isMet(op.condition, state.tag)) return result === null || result.kind === 'precondition-failed' ? state : null;
     if (op.kind === 'put') {
-      const fits = result === null || (result.kind === 'stored' && result.isCreated === (state.tag === null));
-      return fits ? { tag: op.tag } : null;
+      const isConsistent = result === null || (result.kind === 'stored' && result.isCreated === (state.tag === null));
+      return isConsistent ? { tag: op.tag } : null;
     }
-    const fits = result === null || (result.kind === 'deleted' && result.wasPresent === (state.tag !== null));
-    return fits ? { tag: null } : null;
+    const isConsistent = result === null || (result.kind === 'deleted' && result.wasPresent === (state.tag !== null));
+    return isConsistent ? { tag: null } : null;
   },
-  text: (state) => state.tag ?? '-',
+  serialize: (state) => state.tag ?? '-',
 };

@@ -40,7 +40,7 @@ export interface SentAccept {
 
 type Input =
   | { readonly kind: 'begin'; readonly round: number; readonly layout: number }
-  | { readonly kind: 'promise' | 'read'; readonly replica: number; readonly shown: AcceptorCell }
+  | { readonly kind: 'promise' | 'read'; readonly replica: number; readonly observed: AcceptorCell }
   | { readonly kind: 'accepted'; readonly replica: number };
 
 export interface ActorCell {
@@ -58,7 +58,7 @@ export interface ActorCell {
   /** The operation's result if its ACCEPT reaches a quorum. */
   readonly expected: string;
   /** Replies from earlier rounds; empty once no retry can depend on them. */
-  readonly past: string;
+  readonly earlierReplies: string;
   readonly inputs: readonly Input[];
 }
 
@@ -80,7 +80,7 @@ export class ActorCells {
     return must(this.#scope.actors[cell.actor], 'the plan');
   }
 
-  first(actor: number): ActorCell {
+  createInitial(actor: number): ActorCell {
     return {
       actor,
       phase: 'idle',
@@ -91,23 +91,23 @@ export class ActorCells {
       sent: [],
       isSplit: false,
       expected: '',
-      past: '',
+      earlierReplies: '',
       inputs: [],
     };
   }
 
   /** Whether a round can start now: the first attempt, a retry after a timeout, or a read's write-back. */
-  mayBegin(cell: ActorCell): boolean {
+  canStartRound(cell: ActorCell): boolean {
     const plan = this.plan(cell);
     if (cell.phase === 'done' || cell.round >= plan.rounds.length) return false;
     return plan.kind === 'get' ? cell.isSplit || cell.round > 0 : true;
   }
 
   begin(cell: ActorCell, layout: number): ActorCell {
-    const past =
+    const earlierReplies =
       cell.round === 0
         ? ''
-        : `${cell.past}/${cell.replies
+        : `${cell.earlierReplies}/${cell.replies
             .map(({ text }) => text)
             .sort()
             .join(',')}${cell.phase}`;
@@ -121,7 +121,7 @@ export class ActorCells {
       replies: [],
       isSplit: false,
       expected: '',
-      past,
+      earlierReplies,
       inputs: [...cell.inputs, input],
     };
   }
@@ -132,13 +132,13 @@ export class ActorCells {
 
   /** Handles a promise reply. */
   onPromise(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
-    const updated = this.#withInput(cell, { kind: 'promise', replica, shown: observed });
+    const updated = this.#withInput(cell, { kind: 'promise', replica, observed });
     const step = this.#replay(updated).last;
     if (step.kind === 'wait') return { cell: updated, result: null };
     if (step.kind === 'finished') return this.#finish(updated, step.result);
     // Blocked by a watermark. Ballots are fixed in a search, so the actor stops.
     if (step.kind === 'retry')
-      return { cell: { ...this.first(cell.actor), phase: 'done', sent: cell.sent }, result: null };
+      return { cell: { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent }, result: null };
     assert(step.kind === 'accept', 'rejections are never delivered in a search');
     const { record } = step;
     const ballot = this.ballotAt(cell.actor, cell.round - 1, cell.layout);
@@ -152,9 +152,9 @@ export class ActorCells {
             .sort()
             .join(',')
         : '';
-    const past = decidingReplies === '' ? '' : `${cell.past}/${decidingReplies}`;
+    const earlierReplies = decidingReplies === '' ? '' : `${cell.earlierReplies}/${decidingReplies}`;
     return {
-      cell: { ...accepting, repliedMask: 0, replies: [], past, expected: this.#predictResult(updated) },
+      cell: { ...accepting, repliedMask: 0, replies: [], earlierReplies, expected: this.#predictResult(updated) },
       result: null,
     };
   }
@@ -167,10 +167,10 @@ export class ActorCells {
 
   /** Handles a reply to a single-round read. */
   read(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
-    const updated = this.#withInput(cell, { kind: 'read', replica, shown: observed });
+    const updated = this.#withInput(cell, { kind: 'read', replica, observed });
     const tally = new ReadTally(this.#getReplicaSets(cell.layout), this.#scope.rules);
     for (const input of updated.inputs)
-      if (input.kind === 'read') tally.add(replicaId(input.replica), input.shown.accepted);
+      if (input.kind === 'read') tally.add(replicaId(input.replica), input.observed.accepted);
     switch (tally.decision) {
       case 'settled':
         return { cell: this.#toDone(updated), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
@@ -195,7 +195,7 @@ export class ActorCells {
   }
 
   #withInput(cell: ActorCell, input: Exclude<Input, { readonly kind: 'begin' }>): ActorCell {
-    const reply = { replica: input.replica, text: input.kind === 'accepted' ? '' : formatReplyState(input.shown) };
+    const reply = { replica: input.replica, text: input.kind === 'accepted' ? '' : formatReplyState(input.observed) };
     const replies = [...cell.replies, reply].sort((a, b) => a.replica - b.replica);
     return {
       ...cell,
@@ -207,7 +207,7 @@ export class ActorCells {
 
   /** Keeps only the in-flight messages. */
   #toDone(cell: ActorCell): ActorCell {
-    return { ...this.first(cell.actor), phase: 'done', sent: cell.sent };
+    return { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent };
   }
 
   #finish(cell: ActorCell, result: WriteResult): ActorStep {
@@ -239,7 +239,7 @@ export class ActorCells {
           );
           break;
         case 'promise': {
-          const { promised, accepted, watermark } = input.shown;
+          const { promised, accepted, watermark } = input.observed;
           last = machine.onPrepareReply(replicaId(input.replica), {
             state: 'promised',
             promised,
@@ -315,5 +315,5 @@ function formatActor(cell: ActorCell): string {
   const replies = cell.replies.map(({ replica, text }) => `${replica}${text}`).join(' ');
   const sent = cell.sent.map(({ layout, value }) => `${layout}${formatValue(value)}`).join(' ');
   const state = `${cell.actor}${cell.phase}${cell.round}.${cell.layout}`;
-  return [state, replies, sent, `${cell.isSplit ? 'split' : ''}${cell.expected}`, cell.past].join('|');
+  return [state, replies, sent, `${cell.isSplit ? 'split' : ''}${cell.expected}`, cell.earlierReplies].join('|');
 }

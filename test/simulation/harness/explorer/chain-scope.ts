@@ -11,10 +11,10 @@ import type { ChainRules } from './chain-rules.ts';
 import { replicaId } from './register-scope.ts';
 
 /**
- * A requested change: a join or leave by node index in a stable layout, completing (`end`) or aborting a transitional
+ * A requested change: a join or leave by node index in a stable layout, completing or aborting a transitional
  * layout, or a probe that proposes nothing.
  */
-export type LayoutChange = { readonly join: number } | { readonly leave: number } | 'end' | 'abort' | 'probe';
+export type LayoutChange = { readonly join: number } | { readonly leave: number } | 'complete' | 'abort' | 'probe';
 
 export interface PlannedProposal {
   readonly node: number;
@@ -69,7 +69,7 @@ export function planScopeLayout(
   change: LayoutChange,
   seen: ReadonlyMap<NodeId, Epoch>,
 ): Layout | null {
-  if (change === 'probe' || (layout.phase === 'moving') !== (change === 'end' || change === 'abort')) return null;
+  if (change === 'probe' || (layout.phase === 'moving') !== (change === 'complete' || change === 'abort')) return null;
   const all = new Set(scope.nodes);
   const joining = new Set(layout.members.filter((member) => member.state === 'joining').map((member) => member.nodeId));
   const ends = new Set(layout.ranges.map((range) => range.end));
@@ -79,7 +79,7 @@ export function planScopeLayout(
     removals: new Set<NodeId>(),
     live: change === 'abort' ? all.difference(joining) : all,
     seen,
-    caughtUp: new Map(change === 'end' ? scope.nodes.map((nodeId) => [nodeId, ends]) : []),
+    caughtUp: new Map(change === 'complete' ? scope.nodes.map((nodeId) => [nodeId, ends]) : []),
     layoutAgeMs: 10,
     caughtUpForMs: 10,
   };

@@ -72,17 +72,17 @@ export const SMALL_CHAIN_SCOPES: readonly ChainScope[] = [
   {
     ...STABLE_CHAIN,
     name: 'leave, then concurrent completion and abort',
-    proposals: [proposal(0, 10, { leave: 2 }), proposal(1, 11, 'end'), proposal(2, 12, 'abort')],
+    proposals: [proposal(0, 10, { leave: 2 }), proposal(1, 11, 'complete'), proposal(2, 12, 'abort')],
   },
   {
     ...GROWING_CHAIN,
     name: 'one voter becomes three: concurrent completion and abort, then leave',
-    proposals: [proposal(0, 10, 'end'), proposal(1, 11, 'abort'), proposal(2, 12, { leave: 1 })],
+    proposals: [proposal(0, 10, 'complete'), proposal(1, 11, 'abort'), proposal(2, 12, { leave: 1 })],
   },
   {
     ...LEAVING_CHAIN,
     name: 'the only voter leaves',
-    proposals: [proposal(0, 10, 'end'), proposal(1, 11, 'abort'), proposal(1, 12, 'probe')],
+    proposals: [proposal(0, 10, 'complete'), proposal(1, 11, 'abort'), proposal(1, 12, 'probe')],
   },
 ];
 
@@ -93,7 +93,7 @@ export const LARGE_CHAIN_SCOPES: readonly ChainScope[] = [
     proposals: [
       proposal(0, 10, { join: 3 }),
       proposal(1, 11, { leave: 2 }),
-      proposal(0, 12, 'end'),
+      proposal(0, 12, 'complete'),
       proposal(1, 13, 'abort'),
     ],
   },

@@ -40,14 +40,14 @@ interface NodeCell {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
   /** The node has left and its state is gone. */
-  readonly isGone: boolean;
+  readonly hasLeft: boolean;
 }
 
 /** The layout chosen in each epoch, the number of lost votes, and the first violation. */
 interface Outcome {
   readonly chosen: readonly Layout[];
   readonly votesLost: number;
-  readonly wrong: string | null;
+  readonly violation: string | null;
 }
 
 /** Mutable state while an action is applied. */
@@ -73,8 +73,8 @@ export class ChainSpace implements StateSpace {
       vote: { readonly ballot: Parameters<typeof formatBallotLabel>[0]; readonly value: Layout } | null,
     ): string => (vote === null ? '-' : `${formatBallotLabel(vote.ballot)}=${layoutId(vote.value)}`);
     this.#nodes = new Interner(
-      ({ layout, slot, isGone }) =>
-        `${layoutId(layout)} ${formatBallotLabel(slot.promised)} ${formatVote(slot.accepted)} ${String(isGone)}`,
+      ({ layout, slot, hasLeft }) =>
+        `${layoutId(layout)} ${formatBallotLabel(slot.promised)} ${formatVote(slot.accepted)} ${String(hasLeft)}`,
     );
     this.#proposals = new Interner((state) => {
       if (state === null) return '';
@@ -99,16 +99,16 @@ export class ChainSpace implements StateSpace {
       );
     });
     this.#outcomes = new Interner(
-      ({ chosen, votesLost, wrong: violation }) => `${chosen.map(layoutId).join(' ')} ${votesLost} ${violation ?? ''}`,
+      ({ chosen, votesLost, violation }) => `${chosen.map(layoutId).join(' ')} ${votesLost} ${violation ?? ''}`,
     );
     this.initial = this.#pack({
       nodes: scope.nodes.map((_, i) => ({
         layout: scope.holders.includes(i) ? scope.first : null,
         slot: EMPTY_SLOT,
-        isGone: false,
+        hasLeft: false,
       })),
       proposals: scope.proposals.map(() => null),
-      outcome: { chosen: [scope.first], votesLost: 0, wrong: null },
+      outcome: { chosen: [scope.first], votesLost: 0, violation: null },
     });
   }
 
@@ -116,14 +116,14 @@ export class ChainSpace implements StateSpace {
 
   successors(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
-    this.#scope.proposals.forEach((_, p) => {
-      this.#start(packed, state, p, visit);
-      this.#deliver(packed, state, p, visit);
+    this.#scope.proposals.forEach((_, proposalIndex) => {
+      this.#start(packed, state, proposalIndex, visit);
+      this.#deliver(packed, state, proposalIndex, visit);
     });
     state.nodes.forEach((cell, node) => {
-      if (cell.isGone) return;
-      state.nodes.forEach(({ layout, isGone }, other) => {
-        if (isGone || layout === null || !isNewerLayout(layout, cell.layout)) return;
+      if (cell.hasLeft) return;
+      state.nodes.forEach(({ layout, hasLeft }, other) => {
+        if (hasLeft || layout === null || !isNewerLayout(layout, cell.layout)) return;
         this.#applyAction(
           packed,
           visit,
@@ -149,7 +149,7 @@ export class ChainSpace implements StateSpace {
           packed,
           visit,
           (draft) => {
-            draft.nodes[node] = { layout: null, slot: EMPTY_SLOT, isGone: true };
+            draft.nodes[node] = { layout: null, slot: EMPTY_SLOT, hasLeft: true };
             this.#endProposals(draft, node);
           },
           () => `${this.#formatNode(node)} leaves`,
@@ -174,12 +174,12 @@ export class ChainSpace implements StateSpace {
     );
   }
 
-  #start(packed: string, state: Draft, p: number, visit: Visit): void {
-    const { node, hlc, change: plannedChange } = must(this.#scope.proposals[p], 'a proposal');
+  #start(packed: string, state: Draft, proposalIndex: number, visit: Visit): void {
+    const { node, hlc, change: plannedChange } = must(this.#scope.proposals[proposalIndex], 'a proposal');
     const self = must(this.#scope.nodes[node], 'a node');
     const { layout } = must(state.nodes[node], 'a node');
     if (
-      state.proposals[p] !== null ||
+      state.proposals[proposalIndex] !== null ||
       layout === null ||
       findMember(layout, self) === undefined ||
       layout.epoch >= this.#scope.epochMax
@@ -194,29 +194,34 @@ export class ChainSpace implements StateSpace {
       packed,
       visit,
       (draft) => {
-        draft.proposals[p] = startProposal(layout, createChainBallot(layout, hlc, self), change).state;
+        draft.proposals[proposalIndex] = startProposal(layout, createChainBallot(layout, hlc, self), change).state;
       },
       () =>
-        `${this.#formatNode(node)} begins proposal ${p} after ${formatLayoutLabel(layout)}: ` +
+        `${this.#formatNode(node)} begins proposal ${proposalIndex} after ${formatLayoutLabel(layout)}: ` +
         `${change === null ? 'a probe' : formatLayoutLabel(change)}`,
     );
   }
 
-  #deliver(packed: string, state: Draft, p: number, visit: Visit): void {
-    const proposal = state.proposals[p] ?? null;
+  #deliver(packed: string, state: Draft, proposalIndex: number, visit: Visit): void {
+    const proposal = state.proposals[proposalIndex] ?? null;
     if (proposal === null) return;
     const { layout, ballot, phase, value } = proposal;
     for (const voter of layout.voters) {
       const node = this.#scope.nodes.indexOf(voter);
-      if (state.nodes[node]?.isGone !== false) continue;
+      if (state.nodes[node]?.hasLeft !== false) continue;
       if (phase === 'preparing' && !proposal.promises.has(voter)) {
-        this.#sendRequest(packed, visit, { p, node, request: { kind: 'prepare', layout, ballot }, isLost: false });
+        this.#sendRequest(packed, visit, {
+          proposalIndex,
+          node,
+          request: { kind: 'prepare', layout, ballot },
+          isLost: false,
+        });
       }
       if (value === null) continue;
       const request: ChainRequest = { kind: 'accept', layout, ballot, value };
       if (phase === 'accepting' && !proposal.accepts.has(voter))
-        this.#sendRequest(packed, visit, { p, node, request, isLost: false });
-      this.#sendRequest(packed, visit, { p, node, request, isLost: true });
+        this.#sendRequest(packed, visit, { proposalIndex, node, request, isLost: false });
+      this.#sendRequest(packed, visit, { proposalIndex, node, request, isLost: true });
     }
   }
 
@@ -224,11 +229,16 @@ export class ChainSpace implements StateSpace {
     packed: string,
     visit: Visit,
     {
-      p,
+      proposalIndex,
       node,
       request,
       isLost,
-    }: { readonly p: number; readonly node: number; readonly request: ChainRequest; readonly isLost: boolean },
+    }: {
+      readonly proposalIndex: number;
+      readonly node: number;
+      readonly request: ChainRequest;
+      readonly isLost: boolean;
+    },
   ): void {
     this.#applyAction(
       packed,
@@ -237,10 +247,10 @@ export class ChainSpace implements StateSpace {
         const reply = this.#vote(draft, node, request);
         // A rejection affects only the proposer and is equivalent to a lost reply.
         if (reply.kind === 'rejected' || isLost) return;
-        this.#handleReply(draft, p, node, reply);
+        this.#handleReply(draft, proposalIndex, node, reply);
       },
       () =>
-        `${request.kind.toUpperCase()} ${formatBallotLabel(request.ballot)} of proposal ${p} reaches ` +
+        `${request.kind.toUpperCase()} ${formatBallotLabel(request.ballot)} of proposal ${proposalIndex} reaches ` +
         `${this.#formatNode(node)}${isLost ? ', the reply is lost' : ''}`,
     );
   }
@@ -271,14 +281,14 @@ export class ChainSpace implements StateSpace {
     }
   }
 
-  #handleReply(draft: Draft, p: number, node: number, reply: ChainReply): void {
+  #handleReply(draft: Draft, proposalIndex: number, node: number, reply: ChainReply): void {
     const received =
       reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
-    const proposal = draft.proposals[p] ?? null;
+    const proposal = draft.proposals[proposalIndex] ?? null;
     if (proposal === null) return;
     const { state, effects } = stepChainProposer(proposal, must(this.#scope.nodes[node], 'a node'), received);
-    draft.proposals[p] = state;
-    const proposer = must(this.#scope.proposals[p], 'a proposal').node;
+    draft.proposals[proposalIndex] = state;
+    const proposer = must(this.#scope.proposals[proposalIndex], 'a proposal').node;
     for (const effect of effects) {
       if (effect.kind === 'decided') this.#choose(draft, effect.layout);
       if (effect.kind === 'decided' || effect.kind === 'superseded') this.#adopt(draft, proposer, effect.layout);
@@ -288,7 +298,7 @@ export class ChainSpace implements StateSpace {
   /** Adopting a newer layout clears the slot and ends the node's proposals. */
   #adopt(draft: Draft, node: number, layout: Layout): void {
     const cell = must(draft.nodes[node], 'a node');
-    if (cell.isGone || !isNewerLayout(layout, cell.layout)) return;
+    if (cell.hasLeft || !isNewerLayout(layout, cell.layout)) return;
     draft.nodes[node] = { ...cell, layout, slot: EMPTY_SLOT };
     this.#endProposals(draft, node);
     const chosen = draft.outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
@@ -300,14 +310,15 @@ export class ChainSpace implements StateSpace {
     else if (this.#layoutId(chosen) !== this.#layoutId(layout))
       this.#recordViolation(
         draft,
-        `I1: ${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, but ${formatLayoutLabel(chosen)} was chosen`,
+        `I1: ${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, ` +
+          `but ${formatLayoutLabel(chosen)} was chosen`,
       );
   }
 
   #endProposals(draft: Draft, node: number): void {
-    draft.proposals.forEach((proposal, p) => {
-      if (proposal !== null && this.#scope.proposals[p]?.node === node)
-        draft.proposals[p] = { ...proposal, phase: 'ended' };
+    draft.proposals.forEach((proposal, proposalIndex) => {
+      if (proposal !== null && this.#scope.proposals[proposalIndex]?.node === node)
+        draft.proposals[proposalIndex] = { ...proposal, phase: 'ended' };
     });
   }
 
@@ -336,7 +347,7 @@ export class ChainSpace implements StateSpace {
   }
 
   #recordViolation(draft: Draft, description: string): void {
-    draft.outcome = { ...draft.outcome, wrong: draft.outcome.wrong ?? description };
+    draft.outcome = { ...draft.outcome, violation: draft.outcome.violation ?? description };
   }
 
   #applyAction(packed: string, visit: Visit, run: (draft: Draft) => void, action: () => string): void {
@@ -355,11 +366,11 @@ export class ChainSpace implements StateSpace {
 
   violation(packed: string): string | null {
     const { nodes, outcome } = this.#unpack(packed);
-    if (outcome.wrong !== null) return outcome.wrong;
+    if (outcome.violation !== null) return outcome.violation;
     let newest: Layout | null = null;
     for (const { layout } of nodes) if (layout !== null && layout.epoch > (newest?.epoch ?? 0)) newest = layout;
     if (newest === null) return null;
-    const isPresent = (voter: NodeId): boolean => nodes[this.#scope.nodes.indexOf(voter)]?.isGone === false;
+    const isPresent = (voter: NodeId): boolean => nodes[this.#scope.nodes.indexOf(voter)]?.hasLeft === false;
     return isMajority(newest.voters, isPresent)
       ? null
       : `stuck: too few voters of ${formatLayoutLabel(newest)} are left`;
@@ -385,8 +396,8 @@ export class ChainSpace implements StateSpace {
       const code = before.charCodeAt(i);
       codes.push(this.#nodes.value(code) === cell ? code : this.#nodes.id(cell));
     });
-    proposals.forEach((state, p) => {
-      const code = before.charCodeAt(nodes.length + p);
+    proposals.forEach((state, proposalIndex) => {
+      const code = before.charCodeAt(nodes.length + proposalIndex);
       codes.push(this.#proposals.value(code) === state ? code : this.#proposals.id(state));
     });
     const code = before.charCodeAt(before.length - 1);
@@ -397,14 +408,16 @@ export class ChainSpace implements StateSpace {
   #unpack(packed: string): Draft {
     const count = this.#scope.nodes.length;
     const nodes = Array.from({ length: count }, (_, i) => this.#nodes.value(packed.charCodeAt(i)));
-    const proposals = this.#scope.proposals.map((_, p) => this.#proposals.value(packed.charCodeAt(count + p)));
+    const proposals = this.#scope.proposals.map((_, proposalIndex) =>
+      this.#proposals.value(packed.charCodeAt(count + proposalIndex)),
+    );
     return { nodes, proposals, outcome: this.#outcomes.value(packed.charCodeAt(packed.length - 1)) };
   }
 
   /** Cached per object, because serializing a layout is expensive. */
   #layoutId(layout: Layout): number {
-    const epochs = this.#layoutIds.get(layout);
-    if (epochs !== undefined) return epochs;
+    const cached = this.#layoutIds.get(layout);
+    if (cached !== undefined) return cached;
     const id = this.#layouts.id(layout);
     this.#layoutIds.set(layout, id);
     return id;

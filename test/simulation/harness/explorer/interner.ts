@@ -12,9 +12,9 @@ export class Interner<T> {
   readonly #ids = new Map<string, number>();
   readonly #values: T[] = [];
 
-  /** @param text - Returns a string that uniquely identifies a value. */
-  constructor(text: (value: T) => string) {
-    this.#serialize = text;
+  /** @param serialize - Returns a string that uniquely identifies a value. */
+  constructor(serialize: (value: T) => string) {
+    this.#serialize = serialize;
   }
 
   get size(): number {

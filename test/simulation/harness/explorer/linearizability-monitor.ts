@@ -19,7 +19,7 @@ interface Configuration {
 
 interface MonitorState {
   /** Indexes of the pending operations. */
-  readonly open: readonly number[];
+  readonly pending: readonly number[];
   readonly configurations: readonly Configuration[];
 }
 
@@ -36,7 +36,7 @@ const RESULTS: readonly ModelResult[] = [
 
 export class LinearizabilityMonitor {
   readonly #ops: readonly ModelOp[];
-  readonly #states: MonitorState[] = [{ open: [], configurations: [] }];
+  readonly #states: MonitorState[] = [{ pending: [], configurations: [] }];
   readonly #ids = new Map<string, number>([['', VIOLATED]]);
   readonly #invoked = new Memo<number>();
   readonly #returned = new Map<string, number>();
@@ -47,7 +47,7 @@ export class LinearizabilityMonitor {
   constructor(ops: readonly ModelOp[], initial: string | null) {
     this.#ops = ops;
     this.initial = this.#intern({
-      open: [],
+      pending: [],
       configurations: [{ cell: { tag: initial }, effects: ops.map(() => null) }],
     });
   }
@@ -58,8 +58,8 @@ export class LinearizabilityMonitor {
 
   invoke(state: number, op: number): number {
     return this.#invoked.get(state, op, () => {
-      const { open, configurations } = this.#getState(state);
-      return this.#intern({ open: [...open, op].sort((a, b) => a - b), configurations });
+      const { pending, configurations } = this.#getState(state);
+      return this.#intern({ pending: [...pending, op].sort((a, b) => a - b), configurations });
     });
   }
 
@@ -68,12 +68,14 @@ export class LinearizabilityMonitor {
     const key = `${state} ${op} ${text}`;
     const cached = this.#returned.get(key);
     if (cached !== undefined) return cached;
-    const { open } = this.#getState(state);
+    const { pending } = this.#getState(state);
     const kept = this.#findReachable(state)
       .filter(({ effects }) => effects[op] === text)
       .map(({ cell, effects }) => ({ cell, effects: effects.with(op, null) }));
     const next =
-      kept.length === 0 ? VIOLATED : this.#intern({ open: open.filter((other) => other !== op), configurations: kept });
+      kept.length === 0
+        ? VIOLATED
+        : this.#intern({ pending: pending.filter((other) => other !== op), configurations: kept });
     this.#returned.set(key, next);
     return next;
   }
@@ -90,17 +92,19 @@ export class LinearizabilityMonitor {
 
   /** Returns all configurations reachable by applying pending operations in any order. */
   #findReachable(state: number): readonly Configuration[] {
-    const { open, configurations } = this.#getState(state);
-    const found = new Map(configurations.map((configuration) => [formatConfiguration(configuration), configuration]));
-    for (const { cell, effects } of found.values()) {
-      for (const op of open) {
+    const { pending, configurations } = this.#getState(state);
+    const reachable = new Map(
+      configurations.map((configuration) => [formatConfiguration(configuration), configuration]),
+    );
+    for (const { cell, effects } of reachable.values()) {
+      for (const op of pending) {
         if (effects[op] !== null) continue;
         const after = this.#applyOperation(cell, op);
         const next = { cell: after.cell, effects: effects.with(op, formatResult(after.result)) };
-        found.set(formatConfiguration(next), found.get(formatConfiguration(next)) ?? next);
+        reachable.set(formatConfiguration(next), reachable.get(formatConfiguration(next)) ?? next);
       }
     }
-    return [...found.values()];
+    return [...reachable.values()];
   }
 
   #applyOperation(cell: ObjectCell, index: number): { readonly cell: ObjectCell; readonly result: ModelResult } {
@@ -121,18 +125,18 @@ export class LinearizabilityMonitor {
     const unique = new Map(
       state.configurations.map((configuration) => [formatConfiguration(configuration), configuration]),
     );
-    const text = `${state.open.join(',')}:${[...unique.keys()].sort().join(';')}`;
+    const text = `${state.pending.join(',')}:${[...unique.keys()].sort().join(';')}`;
     const cached = this.#ids.get(text);
     if (cached !== undefined) return cached;
     const id = this.#states.length;
     this.#ids.set(text, id);
-    this.#states.push({ open: state.open, configurations: [...unique.values()] });
+    this.#states.push({ pending: state.pending, configurations: [...unique.values()] });
     return id;
   }
 }
 
 function formatConfiguration({ cell, effects }: Configuration): string {
-  return `${OBJECT_MODEL.text(cell)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
+  return `${OBJECT_MODEL.serialize(cell)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
 }
 
 export function formatResult(result: ModelResult): string {

@@ -18,13 +18,14 @@ import { Interner } from './interner.ts';
 import { toReplicaIndex, replicaId } from './register-scope.ts';
 
 export interface RepairCell {
-  readonly used: number;
+  readonly transferCount: number;
   readonly inFlight: { readonly layout: number; readonly value: AcceptedValue } | null;
 }
 
 export function createRepairCells(): Interner<RepairCell> {
   return new Interner(
-    ({ used, inFlight }) => `${used} ${inFlight === null ? '' : `${inFlight.layout} ${formatValue(inFlight.value)}`}`,
+    ({ transferCount, inFlight }) =>
+      `${transferCount} ${inFlight === null ? '' : `${inFlight.layout} ${formatValue(inFlight.value)}`}`,
   );
 }
 
@@ -39,17 +40,17 @@ export interface TombstoneGcCell {
   /** Ballot of the tombstone, or null if none has been found yet. */
   readonly ballot: Ballot | null;
   /** Bitmask of the replicas that hold the same tombstone. */
-  readonly equal: number;
+  readonly matchingMask: number;
   /** A purge request is in flight to every replica. */
   readonly isPurging: boolean;
 }
 
-export const IDLE_TOMBSTONE_GC: TombstoneGcCell = { layout: 0, ballot: null, equal: 0, isPurging: false };
+export const IDLE_TOMBSTONE_GC: TombstoneGcCell = { layout: 0, ballot: null, matchingMask: 0, isPurging: false };
 
 export function createTombstoneGcCells(): Interner<TombstoneGcCell> {
   return new Interner(
-    ({ layout, ballot, equal, isPurging }) =>
-      `${layout} ${ballot === null ? '' : formatBallotLabel(ballot)} ${equal} ${String(isPurging)}`,
+    ({ layout, ballot, matchingMask, isPurging }) =>
+      `${layout} ${ballot === null ? '' : formatBallotLabel(ballot)} ${matchingMask} ${String(isPurging)}`,
   );
 }
 
@@ -61,13 +62,13 @@ export function applyTombstoneGcReply(
   rules: Rules,
 ): TombstoneGcCell | null {
   if (compareTombstone(toAcceptorState(cell), gcState.ballot) === 'differs') return null;
-  const equal = gcState.equal | (1 << replica);
+  const matchingMask = gcState.matchingMask | (1 << replica);
   const tally = new PurgeTally(sets, rules);
   let decision = tally.decision;
   sets.old.forEach((id) => {
-    if ((equal & (1 << toReplicaIndex(id))) !== 0) decision = tally.add(id, 'equal');
+    if ((matchingMask & (1 << toReplicaIndex(id))) !== 0) decision = tally.add(id, 'equal');
   });
-  return { ...gcState, equal, isPurging: decision === 'erase' };
+  return { ...gcState, matchingMask, isPurging: decision === 'erase' };
 }
 
 export interface CatchUpCell {
@@ -78,11 +79,9 @@ export interface CatchUpCell {
 export const NOT_CAUGHT_UP: CatchUpCell = { pages: [], isCaughtUp: false };
 
 export function createCatchUpCells(): Interner<CatchUpCell> {
-  return new Interner(
-    ({ pages, isCaughtUp }) =>
-      `${String(isCaughtUp)} ` +
-      `${pages.map(({ replica, cell }) => `${replica}${formatReplyState(cell)}~${formatBallotLabel(cell.promised)}`).join(' ')}`,
-  );
+  const formatPage = ({ replica, cell }: ReplicaReply): string =>
+    `${replica}${formatReplyState(cell)}~${formatBallotLabel(cell.promised)}`;
+  return new Interner(({ pages, isCaughtUp }) => `${String(isCaughtUp)} ${pages.map(formatPage).join(' ')}`);
 }
 
 export interface MergedPages {

@@ -33,8 +33,8 @@ export interface PlannedLayout extends ReplicaSets {
   readonly joiningNodes: readonly NodeId[];
 }
 
-/** Initial state of the first layout's replicas. `erased` means absent, with the watermark of a purged tombstone. */
-export type InitialValue = 'absent' | 'value' | 'tombstone' | 'erased';
+/** Initial state of the first layout's replicas. `purged` means absent, with the watermark of a purged tombstone. */
+export type InitialValue = 'absent' | 'value' | 'tombstone' | 'purged';
 
 export interface RegisterScope {
   readonly name: string;
@@ -92,8 +92,8 @@ export function getMatchingVersions(scope: RegisterScope, condition: 'first' | n
 }
 
 /** Creates a record that exists before the search starts. */
-export function initialRecord(kind: 'object' | 'tombstone', isOld: boolean): ObjectRecord {
-  const version = isOld ? OLD_BALLOT : FIRST_BALLOT;
+export function createInitialRecord(kind: 'object' | 'tombstone', isStale: boolean): ObjectRecord {
+  const version = isStale ? OLD_BALLOT : FIRST_BALLOT;
   const base = {
     version,
     ops: [{ opId: 'before' as OpId, version, kind: kind === 'object' ? 'created' : 'deleted' }],
@@ -103,21 +103,21 @@ export function initialRecord(kind: 'object' | 'tombstone', isOld: boolean): Obj
   const body = {
     bodyId: 'body' as never,
     size: 1,
-    sha256: isOld ? OLD_TAG : FIRST_TAG,
+    sha256: isStale ? OLD_TAG : FIRST_TAG,
     where: 'inline',
     chunkCrcs: [],
   } as const;
   return { kind: 'object', ...base, body, contentType: '', meta: [], createdMs: 0 } satisfies LiveRecord;
 }
 
-export function stableLayout(letters: string): PlannedLayout {
+export function createStableScopeLayout(letters: string): PlannedLayout {
   const set = [...letters].map(toNodeId);
   return { old: set, new: set, isMoving: false, joiningNodes: [] };
 }
 
 /** Returns the stable, transitional and stable layouts of a range movement from `from` to `to`. */
-export function moveLayouts(from: string, to: string): readonly PlannedLayout[] {
+export function createMovementLayouts(from: string, to: string): readonly PlannedLayout[] {
   const joiningNodes = [...to].filter((letter) => !from.includes(letter)).map(toNodeId);
   const moving = { old: [...from].map(toNodeId), new: [...to].map(toNodeId), isMoving: true, joiningNodes };
-  return [stableLayout(from), moving, { ...stableLayout(to), joiningNodes: [] }];
+  return [createStableScopeLayout(from), moving, { ...createStableScopeLayout(to), joiningNodes: [] }];
 }

@@ -5,21 +5,21 @@
  */
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
-  moveLayouts,
+  createMovementLayouts,
   toNodeId,
-  stableLayout,
+  createStableScopeLayout,
   type ActorPlan,
   type PlannedCondition,
   type RegisterScope,
 } from './register-scope.ts';
 
 /** Base scope: three replicas, one layout, an initial value and no actors. */
-export const PLAIN_SCOPE: RegisterScope = {
+export const BASE_SCOPE: RegisterScope = {
   name: '',
   rules: ALL_RULES,
   isEpochInBallot: true,
   replicas: 3,
-  layouts: [stableLayout('abc')],
+  layouts: [createStableScopeLayout('abc')],
   initial: 'value',
   staleNodes: [],
   actors: [],
@@ -29,7 +29,11 @@ export const PLAIN_SCOPE: RegisterScope = {
 };
 
 /** Replica D replaces A. */
-export const MOVE_SCOPE: RegisterScope = { ...PLAIN_SCOPE, replicas: 4, layouts: moveLayouts('abc', 'bcd') };
+export const MOVEMENT_SCOPE: RegisterScope = {
+  ...BASE_SCOPE,
+  replicas: 4,
+  layouts: createMovementLayouts('abc', 'bcd'),
+};
 
 export function put(condition: PlannedCondition, ...timestamps: readonly number[]): ActorPlan {
   return { kind: 'put', condition, rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
@@ -46,77 +50,77 @@ export function get(...timestamps: readonly number[]): ActorPlan {
 
 export const SMALL_SCOPES: readonly RegisterScope[] = [
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put, put if unchanged, delete, fast read',
     actors: [put('none', 10), put('first', 11), remove('none', 12), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'two conditional puts on an absent key, fast read',
     initial: 'absent',
     actors: [put('absent', 10), put('absent', 11), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put, put if unchanged, read with write-back, fast read',
     actors: [put('none', 10), put('first', 11), get(12), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put, put if unchanged, fast read, anti-entropy',
     maxRepairs: 1,
     actors: [put('none', 10), put('first', 11), get()],
   },
-  { ...PLAIN_SCOPE, name: 'put that retries, put, fast read', actors: [put('none', 10, 12), put('none', 11), get()] },
+  { ...BASE_SCOPE, name: 'put that retries, put, fast read', actors: [put('none', 10, 12), put('none', 11), get()] },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'conditional put that retries, dependent conditional put',
     actors: [put('first', 10, 12), put(0, 13), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put that retries, delete, tombstone GC',
     hasTombstoneGc: true,
     actors: [put('none', 10, 12), remove('none', 11)],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put, delete, put, tombstone GC',
     hasTombstoneGc: true,
     actors: [put('none', 10), remove('none', 11), put('none', 12)],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put, delete, tombstone GC, anti-entropy',
     hasTombstoneGc: true,
     maxRepairs: 1,
     actors: [put('none', 10), remove('none', 11)],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'a node restarts with its clock set back and reuses a ballot',
     actors: [put('none', 10), put('none', 10), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put, put if unchanged, fast read, anti-entropy, lost promises',
     hasCrashes: true,
     maxRepairs: 1,
     actors: [put('none', 10), put('first', 11), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put, delete, tombstone GC, anti-entropy, lost promises',
     hasCrashes: true,
     hasTombstoneGc: true,
     maxRepairs: 1,
     actors: [put('none', 10), remove('none', 11)],
   },
-  { ...MOVE_SCOPE, name: 'put during a range movement', actors: [put('none', 10)] },
+  { ...MOVEMENT_SCOPE, name: 'put during a range movement', actors: [put('none', 10)] },
   {
-    ...MOVE_SCOPE,
+    ...MOVEMENT_SCOPE,
     name: 'a joining node holds a stale value of a purged key',
-    initial: 'erased',
+    initial: 'purged',
     staleNodes: [toNodeId('d')],
     actors: [put('absent', 10)],
   },
@@ -124,25 +128,25 @@ export const SMALL_SCOPES: readonly RegisterScope[] = [
 
 export const LARGE_SCOPES: readonly RegisterScope[] = [
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'two conditional puts that retry, fast read',
     actors: [put('first', 10, 13), put('first', 11, 12), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'delete that retries, put if absent, tombstone GC, fast read',
     hasTombstoneGc: true,
     actors: [remove('none', 10, 12), put('absent', 11), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put that retries late, delete, put, delete, tombstone GC',
     initial: 'absent',
     hasTombstoneGc: true,
     actors: [put('none', 10, 15), remove('none', 11), put('none', 12), remove('none', 13)],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put if absent that retries, delete, tombstone GC, anti-entropy',
     initial: 'tombstone',
     hasTombstoneGc: true,
@@ -150,40 +154,40 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
     actors: [put('absent', 10, 13), remove('none', 11)],
   },
   {
-    ...MOVE_SCOPE,
+    ...MOVEMENT_SCOPE,
     name: 'a replica leaves and returns: put during two range movements',
-    layouts: [...moveLayouts('abc', 'bcd'), ...moveLayouts('bcd', 'abd').slice(1)],
+    layouts: [...createMovementLayouts('abc', 'bcd'), ...createMovementLayouts('bcd', 'abd').slice(1)],
     actors: [put('none', 10)],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'two puts, put if unchanged, delete, fast read, anti-entropy',
     maxRepairs: 1,
     actors: [put('none', 10), put('first', 11), put('none', 12), remove('none', 13), get()],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'put that retries, put if unchanged, delete, put, tombstone GC, anti-entropy',
     hasTombstoneGc: true,
     maxRepairs: 1,
     actors: [put('none', 10, 14), put('first', 11), remove('none', 12), put('none', 13)],
   },
   {
-    ...PLAIN_SCOPE,
+    ...BASE_SCOPE,
     name: 'four replicas: put, put if unchanged, delete, fast read',
     replicas: 4,
-    layouts: [stableLayout('abcd')],
+    layouts: [createStableScopeLayout('abcd')],
     actors: [put('none', 10), put('first', 11), remove('none', 12), get()],
   },
-  { ...MOVE_SCOPE, name: 'two puts during a range movement', actors: [put('none', 10), put('first', 11)] },
+  { ...MOVEMENT_SCOPE, name: 'two puts during a range movement', actors: [put('none', 10), put('first', 11)] },
   {
-    ...MOVE_SCOPE,
+    ...MOVEMENT_SCOPE,
     name: 'put and delete during a range movement, tombstone GC',
     hasTombstoneGc: true,
     actors: [put('none', 10), remove('none', 11)],
   },
   {
-    ...MOVE_SCOPE,
+    ...MOVEMENT_SCOPE,
     name: 'put during a range movement, anti-entropy, fast read',
     maxRepairs: 1,
     actors: [put('none', 10), get()],

@@ -30,14 +30,14 @@ import {
   FIRST_BALLOT,
   FIRST_TAG,
   toReplicaIndex,
-  initialRecord,
+  createInitialRecord,
   replicaId,
   toActorTag,
   type PlannedLayout,
   type RegisterScope,
 } from './register-scope.ts';
 import type { StateSpace } from './search.ts';
-import { symmetries } from './symmetry.ts';
+import { findSymmetries } from './symmetry.ts';
 import {
   sortByReplica,
   createCatchUpCells,
@@ -82,9 +82,9 @@ export class RegisterSpace implements StateSpace {
   readonly #quorums: readonly (readonly (readonly number[])[])[];
   readonly #offsets: {
     readonly actor: number;
-    readonly catcher: number;
-    readonly copy: number;
-    readonly eraser: number;
+    readonly catchUp: number;
+    readonly repair: number;
+    readonly tombstoneGc: number;
     readonly layout: number;
     readonly monitor: number;
   };
@@ -95,22 +95,22 @@ export class RegisterSpace implements StateSpace {
     this.#acceptors = new AcceptorCells(scope.rules);
     this.#actors = new ActorCells(scope);
     this.#monitor = new LinearizabilityMonitor(toModelOps(scope), scope.initial === 'value' ? FIRST_TAG : null);
-    this.#permutations = symmetries(scope);
-    this.#inversePermutations = this.#permutations.map((to) => to.map((_, place) => to.indexOf(place)));
+    this.#permutations = findSymmetries(scope);
+    this.#inversePermutations = this.#permutations.map((to) => to.map((_, index) => to.indexOf(index)));
     this.#permutedActors = this.#permutations.map(() => new Memo());
     this.#permutedOthers = this.#permutations.map(() => new Memo());
     this.#members = scope.layouts.map((layout) => listAllReplicas(layout).map(toReplicaIndex));
     this.#quorums = scope.layouts.map((layout) => findMinimalQuorums(layout, scope));
     const { replicas, actors } = scope;
-    const catchUpState = replicas + actors.length;
-    const copy = catchUpState + (scope.layouts.length > 1 ? replicas : 0);
+    const catchUp = replicas + actors.length;
+    const repair = catchUp + (scope.layouts.length > 1 ? replicas : 0);
     this.#offsets = {
       actor: replicas,
-      catcher: catchUpState,
-      copy,
-      eraser: copy + 1,
-      layout: copy + 2,
-      monitor: copy + 3,
+      catchUp,
+      repair,
+      tombstoneGc: repair + 1,
+      layout: repair + 2,
+      monitor: repair + 3,
     };
     this.initial = this.#pack(this.#createInitialState());
   }
@@ -121,15 +121,15 @@ export class RegisterSpace implements StateSpace {
     const state: Packed = [];
     for (let i = 0; i < replicas; i++) {
       const id = replicaId(i);
-      const isOld = staleNodes.includes(id);
-      const isEmpty = initial === 'absent' || initial === 'erased' || !members.includes(id);
-      const record = isOld
-        ? initialRecord('object', true)
+      const isStale = staleNodes.includes(id);
+      const isEmpty = initial === 'absent' || initial === 'purged' || !members.includes(id);
+      const record = isStale
+        ? createInitialRecord('object', true)
         : isEmpty
           ? null
-          : initialRecord(initial === 'value' ? 'object' : 'tombstone', false);
+          : createInitialRecord(initial === 'value' ? 'object' : 'tombstone', false);
       const accepted = record === null ? null : { ballot: record.version, record };
-      const watermark = initial === 'erased' && members.includes(id) ? FIRST_BALLOT : ZERO_BALLOT;
+      const watermark = initial === 'purged' && members.includes(id) ? FIRST_BALLOT : ZERO_BALLOT;
       state.push(
         this.#acceptors.cells.id({
           layout: 0,
@@ -140,10 +140,10 @@ export class RegisterSpace implements StateSpace {
         }),
       );
     }
-    actors.forEach((_plan, actor) => state.push(this.#actors.cells.id(this.#actors.first(actor))));
+    actors.forEach((_plan, actor) => state.push(this.#actors.cells.id(this.#actors.createInitial(actor))));
     if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.id(NOT_CAUGHT_UP));
     state.push(
-      this.#repairs.id({ used: 0, inFlight: null }),
+      this.#repairs.id({ transferCount: 0, inFlight: null }),
       this.#gcStates.id(IDLE_TOMBSTONE_GC),
       0,
       this.#monitor.initial,
@@ -169,7 +169,7 @@ export class RegisterSpace implements StateSpace {
       const cell = this.#actors.cells.value(id);
       const isNew = cell.phase === 'idle';
       const after = isNew ? this.#invoke(state, actor) : state;
-      if (this.#actors.mayBegin(cell)) {
+      if (this.#actors.canStartRound(cell)) {
         for (let layout = cell.layout; layout <= decided; layout++) {
           this.#prepareEverywhere(
             after,
@@ -297,21 +297,21 @@ export class RegisterSpace implements StateSpace {
   }
 
   #repairActions(state: Packed, visit: Visit): void {
-    const { used, inFlight } = this.#repairs.value(state[this.#offsets.copy] as number);
+    const { transferCount, inFlight } = this.#repairs.value(state[this.#offsets.repair] as number);
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
       if (inFlight !== null) {
         if (cell.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
         const next = this.#acceptors.applyRepair(cell, inFlight.value);
         if (next === null) continue;
-        const after = state.with(this.#offsets.copy, this.#repairs.id({ used, inFlight: null }));
+        const after = state.with(this.#offsets.repair, this.#repairs.id({ transferCount, inFlight: null }));
         after[replica] = this.#acceptors.cells.id(next);
         visit(this.#pack(after), () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`);
-      } else if (used < this.#scope.maxRepairs && cell.accepted !== null) {
+      } else if (transferCount < this.#scope.maxRepairs && cell.accepted !== null) {
         const value = cell.accepted;
-        const copy = this.#repairs.id({ used: used + 1, inFlight: { layout: cell.layout, value } });
+        const repair = this.#repairs.id({ transferCount: transferCount + 1, inFlight: { layout: cell.layout, value } });
         visit(
-          this.#pack(state.with(this.#offsets.copy, copy)),
+          this.#pack(state.with(this.#offsets.repair, repair)),
           () => `anti-entropy reads ${formatValue(value)} at ${toLetter(replica)}`,
         );
       }
@@ -332,7 +332,7 @@ export class RegisterSpace implements StateSpace {
   }
 
   #tombstoneGcActions(state: Packed, visit: Visit): void {
-    const gcState = this.#gcStates.value(state[this.#offsets.eraser] as number);
+    const gcState = this.#gcStates.value(state[this.#offsets.tombstoneGc] as number);
     const { rules, layouts } = this.#scope;
     const { ballot } = gcState;
     if (ballot !== null && gcState.isPurging) {
@@ -352,7 +352,7 @@ export class RegisterSpace implements StateSpace {
       this.#forEachReachable(state, layout, (replica, id) => {
         const cell = this.#acceptors.cells.value(id);
         const tombstoneBallot = ballot ?? (cell.accepted?.record.kind === 'tombstone' ? cell.accepted.ballot : null);
-        if (tombstoneBallot === null || (gcState.equal & (1 << replica)) !== 0) return;
+        if (tombstoneBallot === null || (gcState.matchingMask & (1 << replica)) !== 0) return;
         const next = applyTombstoneGcReply(
           { ...gcState, layout, ballot: tombstoneBallot },
           { replica, cell },
@@ -360,7 +360,7 @@ export class RegisterSpace implements StateSpace {
           rules,
         );
         if (next === null) return;
-        const after = state.with(this.#offsets.eraser, this.#gcStates.id(next));
+        const after = state.with(this.#offsets.tombstoneGc, this.#gcStates.id(next));
         visit(
           this.#pack(after),
           () =>
@@ -381,12 +381,12 @@ export class RegisterSpace implements StateSpace {
     for (let replica = 0; replica < replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
       for (let layout = cell.layout + 1; layout <= decided; layout++) {
-        const wasAway = layouts
+        const hadLostRange = layouts
           .slice(cell.layout + 1, layout + 1)
           .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
-        const adopted = this.#acceptors.adopt(cell, layout, wasAway && rules.sinceDiscard);
+        const adopted = this.#acceptors.adopt(cell, layout, hadLostRange && rules.sinceDiscard);
         const after = state.with(replica, this.#acceptors.cells.id(adopted));
-        after[this.#offsets.catcher + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
+        after[this.#offsets.catchUp + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
         visit(this.#pack(after), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
       }
       this.#catchUp(state, replica, cell, visit);
@@ -398,7 +398,7 @@ export class RegisterSpace implements StateSpace {
       const replica = toReplicaIndex(id);
       if (this.#acceptors.cells.value(state[replica] as number).layout !== decided) return false;
       if (!this.#scope.rules.retainedCatchUp && sets.old.includes(id)) return true;
-      return this.#catchUpStates.value(state[this.#offsets.catcher + replica] as number).isCaughtUp;
+      return this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number).isCaughtUp;
     });
     return caughtUpNodes.length >= majoritySize(sets.new.length);
   }
@@ -406,19 +406,19 @@ export class RegisterSpace implements StateSpace {
   #catchUp(state: Packed, replica: number, cell: AcceptorCell, visit: Visit): void {
     const sets = must(this.#scope.layouts[cell.layout], 'the layout');
     if (!sets.isMoving || !sets.new.includes(replicaId(replica))) return;
-    const catchUpState = this.#catchUpStates.value(state[this.#offsets.catcher + replica] as number);
+    const catchUpState = this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number);
     if (catchUpState.isCaughtUp) return;
     const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
     const packCatchUp = (next: CatchUpCell, acceptor: AcceptorCell): string => {
-      const after = state.with(this.#offsets.catcher + replica, this.#catchUpStates.id(next));
+      const after = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.id(next));
       after[replica] = this.#acceptors.cells.id(acceptor);
       return this.#pack(after);
     };
     for (const id of sets.old) {
       const source = toReplicaIndex(id);
       const observed = this.#acceptors.cells.value(state[source] as number);
-      const isKnown = source === replica || catchUpState.pages.some((page) => page.replica === source);
-      if (isKnown || (observed.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
+      const hasPage = source === replica || catchUpState.pages.some((page) => page.replica === source);
+      if (hasPage || (observed.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
       const pages = sortByReplica([...catchUpState.pages, { replica: source, cell: observed }]);
       const merged = mergeCatchUpPages([...pages, ...localPages], sets);
       const label = `${toLetter(replica)} streams ${formatReplyState(observed)} from ${toLetter(source)}`;
@@ -509,26 +509,26 @@ export class RegisterSpace implements StateSpace {
     const after = [...state];
     const { replicas } = this.#scope;
     for (let i = 0; i < replicas; i++) after[to[i] as number] = state[i] as number;
-    for (let i = this.#offsets.actor; i < this.#offsets.catcher; i++) {
+    for (let i = this.#offsets.actor; i < this.#offsets.catchUp; i++) {
       const id = state[i] as number;
       after[i] = (this.#permutedActors[r] as Memo<number>).get(id, 0, () =>
         this.#actors.cells.id(this.#actors.permute(this.#actors.cells.value(id), to)),
       );
     }
     const others = this.#permutedOthers[r] as Memo<number>;
-    if (this.#offsets.copy > this.#offsets.catcher) {
+    if (this.#offsets.repair > this.#offsets.catchUp) {
       for (let i = 0; i < replicas; i++) {
-        const id = state[this.#offsets.catcher + i] as number;
-        after[this.#offsets.catcher + (to[i] as number)] = others.get(id, 0, () => {
+        const id = state[this.#offsets.catchUp + i] as number;
+        after[this.#offsets.catchUp + (to[i] as number)] = others.get(id, 0, () => {
           const { pages, isCaughtUp } = this.#catchUpStates.value(id);
           return this.#catchUpStates.id({ pages: permuteReplies(pages, to), isCaughtUp });
         });
       }
     }
-    const gcState = state[this.#offsets.eraser] as number;
-    after[this.#offsets.eraser] = others.get(gcState, 1, () => {
+    const gcState = state[this.#offsets.tombstoneGc] as number;
+    after[this.#offsets.tombstoneGc] = others.get(gcState, 1, () => {
       const cell = this.#gcStates.value(gcState);
-      return this.#gcStates.id({ ...cell, equal: permuteBits(cell.equal, to) });
+      return this.#gcStates.id({ ...cell, matchingMask: permuteBits(cell.matchingMask, to) });
     });
     return this.#pack(after);
   }
@@ -551,9 +551,13 @@ export class RegisterSpace implements StateSpace {
 
   #formatActor(actor: number): string {
     const plan = must(this.#scope.actors[actor], 'the plan');
-    const { condition: on } = plan;
+    const { condition: planned } = plan;
     const condition =
-      on === 'none' ? '' : on === 'absent' ? ' if absent' : ` if it is ${on === 'first' ? FIRST_TAG : toActorTag(on)}`;
+      planned === 'none'
+        ? ''
+        : planned === 'absent'
+          ? ' if absent'
+          : ` if match ${planned === 'first' ? FIRST_TAG : toActorTag(planned)}`;
     return `${plan.kind} ${plan.kind === 'put' ? toActorTag(actor) : `#${actor}`}${condition}`;
   }
 
@@ -573,16 +577,16 @@ function toLetter(replica: number): string {
 
 /** Returns the minimal quorums of the layout. */
 function findMinimalQuorums(layout: PlannedLayout, scope: RegisterScope): readonly (readonly number[])[] {
-  const found: number[][] = [];
+  const quorums: number[][] = [];
   for (let bits = 1; bits < 1 << scope.replicas; bits++) {
     const replicas = Array.from({ length: scope.replicas }, (_, i) => i).filter((i) => (bits & (1 << i)) !== 0);
     const quorum = new JointQuorum(getVotingSets(layout, scope.rules));
     for (const replica of replicas) quorum.add(replicaId(replica));
-    if (quorum.isMet) found.push(replicas);
+    if (quorum.isMet) quorums.push(replicas);
   }
-  return found.filter(
+  return quorums.filter(
     (quorum) =>
-      !found.some((other) => other.length < quorum.length && other.every((replica) => quorum.includes(replica))),
+      !quorums.some((other) => other.length < quorum.length && other.every((replica) => quorum.includes(replica))),
   );
 }
 

@@ -31,11 +31,11 @@ export interface SearchReport {
 export function startAfter(space: StateSpace, actions: readonly RegExp[]): StateSpace {
   let initial = space.initial;
   for (const pattern of actions) {
-    const found: string[] = [];
+    const matches: string[] = [];
     space.successors(initial, (next, action) => {
-      if (pattern.test(action())) found.push(next);
+      if (pattern.test(action())) matches.push(next);
     });
-    initial = must(found[0], `an action matching ${pattern.source}`);
+    initial = must(matches[0], `an action matching ${pattern.source}`);
   }
   return {
     initial,

@@ -21,7 +21,7 @@ import type { StateSpace } from './search.ts';
 export interface SinceScope {
   readonly name: string;
   /** `moving` is correct (L10): per member, from the transitional epoch. The other values are injected bugs. */
-  readonly since: 'moving' | 'arc' | 'stable' | 'ignored';
+  readonly since: 'moving' | 'per-range' | 'stable' | 'ignored';
   readonly nodes: number;
   readonly members: number;
   /** Replication factor. */
@@ -32,7 +32,7 @@ export interface SinceScope {
 /** The layouts so far, and the index of each node's current layout (-1 for none). */
 interface SinceState {
   readonly chain: readonly number[];
-  readonly own: readonly number[];
+  readonly adopted: readonly number[];
 }
 
 export class SinceSpace implements StateSpace {
@@ -48,54 +48,65 @@ export class SinceSpace implements StateSpace {
     this.#scope = scope;
     this.#nodes = Array.from({ length: scope.nodes }, (_, i) => replicaId(i));
     const first = this.#layouts.id(createScopeLayout(scope.members, scope.replicas));
-    this.initial = pack({ chain: [first], own: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)) });
+    this.initial = pack({ chain: [first], adopted: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)) });
   }
 
   successors(packed: string, visit: (next: string, action: () => string) => void): void {
-    const { chain, own } = this.#unpack(packed);
-    for (let node = 0; node < own.length; node++) {
-      for (let at = (own[node] as number) + 1; at < chain.length; at++) {
-        visit(pack({ chain, own: own.with(node, at) }), () => `${this.#formatNode(node)} adopts layout ${at + 1}`);
+    const { chain, adopted } = this.#unpack(packed);
+    for (let node = 0; node < adopted.length; node++) {
+      for (let at = (adopted[node] as number) + 1; at < chain.length; at++) {
+        visit(
+          pack({ chain, adopted: adopted.with(node, at) }),
+          () => `${this.#formatNode(node)} adopts layout ${at + 1}`,
+        );
       }
     }
     if (chain.length >= this.#scope.epochMax) return;
-    for (const next of this.#findNextLayouts(chain, own))
+    for (const next of this.#findNextLayouts(chain, adopted))
       visit(
-        pack({ chain: [...chain, next], own }),
+        pack({ chain: [...chain, next], adopted }),
         () => `${formatLayoutLabel(this.#layouts.value(next))} is decided: ${formatSince(this.#layouts.value(next))}`,
       );
   }
 
   /** Returns every possible next layout, for every subset of epochs reported to the proposer. */
-  #findNextLayouts(chain: readonly number[], own: readonly number[]): readonly number[] {
-    const key = `${chain.at(-1)} ${own.join(' ')}`;
+  #findNextLayouts(chain: readonly number[], adopted: readonly number[]): readonly number[] {
+    const key = `${chain.at(-1)} ${adopted.join(' ')}`;
     const cached = this.#nextLayoutCache.get(key);
     if (cached !== undefined) return cached;
     const current = this.#layouts.value(must(chain.at(-1), 'a layout'));
-    const found = new Set<number>();
-    for (let reportedMask = 0; reportedMask < 1 << own.length; reportedMask++) {
+    const layoutIds = new Set<number>();
+    for (let reportedMask = 0; reportedMask < 1 << adopted.length; reportedMask++) {
       const seen = new Map(
-        this.#nodes.map((id, i): [NodeId, Epoch] => [id, (reportedMask & (1 << i)) === 0 ? 0 : (own[i] as number) + 1]),
+        this.#nodes.map((id, i): [NodeId, Epoch] => [
+          id,
+          (reportedMask & (1 << i)) === 0 ? 0 : (adopted[i] as number) + 1,
+        ]),
       );
       for (const change of this.#listChanges()) {
         const next = planScopeLayout({ nodes: this.#nodes }, current, change, seen);
-        if (next !== null) found.add(this.#layouts.id(this.#applySinceVariant(current, next, seen)));
+        if (next !== null) layoutIds.add(this.#layouts.id(this.#applySinceVariant(current, next, seen)));
       }
     }
-    const next = [...found];
+    const next = [...layoutIds];
     this.#nextLayoutCache.set(key, next);
     return next;
   }
 
   #listChanges(): readonly LayoutChange[] {
-    return ['end', 'abort', ...this.#nodes.map((_, join) => ({ join })), ...this.#nodes.map((_, leave) => ({ leave }))];
+    return [
+      'complete',
+      'abort',
+      ...this.#nodes.map((_, join) => ({ join })),
+      ...this.#nodes.map((_, leave) => ({ leave })),
+    ];
   }
 
   #applySinceVariant(current: Layout, next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
     switch (this.#scope.since) {
       case 'moving':
         return next;
-      case 'arc':
+      case 'per-range':
         return sincePerRange(next, seen);
       case 'stable':
         return sinceFromStable(current, next, seen);
@@ -106,9 +117,9 @@ export class SinceSpace implements StateSpace {
 
   /** Checks every adoption possible in this state. */
   violation(packed: string): string | null {
-    const { chain, own } = this.#unpack(packed);
-    for (let node = 0; node < own.length; node++) {
-      const from = own[node] as number;
+    const { chain, adopted } = this.#unpack(packed);
+    for (let node = 0; node < adopted.length; node++) {
+      const from = adopted[node] as number;
       for (let to = Math.max(from, 0) + 1; from >= 0 && to < chain.length; to++) {
         const violation = this.#checkAdoption(chain.slice(from, to + 1), node);
         if (violation !== null) return violation;
@@ -126,9 +137,9 @@ export class SinceSpace implements StateSpace {
       const { discards } = planAdoption(current, next, self);
       for (const position of new Set(layouts.flatMap(({ ranges }) => ranges.map((range) => range.end)))) {
         if (!isReplica(next, position, self)) continue;
-        const wasAway = layouts.some((layout) => !isReplica(layout, position, self));
+        const hadLostRange = layouts.some((layout) => !isReplica(layout, position, self));
         const isDiscarded = discards.some((range) => isInTokenRange(position, range.from, range.to));
-        if (wasAway !== isDiscarded) {
+        if (hadLostRange !== isDiscarded) {
           return (
             `${this.#formatNode(node)} adopts ${formatLayoutLabel(next)} from epoch ${current.epoch} and ` +
             `${isDiscarded ? 'discards valid data' : 'keeps stale data'} at ${position}`
@@ -146,7 +157,7 @@ export class SinceSpace implements StateSpace {
   #unpack(packed: string): SinceState {
     const count = this.#scope.nodes;
     const codes = Array.from({ length: packed.length }, (_, i) => packed.charCodeAt(i));
-    return { own: codes.slice(0, count).map((code) => code - 1), chain: codes.slice(count) };
+    return { adopted: codes.slice(0, count).map((code) => code - 1), chain: codes.slice(count) };
   }
 
   #formatNode(node: number): string {
@@ -154,8 +165,8 @@ export class SinceSpace implements StateSpace {
   }
 }
 
-function pack({ chain, own }: SinceState): string {
-  return String.fromCharCode(...own.map((at) => at + 1), ...chain);
+function pack({ chain, adopted }: SinceState): string {
+  return String.fromCharCode(...adopted.map((at) => at + 1), ...chain);
 }
 
 function isReplica(layout: Layout, position: Position, self: NodeId): boolean {
@@ -194,9 +205,9 @@ function sinceFromStable(current: Layout, next: Layout, seen: ReadonlyMap<NodeId
 function sincePerRange(next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
   const ranges = next.ranges.map((range): LayoutRange => {
     const members = [...new Set([...range.old, ...range.new])];
-    const least = Math.min(...members.map((nodeId) => range.since.get(nodeId) ?? 0));
+    const minSince = Math.min(...members.map((nodeId) => range.since.get(nodeId) ?? 0));
     const since = new Map<NodeId, Epoch>();
-    for (const nodeId of members) if (least > (seen.get(nodeId) ?? 0)) since.set(nodeId, least);
+    for (const nodeId of members) if (minSince > (seen.get(nodeId) ?? 0)) since.set(nodeId, minSince);
     return { ...range, since };
   });
   return { ...next, ranges };

@@ -2,20 +2,22 @@
 import { replicaId, type RegisterScope } from './register-scope.ts';
 
 /** Each permutation maps a replica index to its new index. The first is the identity. */
-export function symmetries(scope: RegisterScope): readonly (readonly number[])[] {
-  const role = (replica: number): string => {
+export function findSymmetries(scope: RegisterScope): readonly (readonly number[])[] {
+  const getRole = (replica: number): string => {
     const id = replicaId(replica);
     const sets = scope.layouts.map((layout) => `${String(layout.old.includes(id))} ${String(layout.new.includes(id))}`);
     return `${sets.join(',')} ${String(scope.staleNodes.includes(id))}`;
   };
   const indexes = Array.from({ length: scope.replicas }, (_, i) => i);
-  return permutations(indexes).filter((to) =>
-    indexes.every((replica) => role(replica) === role(to[replica] ?? replica)),
+  return listPermutations(indexes).filter((to) =>
+    indexes.every((replica) => getRole(replica) === getRole(to[replica] ?? replica)),
   );
 }
 
 /** In lexicographic order, so the input order comes first. */
-function permutations(items: readonly number[]): number[][] {
+function listPermutations(items: readonly number[]): number[][] {
   if (items.length === 0) return [[]];
-  return items.flatMap((item) => permutations(items.filter((other) => other !== item)).map((rest) => [item, ...rest]));
+  return items.flatMap((item) =>
+    listPermutations(items.filter((other) => other !== item)).map((rest) => [item, ...rest]),
+  );
 }

@@ -10,7 +10,7 @@ import { SinceSpace, type SinceScope } from './since-space.ts';
 
 export interface SearchTarget {
   readonly name: string;
-  readonly open: () => StateSpace;
+  readonly createSpace: () => StateSpace;
 }
 
 /** Three members with two replicas, so each node holds only some token ranges. D joins and leaves. */
@@ -45,9 +45,9 @@ function buildTargets(
   sinceScopes: readonly SinceScope[],
 ): readonly SearchTarget[] {
   return [
-    ...registers.map((scope) => ({ name: `register: ${scope.name}`, open: () => new RegisterSpace(scope) })),
-    ...chains.map((scope) => ({ name: `layout chain: ${scope.name}`, open: () => new ChainSpace(scope) })),
-    ...sinceScopes.map((scope) => ({ name: `since: ${scope.name}`, open: () => new SinceSpace(scope) })),
+    ...registers.map((scope) => ({ name: `register: ${scope.name}`, createSpace: () => new RegisterSpace(scope) })),
+    ...chains.map((scope) => ({ name: `layout chain: ${scope.name}`, createSpace: () => new ChainSpace(scope) })),
+    ...sinceScopes.map((scope) => ({ name: `since: ${scope.name}`, createSpace: () => new SinceSpace(scope) })),
   ];
 }
 

@@ -42,7 +42,7 @@ export class MembershipNode {
   readonly #random: SimRandom;
   readonly #ring: TokenAllocationOptions;
   readonly #times: MembershipTimes;
-  readonly #needsBootstrapPermission: boolean;
+  readonly #needsBootstrapAuthorization: boolean;
   #wipes = 0;
   disk: MembershipDisk;
   machine: Membership | null = null;
@@ -57,13 +57,13 @@ export class MembershipNode {
     random: SimRandom,
     ring: TokenAllocationOptions,
     times: MembershipTimes,
-    needsBootstrapPermission: boolean,
+    needsBootstrapAuthorization: boolean,
   ) {
     this.name = name;
     this.#random = random;
     this.#ring = ring;
     this.#times = times;
-    this.#needsBootstrapPermission = needsBootstrapPermission;
+    this.#needsBootstrapAuthorization = needsBootstrapAuthorization;
     this.disk = this.#newDisk();
   }
 
@@ -87,7 +87,7 @@ export class MembershipNode {
         zone: '',
         weight: 1,
         ring: this.#ring,
-        needsBootstrapAuthorization: this.#needsBootstrapPermission,
+        needsBootstrapAuthorization: this.#needsBootstrapAuthorization,
         times: this.#times,
         rules: ALL_RULES,
       },

@@ -15,16 +15,16 @@ import type { MembershipDisk } from './membership-node.ts';
 const FAULT_PHASE_MS = 30_000;
 const QUIESCE_TIMEOUT_MS = 60_000;
 /** Delay from suspicion to automatic removal. Short enough that some crashed nodes are removed too. */
-const OUT_AFTER_MS = 1_500;
+const REMOVAL_DELAY_MS = 1_500;
 const NAMES = Array.from({ length: 8 }, (_, i) => `localhost:${7400 + i}`);
 
 export interface MembershipStressOutcome {
   /** Violations remaining at the end. */
-  readonly problems: readonly string[];
+  readonly violations: readonly string[];
   readonly counts: {
     readonly crashes: number;
     readonly wipes: number;
-    readonly returns: number;
+    readonly reattachments: number;
     readonly losses: number;
     readonly joins: number;
     readonly leaves: number;
@@ -48,7 +48,7 @@ class MembershipStress {
   readonly #detachedDisks = new Map<string, MembershipDisk>();
   /** Permanently lost nodes. Their names are not reused. */
   readonly #lost = new Set<string>();
-  readonly #counts = { crashes: 0, wipes: 0, returns: 0, losses: 0, joins: 0, leaves: 0, partitions: 0 };
+  readonly #counts = { crashes: 0, wipes: 0, reattachments: 0, losses: 0, joins: 0, leaves: 0, partitions: 0 };
 
   constructor(seed: number) {
     this.#ring = new MembershipRing(seed, {
@@ -56,7 +56,7 @@ class MembershipStress {
       latencyMs: [0.2, 20],
       writeMs: [0.2, 30],
       catchUpMs: [5, 2000],
-      outAfterMs: OUT_AFTER_MS,
+      outAfterMs: REMOVAL_DELAY_MS,
     });
     this.#initialNames = NAMES.slice(0, [1, 2, 3, 3, 5][seed % 5]);
   }
@@ -95,12 +95,12 @@ class MembershipStress {
       pick(random, faults)();
     }
     this.#stopFaults();
-    this.#ring.run(this.#ring.nowMs + QUIESCE_TIMEOUT_MS, () => this.#findProblems().length === 0);
+    this.#ring.run(this.#ring.nowMs + QUIESCE_TIMEOUT_MS, () => this.#findViolations().length === 0);
     const epochs = Math.max(
       0,
       ...this.#members().map((name) => this.#ring.machine(name).clusterView()?.layout.epoch ?? 0),
     );
-    return { problems: this.#findProblems(), counts: { ...this.#counts, epochs } };
+    return { violations: this.#findViolations(), counts: { ...this.#counts, epochs } };
   }
 
   // ------------------------------------------------------------------------------------------------------- faults
@@ -186,7 +186,7 @@ class MembershipStress {
     this.#ring.node(name).disk = disk;
     this.#detachedDisks.delete(name);
     this.#lastWiped = name;
-    this.#counts.returns += 1;
+    this.#counts.reattachments += 1;
     this.#ring.at(between(this.#ring.random, 0, 3000), () => {
       this.#start(name);
     });
@@ -196,8 +196,8 @@ class MembershipStress {
   #lose(): void {
     const name = this.#pickDiskLossVictim(4);
     // A wiped node rejoins through the initial nodes, so at least one other must remain.
-    const isSeedLeft = this.#initialNames.filter((other) => other !== name && !this.#lost.has(other)).length >= 2;
-    if (name === null || (!isSeedLeft && this.#initialNames.includes(name))) return;
+    const hasEnoughSeeds = this.#initialNames.filter((other) => other !== name && !this.#lost.has(other)).length >= 2;
+    if (name === null || (!hasEnoughSeeds && this.#initialNames.includes(name))) return;
     this.#ring.wipe(name);
     this.#expectedMembers.delete(name);
     this.#lost.add(name);
@@ -215,7 +215,7 @@ class MembershipStress {
     if (
       members.length < membersMin ||
       candidates.length === 0 ||
-      this.#findProblems().length > 0 ||
+      this.#findViolations().length > 0 ||
       !this.#isIntact(this.#lastWiped)
     )
       return null;
@@ -241,14 +241,14 @@ class MembershipStress {
     this.#leaving.add(name);
     this.#counts.leaves += 1;
     this.#ring.dispatch(name, { kind: 'leave' });
-    this.#awaitLeft(name);
+    this.#stopAfterLeave(name);
   }
 
   /** Stops the process once it has left. */
-  #awaitLeft(name: string): void {
+  #stopAfterLeave(name: string): void {
     this.#ring.at(50, () => {
       if (!this.#ring.node(name).outcome.left) {
-        this.#awaitLeft(name);
+        this.#stopAfterLeave(name);
         return;
       }
       this.#leaving.delete(name);
@@ -286,16 +286,16 @@ class MembershipStress {
     return name === null || this.#ring.node(name).outcome.joined;
   }
 
-  #findProblems(): readonly string[] {
-    const problems = [...this.#leaving].map(
+  #findViolations(): readonly string[] {
+    const violations = [...this.#leaving].map(
       (name) => `${name} has not left: ${this.#ring.node(name).machine?.state.detail ?? 'down'}`,
     );
     const staying = [...this.#expectedMembers].filter((name) => !this.#leaving.has(name));
     for (const name of staying) {
       const { machine } = this.#ring.node(name);
       if (machine?.state.kind !== 'member')
-        problems.push(`${name} is ${machine?.state.kind ?? 'down'}: ${machine?.state.detail ?? ''}`);
-      else if (machine.clusterView()?.layout.phase !== 'stable') problems.push(`${name} has a transitional layout`);
+        violations.push(`${name} is ${machine?.state.kind ?? 'down'}: ${machine?.state.detail ?? ''}`);
+      else if (machine.clusterView()?.layout.phase !== 'stable') violations.push(`${name} has a transitional layout`);
     }
     for (const name of this.#lost) {
       const staleMember = staying.find((other) =>
@@ -304,10 +304,10 @@ class MembershipStress {
           .machine?.clusterView()
           ?.layout.members.some((member) => member.name === name),
       );
-      if (staleMember !== undefined) problems.push(`${staleMember} still lists lost node ${name} as a member`);
+      if (staleMember !== undefined) violations.push(`${staleMember} still lists lost node ${name} as a member`);
     }
-    if (problems.length === 0) problems.push(...this.#ring.checkPointers(staying));
-    if (this.#ring.clusters.size > 1) problems.push(`I2: ${this.#ring.clusters.size} clusters`);
-    return problems;
+    if (violations.length === 0) violations.push(...this.#ring.checkPointers(staying));
+    if (this.#ring.clusters.size > 1) violations.push(`I2: ${this.#ring.clusters.size} clusters`);
+    return violations;
   }
 }

@@ -61,7 +61,7 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
 interface Host {
   readonly node: MemoryNode;
   /** The host has a disk and a node that is running or will restart. */
-  isTaken: boolean;
+  isOccupied: boolean;
   isLeaving: boolean;
 }
 
@@ -74,7 +74,7 @@ class LayoutRun {
   /** Zero on some seeds, because layouts change faster in an empty cluster. */
   readonly #clientCount: number;
   readonly #decided = new Map<number, { readonly layout: Layout; readonly text: string }>();
-  readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, outs: 0, joins: 0, leaves: 0, partitions: 0 };
+  readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, removals: 0, joins: 0, leaves: 0, partitions: 0 };
   #isFaultPhase = true;
 
   constructor(seed: number, rules: Rules) {
@@ -112,7 +112,7 @@ class LayoutRun {
     };
     this.#hosts = ADDRESSES.map((name) => {
       const host: Host = {
-        isTaken: false,
+        isOccupied: false,
         isLeaving: false,
         node: new MemoryNode(
           {
@@ -147,7 +147,7 @@ class LayoutRun {
     const { violations } = await this.#sim.run(async () => {
       this.#bootstrap(1 + this.#random.below(4));
       this.#scheduleFaults();
-      this.#stopLeftNodes();
+      this.#stopDepartedNodes();
       this.#clients.start(this.#clientCount, MAX_THINK_MS);
       await this.#sim.clock.sleep(FAULT_PHASE_MS);
       this.#stopFaults();
@@ -176,7 +176,7 @@ class LayoutRun {
     for (const host of initialHosts) {
       const { log } = host.node;
       log.durable = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
-      host.isTaken = true;
+      host.isOccupied = true;
       host.node.start();
     }
   }
@@ -218,7 +218,7 @@ class LayoutRun {
   #startLater(host: Host): void {
     const downMsMax = chance(this.#random, 0.3) ? 2_500 : 600;
     this.#sim.clock.after(between(this.#random, 30, downMsMax), () => {
-      if (host.isTaken) host.node.start();
+      if (host.isOccupied) host.node.start();
     });
   }
 
@@ -236,7 +236,7 @@ class LayoutRun {
     const host = this.#pickDiskLossVictim(3);
     if (host === null) return;
     this.#clearHost(host);
-    host.isTaken = true;
+    host.isOccupied = true;
     this.#counts.wipes++;
     this.#startLater(host);
   }
@@ -252,7 +252,7 @@ class LayoutRun {
   #clearHost(host: Host): void {
     host.node.crash();
     host.node.log = new MemoryLog(this.#random.hex(16) as NodeId);
-    host.isTaken = false;
+    host.isOccupied = false;
     host.isLeaving = false;
   }
 
@@ -274,14 +274,14 @@ class LayoutRun {
   }
 
   #findHost(nodeId: NodeId): Host | null {
-    return this.#hosts.find(({ isTaken, node }) => isTaken && node.log.nodeId === nodeId) ?? null;
+    return this.#hosts.find(({ isOccupied, node }) => isOccupied && node.log.nodeId === nodeId) ?? null;
   }
 
   #join(): void {
-    const free = this.#hosts.filter(({ isTaken }) => !isTaken);
+    const free = this.#hosts.filter(({ isOccupied }) => !isOccupied);
     if (free.length === 0) return;
     const host = pick(this.#random, free);
-    host.isTaken = true;
+    host.isOccupied = true;
     host.node.start();
     this.#counts.joins++;
   }
@@ -307,14 +307,14 @@ class LayoutRun {
   }
 
   /** Stops each node that has left and finished cleanup. */
-  #stopLeftNodes(): void {
+  #stopDepartedNodes(): void {
     this.#sim.clock.after(25, () => {
       for (const host of this.#hosts) {
         const core = host.node.process?.core;
         if (host.isLeaving && core?.member.membership.hasLeft === true && core.repair.release.isDone)
           this.#clearHost(host);
       }
-      this.#stopLeftNodes();
+      this.#stopDepartedNodes();
     });
   }
 
@@ -340,7 +340,7 @@ class LayoutRun {
     const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
     if (existing !== undefined && existing.text !== text) this.#sim.abort(`fork at epoch ${layout.epoch}`);
     this.#decided.set(layout.epoch, { layout, text });
-    if (layout.members.some(({ state }) => state === 'lost')) this.#counts.outs++;
+    if (layout.members.some(({ state }) => state === 'lost')) this.#counts.removals++;
     this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);
   }
 
@@ -353,7 +353,7 @@ class LayoutRun {
     this.#clients.stop();
     Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0, slowRate: 0 });
     this.#network.blockedLinks.clear();
-    for (const { isTaken, node } of this.#hosts) if (isTaken) node.start();
+    for (const { isOccupied, node } of this.#hosts) if (isOccupied) node.start();
   }
 
   async #checkEnd(): Promise<void> {
@@ -370,7 +370,7 @@ class LayoutRun {
   /** Retries like a client, because a layout change may fail an attempt. */
   async #isReadable(name: string): Promise<boolean> {
     for (let attempt = 0; attempt < 3; attempt++) {
-      const node = this.#hosts.find((host) => host.isTaken && !host.isLeaving && !this.#isOrphaned(host))?.node;
+      const node = this.#hosts.find((host) => host.isOccupied && !host.isLeaving && !this.#isOrphaned(host))?.node;
       if (
         node !== undefined &&
         node.process !== null &&
@@ -383,7 +383,7 @@ class LayoutRun {
 
   #isConverged(): boolean {
     const newest = this.#newest();
-    const activeHosts = this.#hosts.filter((host) => host.isTaken && !this.#isOrphaned(host));
+    const activeHosts = this.#hosts.filter((host) => host.isOccupied && !this.#isOrphaned(host));
     const lostCount = newest.members.filter(({ nodeId }) => this.#findHost(nodeId) === null).length;
     // A lost node stays a member if too few nodes remain to replace it.
     const mayStay = newest.members.length - lostCount < newest.replicas;
@@ -411,7 +411,7 @@ class LayoutRun {
   #formatStates(): string {
     const { phase, epoch, members } = this.#newest();
     const hosts = this.#hosts
-      .filter(({ isTaken }) => isTaken)
+      .filter(({ isOccupied }) => isOccupied)
       .map(({ node: { name, process }, isLeaving }) => {
         const { kind, detail } = process?.core.member.membership.state ?? { kind: 'down', detail: '' };
         return `${name}${isLeaving ? ' leaving' : ''} at ${process?.store.layout()?.epoch ?? 0}: ${kind} ${detail}`;

@@ -13,7 +13,7 @@ import { between, chance, pick } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
 import type { Gateway } from '../workload.ts';
 import { checkS3History } from './s3-run.ts';
-import { S3Workload, type S3Entry } from './s3-workload.ts';
+import { S3Workload, type S3Endpoint } from './s3-workload.ts';
 
 const NODES = ['node:1', 'node:2', 'node:3', 'node:4'];
 const QUIESCE_TIMEOUT_MS = 60_000;
@@ -39,14 +39,14 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
       },
     },
     outAfterMs: 600_000,
-    versionsOf: () => PROTOCOL_VERSIONS,
+    getVersions: () => PROTOCOL_VERSIONS,
     rules,
   });
   const times = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
   const cluster = new SimCluster({ sim, network, startProgram }, { disk: { capacityBytes: 2 ** 30, ...times } });
   const stores = new Map<Promise<void>, ObjectModel>();
-  const getStore = ({ name, objects, died }: Gateway): ObjectModel => {
-    const existing = stores.get(died);
+  const getStore = ({ name, objects, exited }: Gateway): ObjectModel => {
+    const existing = stores.get(exited);
     if (existing !== undefined) return existing;
     const store = new ObjectModel(
       {
@@ -60,9 +60,9 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
       },
       { garbageCollector: GC_OPTIONS, lifecycle: { scanIntervalMs: HOUR_MS, dayMs: 24 * HOUR_MS } },
     );
-    stores.set(died, store);
+    stores.set(exited, store);
     store.start();
-    void died.then(() => {
+    void exited.then(() => {
       store.stop();
     });
     return store;
@@ -71,23 +71,23 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
     {
       clock,
       random: sim.random.fork('clients'),
-      entries: () =>
+      endpoints: () =>
         cluster
           .gateways()
-          .map((gateway): S3Entry => ({ name: gateway.name, died: gateway.died, store: getStore(gateway) })),
+          .map((gateway): S3Endpoint => ({ name: gateway.name, exited: gateway.exited, store: getStore(gateway) })),
       note: (source, text) => sim.note(source, text),
       fail: (violation) => sim.fail(violation),
     },
     { clients: 3, operationsPerClient: 8, thinkMsMax: 600, bodyBytes: [0, 10, 100, 5_000] },
   );
-  let isOver = false;
+  let isWorkloadDone = false;
   let crashes = 0;
   const waitForQuiescence = async (): Promise<void> => {
     if (!(await sim.waitUntil(() => cluster.isQuiescent(), QUIESCE_TIMEOUT_MS, 50)))
       sim.fail(`the cluster is not quiescent: ${cluster.describeInstability() ?? ''}`);
   };
   const injectFaults = async (): Promise<void> => {
-    while (!isOver) {
+    while (!isWorkloadDone) {
       await clock.sleep(between(random, 200, 2_000));
       const node = pick(random, cluster.nodes());
       const other = pick(random, cluster.nodes());
@@ -110,7 +110,7 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
     await waitForQuiescence();
     await workload.prepare();
     const workloadDone = workload.run().then(() => {
-      isOver = true;
+      isWorkloadDone = true;
     });
     await Promise.all([workloadDone, injectFaults()]);
     await waitForQuiescence();

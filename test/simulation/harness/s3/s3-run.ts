@@ -16,7 +16,7 @@ import { ProcessClock } from '../process-clock.ts';
 import { SimLog } from '../sim-log.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
-import { S3Workload, type S3Entries, type S3Entry } from './s3-workload.ts';
+import { S3Workload, type S3History, type S3Endpoint } from './s3-workload.ts';
 import { S3_MODEL } from './version-model.ts';
 
 const NODES = 3;
@@ -34,9 +34,9 @@ interface StepFaults {
   readonly unknownRate: number;
 }
 
-interface Process extends S3Entry {
+interface Process extends S3Endpoint {
   readonly gate: ProcessGate;
-  readonly onDeath: () => void;
+  readonly onExit: () => void;
 }
 
 export async function runS3(seed: number, rules: Rules): Promise<SeedReport> {
@@ -65,7 +65,7 @@ export class S3Run {
       {
         clock: sim.clock,
         random: sim.random.fork('clients'),
-        entries: () => this.#processes,
+        endpoints: () => this.#processes,
         note: (source, text) => sim.note(source, text),
         fail: (violation) => sim.fail(violation),
       },
@@ -85,11 +85,11 @@ export class S3Run {
       rejectRate: pick(this.#random, [0, 0.01, 0.05]),
       unknownRate: pick(this.#random, [0, 0.01, 0.05]),
     };
-    let isOver = false;
+    let isWorkloadDone = false;
     await Promise.all([
-      this.#crashPeriodically(pick(this.#random, [Infinity, 1_500, 400]), () => isOver),
+      this.#crashPeriodically(pick(this.#random, [Infinity, 1_500, 400]), () => isWorkloadDone),
       this.#workload.run().then(() => {
-        isOver = true;
+        isWorkloadDone = true;
       }),
     ]);
     this.#faults = { rejectRate: 0, unknownRate: 0 };
@@ -108,8 +108,8 @@ export class S3Run {
     if (violation !== null) this.#sim.fail(violation);
   }
 
-  async #crashPeriodically(everyMs: number, isOver: () => boolean): Promise<void> {
-    while (everyMs !== Infinity && !isOver()) {
+  async #crashPeriodically(everyMs: number, isWorkloadDone: () => boolean): Promise<void> {
+    while (everyMs !== Infinity && !isWorkloadDone()) {
       await this.#sim.clock.sleep(between(this.#random, 0, 2 * everyMs));
       const victim = pick(this.#random, this.#processes);
       this.#kill(victim);
@@ -118,10 +118,10 @@ export class S3Run {
     }
   }
 
-  #kill({ name, gate, onDeath }: Process): void {
-    this.#sim.note(name, 'dies');
+  #kill({ name, gate, onExit }: Process): void {
+    this.#sim.note(name, 'process is killed');
     gate.kill();
-    onDeath();
+    onExit();
   }
 
   #start(gcOptions: Omit<PartGcOptions, 'waitingMax'>): Process {
@@ -129,7 +129,7 @@ export class S3Run {
     const name = `process ${++this.#startCount}`;
     const gate = new ProcessGate(clock);
     const random = this.#sim.random.fork(name);
-    const { promise: died, resolve: onDeath } = Promise.withResolvers<void>();
+    const { promise: exited, resolve: onExit } = Promise.withResolvers<void>();
     const store = new ObjectModel(
       {
         registers: this.#wrapRegisters(gate, random.fork('steps')),
@@ -146,7 +146,7 @@ export class S3Run {
       },
     );
     store.start();
-    return { name, store, died, gate, onDeath };
+    return { name, store, exited, gate, onExit };
   }
 
   /** Wraps the registers for one process, adding faults and latency before and after each operation takes effect. */
@@ -214,15 +214,15 @@ export class S3Run {
 }
 
 /** Returns the linearizability violation in the history, or null. */
-export function checkS3History(history: S3Entries): string | null {
+export function checkS3History(history: S3History): string | null {
   const check = checkLinearizability(history, S3_MODEL, MAX_SEARCH_STEPS);
   if (check.kind === 'linearizable') return null;
   if (check.kind === 'undecided') return `the linearizability check of "${check.key}" exceeded its step limit`;
-  const text = ({ client, op, result }: (typeof check.stuck)[number]): string =>
+  const formatEntry = ({ client, op, result }: (typeof check.stuck)[number]): string =>
     `${client}: ${JSON.stringify(op)} -> ${JSON.stringify(result)}`;
   return (
     `"${check.key}" is not linearizable: after ${check.prefix.length} operations none of these can follow: ` +
-    `${check.stuck.map(text).join('; ')}`
+    `${check.stuck.map(formatEntry).join('; ')}`
   );
 }
 

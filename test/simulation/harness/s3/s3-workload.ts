@@ -32,23 +32,23 @@ import {
   type S3Condition,
   type S3Op,
   type S3Result,
-  type SeenVersion,
+  type ObservedVersion,
   type Versioning,
 } from './version-model.ts';
 
 /** A node's object store, as seen by a client. */
-export interface S3Entry {
+export interface S3Endpoint {
   readonly name: string;
   readonly store: ObjectModel;
   /** Resolves when the node dies, which breaks the client's connection. */
-  readonly died: Promise<void>;
+  readonly exited: Promise<void>;
 }
 
 export interface S3WorkloadDeps {
   readonly clock: SimClock;
   readonly random: SimRandom;
   /** Returns the nodes currently available, possibly none. */
-  readonly entries: () => readonly S3Entry[];
+  readonly endpoints: () => readonly S3Endpoint[];
   readonly note: (client: string, text: string) => void;
   readonly fail: (violation: string) => void;
 }
@@ -60,17 +60,17 @@ export interface S3WorkloadOptions {
   readonly bodyBytes: readonly number[];
 }
 
-export type S3Entries = readonly HistoryEntry<S3Op, S3Result>[];
+export type S3History = readonly HistoryEntry<S3Op, S3Result>[];
 
 interface Key {
   readonly bucket: string;
   readonly key: string;
 }
 
-/** `broken` means that no response was received. */
+/** `disconnected` means that no response was received. */
 type Attempt<T> =
   | { readonly kind: 'response'; readonly value: T }
-  | { readonly kind: 'broken' }
+  | { readonly kind: 'disconnected' }
   | { readonly kind: 'error'; code: string };
 
 const RECREATED_BUCKET = 'moving';
@@ -105,7 +105,7 @@ export class S3Workload {
     this.#options = options;
   }
 
-  history(): S3Entries {
+  history(): S3History {
     return this.#history.filter((entry) => entry !== null);
   }
 
@@ -129,9 +129,9 @@ export class S3Workload {
   /** Records the full state of each key and verifies every version's body. Requires that no client is active. */
   async inspectAll(): Promise<void> {
     for (const target of KEYS) {
-      const number = this.#invoke('checker', target, { kind: 'inspect' });
+      const entryId = this.#invoke('checker', target, { kind: 'inspect' });
       const snapshot = await this.#retry((store) => this.#inspect(store, target));
-      this.#recordResult(number, { kind: 'seen', ...snapshot });
+      this.#recordResult(entryId, { kind: 'observed', ...snapshot });
     }
   }
 
@@ -146,20 +146,20 @@ export class S3Workload {
   /** Returns the registers that no object, version or multipart upload references. */
   async findOrphans(): Promise<readonly string[]> {
     return await this.#retry(async (store) => {
-      const used = new Set<string>();
+      const referenced = new Set<string>();
       for (const { bucket } of KEYS)
         for (const { record } of await listAllVersions(store, bucket, 100)) {
           const id = getAttribute(record, 'parts');
           const list = id === null ? null : await store.manifests.read(id);
           if (id === null || list === null) continue;
-          used.add(MANIFEST_PREFIX + id);
+          referenced.add(MANIFEST_PREFIX + id);
           for (const { number, unique } of list.parts)
-            used.add(`${PART_PREFIX}${id}/${String(number).padStart(5, '0')}/${unique}`);
+            referenced.add(`${PART_PREFIX}${id}/${String(number).padStart(5, '0')}/${unique}`);
         }
-      const found: string[] = [];
+      const names: string[] = [];
       for (const prefix of [MANIFEST_PREFIX, PART_PREFIX, UPLOAD_PREFIX])
-        found.push(...(await store.documents.listNames(prefix)).map((name) => prefix + name));
-      return found.filter((name) => !used.has(name)).map((name) => JSON.stringify(name));
+        names.push(...(await store.documents.listNames(prefix)).map((name) => prefix + name));
+      return names.filter((name) => !referenced.has(name)).map((name) => JSON.stringify(name));
     });
   }
 
@@ -190,30 +190,30 @@ export class S3Workload {
 
   async #createOrDeleteBucket(client: string, target: Key, random: SimRandom): Promise<void> {
     const kind = chance(random, 0.5) ? 'create-bucket' : 'delete-bucket';
-    const number = this.#invoke(client, target, { kind });
+    const entryId = this.#invoke(client, target, { kind });
     const versioning = this.#versioning.get(RECREATED_BUCKET) ?? 'off';
     const attempt = await this.#attempt(random, ({ buckets }) =>
       kind === 'create-bucket'
         ? buckets.create(RECREATED_BUCKET, { owner: USER, versioning }, chance(random, 0.5))
         : buckets.delete(RECREATED_BUCKET),
     );
-    if (attempt.kind === 'response') this.#recordResult(number, { kind: 'done' });
+    if (attempt.kind === 'response') this.#recordResult(entryId, { kind: 'done' });
     else if (attempt.kind === 'error' && REJECTION_CODES.has(attempt.code))
-      this.#recordResult(number, { kind: 'rejected' });
+      this.#recordResult(entryId, { kind: 'rejected' });
     this.#count(kind, attempt);
   }
 
   async #get(client: string, target: Key, random: SimRandom): Promise<void> {
     const tag = chance(random, 0.4) ? this.#pickVersion(target, random) : null;
-    const number = this.#invoke(client, target, { kind: 'get', tag });
+    const entryId = this.#invoke(client, target, { kind: 'get', tag });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.get(authorize(target), { consistency: 'linearizable', wantBody: true }, this.#getVersionId(tag)),
     );
     this.#count('get', attempt);
-    if (attempt.kind !== 'response' || attempt.value.kind === 'unavailable') return this.#drop(number);
+    if (attempt.kind !== 'response' || attempt.value.kind === 'unavailable') return this.#drop(entryId);
     const { value } = attempt;
-    if (value.kind === 'absent') return this.#recordResult(number, { kind: 'value', tag: null, label: null });
-    this.#recordResult(number, { kind: 'value', tag: getTag(value.record), label: getLabel(value.record) });
+    if (value.kind === 'absent') return this.#recordResult(entryId, { kind: 'value', tag: null, label: null });
+    this.#recordResult(entryId, { kind: 'value', tag: getTag(value.record), label: getLabel(value.record) });
     const body = await Promise.race([this.#readBody(value).catch(() => null), this.#deps.clock.sleep(5_000)]);
     if (body instanceof Buffer) this.#checkBody(target, value.record, body);
   }
@@ -222,7 +222,7 @@ export class S3Workload {
     const tag = this.#newTag();
     const versioning = this.#versioning.get(target.bucket) ?? 'off';
     const condition = this.#drawCondition(target, random);
-    const number = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
+    const entryId = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
     const body = generateBody(tag, pick(random, this.#options.bodyBytes));
     const isStreamed = body.length > 100 || chance(random, 0.4);
     const identity = { opId: random.hex(16) as OpId, firstSentMs: this.#deps.clock.wallNow() };
@@ -250,14 +250,14 @@ export class S3Workload {
         const outcome = attempt.value;
         if (outcome?.kind === 'stored') {
           if (outcome.versionId !== undefined) this.#ids.set(tag, outcome.versionId);
-          return this.#recordResult(number, { kind: 'done' });
+          return this.#recordResult(entryId, { kind: 'done' });
         }
         if (outcome?.kind === 'precondition-failed')
-          return isUncertain ? undefined : this.#recordResult(number, { kind: 'rejected' });
+          return isUncertain ? undefined : this.#recordResult(entryId, { kind: 'rejected' });
         // The version may have been visible before it was rolled back.
         if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
           return void this.#invoke(client, target, { kind: 'delete-version', tag });
-        if (outcome === null || outcome.kind === 'not-applied') return isUncertain ? undefined : this.#drop(number);
+        if (outcome === null || outcome.kind === 'not-applied') return isUncertain ? undefined : this.#drop(entryId);
       }
       isUncertain = true;
       if (fields.opId === null) return;
@@ -295,7 +295,7 @@ export class S3Workload {
     const { id } = initiation.value;
     const versioning = this.#versioning.get(bucket) ?? 'off';
     const condition = this.#drawCondition(target, random);
-    const number = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
+    const entryId = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
     const parts = [{ number: 1, etag: null, checksum: null }];
     const write = { condition: toWriteCondition(condition), isMatchWanted: false, checksum: null };
     const isAborted = chance(random, 0.3);
@@ -310,16 +310,16 @@ export class S3Workload {
     const done = completes.flatMap((complete) => (complete.kind === 'response' ? [complete.value] : []));
     if (abort?.kind === 'response') {
       if (done.length > 0) this.#deps.fail(`upload ${tag} of ${bucket}/${key} was both completed and aborted`);
-      return this.#drop(number);
+      return this.#drop(entryId);
     }
     const ids = new Set(done.map(({ versionId }) => versionId));
     if (ids.size > 1)
       this.#deps.fail(`upload ${tag} of ${bucket}/${key} created multiple versions: ${[...ids].join()}`);
     const [versionId] = ids;
     if (typeof versionId === 'string') this.#ids.set(tag, versionId);
-    if (done.length > 0) return this.#recordResult(number, { kind: 'done' });
+    if (done.length > 0) return this.#recordResult(entryId, { kind: 'done' });
     if (completes.every((complete) => complete.kind === 'error' && complete.code === 'PreconditionFailed'))
-      this.#recordResult(number, { kind: 'rejected' });
+      this.#recordResult(entryId, { kind: 'rejected' });
     else if (bucket === RECREATED_BUCKET) this.#invoke(client, target, { kind: 'delete-version', tag });
   }
 
@@ -329,7 +329,7 @@ export class S3Workload {
     const existing = this.#pickTag(target, random);
     const condition: S3Condition =
       existing !== null && chance(random, 0.3) ? { kind: 'tag', tag: existing } : { kind: 'none' };
-    const number = this.#invoke(client, target, { kind: 'delete', tag, versioning, condition });
+    const entryId = this.#invoke(client, target, { kind: 'delete', tag, versioning, condition });
     const attempt = await this.#attempt(random, async ({ objects, buckets }) => {
       if ((await buckets.find(target.bucket)) === null) return null;
       return await objects.delete(authorize(target), { condition: toWriteCondition(condition), opId: null });
@@ -339,42 +339,43 @@ export class S3Workload {
     const outcome = attempt.value;
     if (outcome?.kind === 'deleted') {
       if (outcome.marker !== undefined && outcome.marker !== NULL_VERSION) this.#ids.set(tag, outcome.marker);
-      this.#recordResult(number, { kind: 'done' });
-    } else if (outcome?.kind === 'precondition-failed') this.#recordResult(number, { kind: 'rejected' });
+      this.#recordResult(entryId, { kind: 'done' });
+    } else if (outcome?.kind === 'precondition-failed') this.#recordResult(entryId, { kind: 'rejected' });
     else if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
       this.#invoke(client, target, { kind: 'delete-version', tag });
-    else if (outcome === null || outcome.kind === 'not-applied') this.#drop(number);
+    else if (outcome === null || outcome.kind === 'not-applied') this.#drop(entryId);
   }
 
   async #deleteVersion(client: string, target: Key, random: SimRandom): Promise<void> {
     const tag = this.#pickVersion(target, random);
     const id = this.#getVersionId(tag);
     if (tag === null || id === null) return;
-    const number = this.#invoke(client, target, { kind: 'delete-version', tag });
+    const entryId = this.#invoke(client, target, { kind: 'delete-version', tag });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.deleteVersion(authorize(target), id, () => true),
     );
     this.#count('delete version', attempt);
-    if (attempt.kind === 'response') this.#recordResult(number, { kind: 'done' });
+    if (attempt.kind === 'response') this.#recordResult(entryId, { kind: 'done' });
   }
 
   async #putTagging(client: string, target: Key, random: SimRandom): Promise<void> {
     const tag = chance(random, 0.5) ? this.#pickVersion(target, random) : null;
     const label = `label ${this.#newTag()}`;
-    const number = this.#invoke(client, target, { kind: 'label', tag, label });
+    const entryId = this.#invoke(client, target, { kind: 'label', tag, label });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.updateAttributes(authorize(target), this.#getVersionId(tag), () => ({
         tags: encodeTags([['label', label]]),
       })),
     );
     this.#count('label', attempt);
-    if (attempt.kind === 'response') this.#recordResult(number, { kind: attempt.value === null ? 'rejected' : 'done' });
+    if (attempt.kind === 'response')
+      this.#recordResult(entryId, { kind: attempt.value === null ? 'rejected' : 'done' });
   }
 
   async #inspect(
     store: ObjectModel,
     target: Key,
-  ): Promise<{ readonly hasBucket: boolean; readonly versions: readonly SeenVersion[] }> {
+  ): Promise<{ readonly hasBucket: boolean; readonly versions: readonly ObservedVersion[] }> {
     const { bucket, key } = target;
     const listed = await listAllVersions(store, bucket, 1 + this.#deps.random.below(3));
     const readOptions = { consistency: 'linearizable', wantBody: true } as const;
@@ -389,7 +390,7 @@ export class S3Workload {
     return {
       hasBucket: (await store.documents.read(BUCKET_PREFIX + bucket)) !== null,
       versions: listed.map(({ record, versionId }) => ({
-        tag: isDeleteMarker(record) ? this.#markerTag(versionId) : getTag(record),
+        tag: isDeleteMarker(record) ? this.#findMarkerTag(versionId) : getTag(record),
         isMarker: isDeleteMarker(record),
         label: getLabel(record),
       })),
@@ -397,7 +398,7 @@ export class S3Workload {
   }
 
   /** Returns null if no client received this delete marker's version ID. */
-  #markerTag(versionId: string): string | null {
+  #findMarkerTag(versionId: string): string | null {
     if (versionId === NULL_VERSION) return null;
     return [...this.#ids].find(([, id]) => id === versionId)?.[0] ?? null;
   }
@@ -454,11 +455,11 @@ export class S3Workload {
   }
 
   async #attempt<T>(random: SimRandom, run: (store: ObjectModel) => Promise<T>): Promise<Attempt<T>> {
-    const entries = this.#deps.entries();
-    if (entries.length === 0) return { kind: 'broken' };
-    const entry = pick(random, entries);
+    const endpoints = this.#deps.endpoints();
+    if (endpoints.length === 0) return { kind: 'disconnected' };
+    const endpoint = pick(random, endpoints);
     return await Promise.race([
-      run(entry.store).then(
+      run(endpoint.store).then(
         (value) => ({ kind: 'response', value }) as const,
         (error: unknown) => {
           if (error instanceof S3Error || error instanceof DhtError)
@@ -466,7 +467,7 @@ export class S3Workload {
           throw error;
         },
       ),
-      entry.died.then(() => ({ kind: 'broken' }) as const),
+      endpoint.exited.then(() => ({ kind: 'disconnected' }) as const),
     ]);
   }
 
@@ -490,16 +491,16 @@ export class S3Workload {
     );
   }
 
-  #recordResult(number: number, result: S3Result): void {
-    const entry = this.#history[number];
+  #recordResult(entryId: number, result: S3Result): void {
+    const entry = this.#history[entryId];
     if (!entry) return;
     this.#deps.note(entry.client, `${entry.key}: ${JSON.stringify(entry.op)} -> ${JSON.stringify(result)}`);
-    this.#history[number] = { ...entry, returnAt: this.#logicalTime++, result };
+    this.#history[entryId] = { ...entry, returnAt: this.#logicalTime++, result };
   }
 
   /** Removes an operation that definitely had no effect and observed nothing. */
-  #drop(number: number): void {
-    this.#history[number] = null;
+  #drop(entryId: number): void {
+    this.#history[entryId] = null;
   }
 
   #count(operation: string, attempt: Attempt<unknown>): void {

@@ -45,13 +45,13 @@ export type S3Op =
   | { readonly kind: 'delete-bucket' };
 
 /** `tag` is null for a delete marker whose client received no response. */
-export type SeenVersion = Pick<ModelVersion, 'isMarker' | 'label'> & { readonly tag: string | null };
+export type ObservedVersion = Pick<ModelVersion, 'isMarker' | 'label'> & { readonly tag: string | null };
 
 export type S3Result =
   | { readonly kind: 'done' }
   | { readonly kind: 'rejected' }
   | { readonly kind: 'value'; readonly tag: string | null; readonly label: string | null }
-  | { readonly kind: 'seen'; readonly hasBucket: boolean; readonly versions: readonly SeenVersion[] };
+  | { readonly kind: 'observed'; readonly hasBucket: boolean; readonly versions: readonly ObservedVersion[] };
 
 export interface KeyState {
   readonly hasBucket: boolean;
@@ -102,15 +102,18 @@ function write(
   return addVersion(state, versioning, { tag, isMarker: true, isAcknowledged });
 }
 
-function matchesObservation(state: KeyState, { hasBucket, versions }: Extract<S3Result, { kind: 'seen' }>): boolean {
+function matchesObservation(
+  state: KeyState,
+  { hasBucket, versions }: Extract<S3Result, { kind: 'observed' }>,
+): boolean {
   // An acknowledged write implies that its bucket exists.
   if (!hasBucket && state.versions.some(({ isAcknowledged }) => isAcknowledged)) return false;
   const isSame = (version: ModelVersion, i: number): boolean => {
-    const seen = versions[i];
+    const observed = versions[i];
     return (
-      seen?.isMarker === version.isMarker &&
-      (seen.tag === version.tag || (seen.tag === null && version.isMarker)) &&
-      seen.label === version.label
+      observed?.isMarker === version.isMarker &&
+      (observed.tag === version.tag || (observed.tag === null && version.isMarker)) &&
+      observed.label === version.label
     );
   };
   return hasBucket === state.hasBucket && versions.length === state.versions.length && state.versions.every(isSame);
@@ -139,7 +142,7 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
         return result === null || (isMatch && result.label === (target?.label ?? null)) ? state : null;
       }
       case 'inspect':
-        return result?.kind === 'seen' && !matchesObservation(state, result) ? null : state;
+        return result?.kind === 'observed' && !matchesObservation(state, result) ? null : state;
       case 'create-bucket':
         // Always allowed: objects that exist or await rollback may cause a rejection.
         if (result?.kind === 'rejected') return state;
@@ -150,7 +153,7 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
         return { ...state, hasBucket: false };
     }
   },
-  text: ({ hasBucket, versions }) =>
+  serialize: ({ hasBucket, versions }) =>
     (hasBucket ? '' : 'no bucket ') +
     versions
       .map(

@@ -1,5 +1,5 @@
 /**
- * The full-node swarm must find a violation when a tombstone GC or node identity rule is disabled. The rule that a
+ * The whole-node swarm must find a violation when a tombstone GC or node identity rule is disabled. The rule that a
  * purge raises the watermark atomically fails only once in several hundred seeds, so explorer-rules.test.ts covers it.
  */
 import { describe, expect, test } from '@jest/globals';
@@ -8,7 +8,7 @@ import { createSwarmRun } from '../harness/swarm-run.ts';
 
 const MAX_SEEDS = 200;
 
-describe('the full-node simulation finds a violation with a tombstone GC or identity rule disabled:', () => {
+describe('the whole-node simulation finds a violation with a tombstone GC or identity rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     [
       'R13, a tombstone is purged with only a quorum',
