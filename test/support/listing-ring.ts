@@ -148,7 +148,7 @@ export class ListingRing {
       ballots: new HybridClock(),
       acceptedBallots: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
       timers: new OperationTimers(clock),
-      large: { pauses: new Sleeper(clock), readAheadBudget: new ReadAheadBudget(0) },
+      largeBodies: { sleeper: new Sleeper(clock), readAheadBudget: new ReadAheadBudget(0) },
       options: OPTIONS,
       repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },
     };
@@ -182,7 +182,7 @@ export class ListingRing {
       if (fault === 'hang')
         return await new Promise((resolve) => {
           this.clock.after(timeoutMs, () => {
-            resolve({ kind: 'no-answer', detail: 'timeout' });
+            resolve({ kind: 'no-reply', detail: 'timeout' });
           });
         });
       return {

@@ -49,7 +49,7 @@ export class RegisterReplica {
     const isPromised = decidePrepare(state, b, ALL_RULES) === 'promise';
     if (isPromised) this.promised = b;
     return {
-      state: isPromised ? 'promised' : 'refused',
+      state: isPromised ? 'promised' : 'rejected',
       promised: this.promised,
       accepted: this.accepted,
       watermark: this.watermark,
@@ -57,14 +57,14 @@ export class RegisterReplica {
     };
   }
 
-  accept(b: Ballot, record: ObjectRecord): 'accepted' | 'refused' {
+  accept(b: Ballot, record: ObjectRecord): 'accepted' | 'rejected' {
     const state = {
       promised: this.promised,
       accepted: this.accepted?.ballot ?? ZERO_BALLOT,
       watermark: this.watermark,
     };
     const decision = decideAccept(state, b, true, ALL_RULES);
-    if (decision === 'reject') return 'refused';
+    if (decision === 'reject') return 'rejected';
     this.promised = b;
     this.accepted = { ballot: b, record };
     return 'accepted';

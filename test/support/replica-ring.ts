@@ -172,7 +172,7 @@ export interface RingNode {
   readonly replica: Replica;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   /** Keys that were queued for repair. */
   readonly queuedRepairs: string[];
   readonly coordinator: Coordinator;
@@ -212,7 +212,7 @@ export class ReplicaRing {
       const store = new FaultyStore(id, this.clock);
       const views = new FakeViews(id, layout(ids));
       const caller = this.#createCaller(id);
-      const pauses = new Sleeper(this.clock);
+      const sleeper = new Sleeper(this.clock);
       const queuedRepairs: string[] = [];
       const streams = createStreamOptions(bodies);
       const downloads = new BodyDownloads(
@@ -220,7 +220,7 @@ export class ReplicaRing {
           caller,
           store,
           views,
-          pauses,
+          sleeper,
           onBytes: (bytes) => {
             this.downloadedBytes += bytes;
           },
@@ -229,7 +229,7 @@ export class ReplicaRing {
         { ...streams, downloadsMax: 2, waitingMax: 10 },
       );
       const staging = new UploadSessions(
-        { store, views, pauses },
+        { store, views, sleeper },
         {
           chunkBytes: bodies.chunkBytes,
           sessionsMax: 4,
@@ -243,7 +243,7 @@ export class ReplicaRing {
           views,
           caller,
           rules,
-          pauses,
+          sleeper,
           staging,
           downloads,
           operations: new StoreOperations(SIM_METER, this.clock),
@@ -282,7 +282,7 @@ export class ReplicaRing {
         },
         { ...OPTIONS, bodies, streams },
       );
-      return { id, store, views, replica, staging, downloads, pauses, queuedRepairs, coordinator };
+      return { id, store, views, replica, staging, downloads, sleeper, queuedRepairs, coordinator };
     });
   }
 
@@ -311,12 +311,12 @@ export class ReplicaRing {
       if (fault === 'hang')
         return new Promise((resolve) => {
           this.clock.after(timeoutMs, () => {
-            resolve({ kind: 'no-answer', detail: 'timeout' });
+            resolve({ kind: 'no-reply', detail: 'timeout' });
           });
         });
       const reply = typeof fault === 'object' ? fault : await dispatch(to, request);
       if (fault === 'late') for (let tick = 0; tick < this.replyDelayTicks; tick++) await Promise.resolve();
-      if (fault === 'lose-reply') return { kind: 'no-answer', detail: 'disconnected' };
+      if (fault === 'lose-reply') return { kind: 'no-reply', detail: 'disconnected' };
       return { kind: 'reply', from: to.id, reply: reply as ReplyOf<K> };
     };
     return { call };

@@ -263,8 +263,8 @@ function toPeerReply(requestKind: 'layout-prepare' | 'layout-accept', reply: Cha
 
 function buildRejection(requestKind: 'layout-prepare' | 'layout-accept', promised: Ballot): PeerReply {
   return requestKind === 'layout-prepare'
-    ? { kind: 'layout-prepare-reply', state: 'refused', promised, accepted: null }
-    : { kind: 'layout-accept-reply', state: 'refused', promised };
+    ? { kind: 'layout-prepare-reply', state: 'rejected', promised, accepted: null }
+    : { kind: 'layout-accept-reply', state: 'rejected', promised };
 }
 
 function toChainReply(

@@ -395,7 +395,7 @@ export class Join {
           case 'member':
             this.#fetch(contact.layoutSource);
             return;
-          case 'refused':
+          case 'rejected':
             metrics.recordJoinAttempt('rejected');
             this.#fail('DHT_ERR_CONFLICT', result.reply.detail);
             return;

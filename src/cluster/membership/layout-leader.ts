@@ -106,15 +106,15 @@ export class LayoutLeader {
   serveJoin(from: NodeId, request: JoinRequest, now: MonotonicMs): JoinReply {
     const { layoutState } = this.#deps;
     const { layout } = layoutState;
-    if (layout === null) return buildJoinReply('refused', 'this node is not in a cluster');
+    if (layout === null) return buildJoinReply('rejected', 'this node is not in a cluster');
     if (findMember(layout, request.node.nodeId) !== undefined) return buildJoinReply('member', '');
     if (request.keyBits !== layout.keyBits)
       return buildJoinReply(
-        'refused',
+        'rejected',
         `the cluster has M = ${layout.keyBits}, but the joining node has M = ${request.keyBits}`,
       );
     if (layout.members.length >= MAX_MEMBERS)
-      return buildJoinReply('refused', `the cluster has reached the limit of ${MAX_MEMBERS} members`);
+      return buildJoinReply('rejected', `the cluster has reached the limit of ${MAX_MEMBERS} members`);
     const { nodeId, name, advertise } = request.node;
     const pendingJoin = this.#joins.get(nodeId);
     if (pendingJoin === undefined) {
@@ -139,9 +139,9 @@ export class LayoutLeader {
     now: MonotonicMs,
   ): LeaveReply {
     const { layout } = this.#deps.layoutState;
-    if (layout === null) return { kind: 'leave-reply', state: 'refused' };
+    if (layout === null) return { kind: 'leave-reply', state: 'rejected' };
     if (findMember(layout, request.nodeId) === undefined) return { kind: 'leave-reply', state: 'gone' };
-    if (layout.members.length === 1 || from.epoch < layout.epoch) return { kind: 'leave-reply', state: 'refused' };
+    if (layout.members.length === 1 || from.epoch < layout.epoch) return { kind: 'leave-reply', state: 'rejected' };
     if (!this.#leaves.has(request.nodeId)) this.#nextPlanAt = now;
     this.#leaves.set(request.nodeId, now);
     if (from.nodeId === request.nodeId) this.#forwardToVoters(layout, request);

@@ -30,10 +30,10 @@ export type MembershipKind = (typeof MEMBERSHIP_KINDS)[number];
 export type MembershipRequest = Extract<PeerRequest, { kind: MembershipKind }>;
 
 /**
- * `not-sent`: the request was never sent. `no-answer`: it may have been delivered. `wrong-node`: the address belongs to
+ * `not-sent`: the request was never sent. `no-reply`: it may have been delivered. `wrong-node`: the address belongs to
  * a different node or cluster.
  */
-export type CallFailureKind = 'not-sent' | 'no-answer' | 'wrong-node';
+export type CallFailureKind = 'not-sent' | 'no-reply' | 'wrong-node';
 
 /** Sampled once per second. */
 export interface HealthSample {

@@ -37,7 +37,7 @@ export interface PeerSuspicion {
 /** @param isReachable - Whether the probed member responded. */
 export function toProbeResult(result: ExchangeResult<'ping' | 'probe'>, isReachable: boolean): ProbeResult {
   if (isReachable) return 'ack';
-  return result.kind === 'reply' || result.failure === 'no-answer' ? 'timeout' : 'error';
+  return result.kind === 'reply' || result.failure === 'no-reply' ? 'timeout' : 'error';
 }
 
 const noop = (): void => {};

@@ -145,7 +145,7 @@ export class RecoveryCoordinator {
         if (result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
         return this.#reject(`${member.name} has a different layout; retry in a few seconds`);
       }
-      if (result.reply.state === 'refused') return this.#reject(`${member.name}: ${result.reply.detail}`);
+      if (result.reply.state === 'rejected') return this.#reject(`${member.name}: ${result.reply.detail}`);
       attempt.hasPendingVote ||= hasVoterQuorum && result.reply.hasPendingVote;
       attempt.outstanding -= 1;
       if (attempt.outstanding === 0) this.#onPrepared(attempt, now);
@@ -177,7 +177,7 @@ export class RecoveryCoordinator {
             `unknown whether ${member.name} adopted the new layout (${result.detail}); check dht status and ` +
               'retry if it shows the old layout',
           );
-        if (result.reply.state === 'refused') return this.#reject(`${member.name}: ${result.reply.detail}`);
+        if (result.reply.state === 'rejected') return this.#reject(`${member.name}: ${result.reply.detail}`);
         attempt.outstanding -= 1;
         if (attempt.outstanding === 0) this.#onDecided(attempt, recovered, at);
       });
@@ -234,7 +234,7 @@ export class RecoveryCoordinator {
     if (layout === null || !isSameLayout(layout, request.layout)) return { kind: 'layout-reply', layout };
     const reject = (detail: string): PeerReply => ({
       kind: 'recover-prepare-reply',
-      state: 'refused',
+      state: 'rejected',
       hasPendingVote: false,
       detail,
     });
@@ -255,7 +255,7 @@ export class RecoveryCoordinator {
   serveAdopt(id: number, from: NodeId, request: RecoverAdoptRequest, now: MonotonicMs): void {
     const { exchange, layoutState } = this.#deps;
     const reject = (detail: string): void => {
-      exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'refused', detail } });
+      exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'rejected', detail } });
     };
     const { layout } = layoutState;
     const isAlreadyAdopted = layout !== null && isSameLayout(layout, request.layout);

@@ -37,7 +37,7 @@ export class ReadAheadBudget {
 
 export interface RemoteBodyReaderDeps {
   readonly caller: PeerCaller;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   readonly readAheadBudget: ReadAheadBudget;
 }
 
@@ -168,10 +168,10 @@ export class RemoteBodyReader implements BodyReader {
 
   /** Resolves to null if no replica can supply the range. Never rejects. */
   async #fetch(offset: number, length: number): Promise<Buffer | null> {
-    const { caller, pauses } = this.#deps;
+    const { caller, sleeper } = this.#deps;
     const { callTimeoutMs, progressMs } = this.#options;
     const { name, bodyId, size } = this.#task;
-    const startedAt = pauses.clock.monotonicNow();
+    const startedAt = sleeper.clock.monotonicNow();
     for (;;) {
       let isGone = true;
       for (const target of this.#rankHolders()) {
@@ -190,11 +190,11 @@ export class RemoteBodyReader implements BodyReader {
         this.#failedHolders.add(target.nodeId);
       }
       if (isGone) this.#failure = 'the object was replaced or deleted during the read';
-      else if (elapsedMs(startedAt, pauses.clock.monotonicNow()) >= progressMs)
+      else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressMs)
         this.#failure = 'no replica that holds the object data responded';
-      else if (pauses.isStopped) this.#failure = 'the node is shutting down';
+      else if (sleeper.isStopped) this.#failure = 'the node is shutting down';
       if (this.#failure !== null) return null;
-      await pauses.wait(RETRY_DELAY_MS);
+      await sleeper.wait(RETRY_DELAY_MS);
       if (this.#isCanceled) return null;
     }
   }

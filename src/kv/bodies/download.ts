@@ -20,7 +20,7 @@ export interface BodyDownloadDeps {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
   readonly views: ViewSource;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly throttle: (bytes: number) => Promise<void>;
   /** Reports received bytes, for metrics and progress. */
@@ -54,7 +54,7 @@ interface Download {
   holders: readonly NodeId[];
   bytes: number;
   isBackground: boolean;
-  readonly end: Promise<BodyDownloadResult>;
+  readonly completion: Promise<BodyDownloadResult>;
 }
 
 /** Maximum disk writes in flight per download. */
@@ -87,16 +87,16 @@ export class BodyDownloads {
     if (existing !== undefined) {
       existing.holders = [...new Set([...task.holders, ...existing.holders])];
       existing.isBackground &&= task.isBackground;
-      return existing.end;
+      return existing.completion;
     }
-    if (this.#deps.pauses.isStopped || this.#slotWaiters.length >= this.#options.waitingMax)
+    if (this.#deps.sleeper.isStopped || this.#slotWaiters.length >= this.#options.waitingMax)
       return Promise.resolve('failed');
     const slot = this.#acquireSlot();
     const download: Download = {
       holders: task.holders,
       bytes: 0,
       isBackground: task.isBackground,
-      end: slot
+      completion: slot
         .then(() => this.#run(task, download))
         .finally(() => {
           this.#downloads.delete(bodyId);
@@ -105,34 +105,34 @@ export class BodyDownloads {
         }),
     };
     this.#downloads.set(bodyId, download);
-    return download.end;
+    return download.completion;
   }
 
   #acquireSlot(): Promise<void> {
-    const begin = (): void => {
+    const occupySlot = (): void => {
       this.#activeCount++;
     };
     if (this.#activeCount < this.#options.downloadsMax) {
-      begin();
+      occupySlot();
       return Promise.resolve();
     }
     return new Promise((resolve) => {
       this.#slotWaiters.push(() => {
-        begin();
+        occupySlot();
         resolve();
       });
     });
   }
 
   async #run({ key, name, body }: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
-    const { store, caller, pauses } = this.#deps;
-    if (pauses.isStopped) return 'failed';
+    const { store, caller, sleeper } = this.#deps;
+    if (sleeper.isStopped) return 'failed';
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
     const writer = await store.openBody(key, body.bodyId, 'sha256').catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
     download.bytes = writer.length;
     const range = { offset: writer.length, length: Math.max(0, body.size - writer.length) };
-    const stream = new RemoteBodyReader({ caller, pauses, readAheadBudget: this.#readAheadBudget }, this.#options, {
+    const stream = new RemoteBodyReader({ caller, sleeper, readAheadBudget: this.#readAheadBudget }, this.#options, {
       name,
       bodyId: body.bodyId,
       size: body.size,

@@ -22,7 +22,7 @@ export interface PendingDownloadsDeps {
   readonly store: RegisterStore;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   /** Re-evaluates the ACCEPT. The reply is discarded. */
   readonly acceptAgain: (request: AcceptRequest) => Promise<unknown>;
   /** Called when the download fails, to queue the key for repair. */
@@ -63,7 +63,7 @@ export class PendingDownloads {
     deadlineMs: number,
   ): Promise<number | null> {
     const { bodyId } = body;
-    const { staging, downloads, pauses } = this.#deps;
+    const { staging, downloads, sleeper } = this.#deps;
     let task = this.#tasks.get(bodyId);
     if (task === undefined) {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
@@ -73,7 +73,7 @@ export class PendingDownloads {
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {
       task.request = request;
     }
-    const result = await pauses.withTimeout(task.completion, Math.min(this.#options.waitMs, deadlineMs / 2));
+    const result = await sleeper.withTimeout(task.completion, Math.min(this.#options.waitMs, deadlineMs / 2));
     return result === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
   }
 
@@ -90,7 +90,7 @@ export class PendingDownloads {
       const isStored = await task.completion;
       this.#tasks.delete(bodyId);
       if (isStored) await this.#deps.acceptAgain(task.request);
-      else if (!this.#deps.pauses.isStopped) this.#deps.onMissingBody(task.request.name);
+      else if (!this.#deps.sleeper.isStopped) this.#deps.onMissingBody(task.request.name);
     } catch (error) {
       // A store failure terminates the node, so there is nothing more to do here.
       this.#tasks.delete(bodyId);

@@ -1,6 +1,6 @@
 /**
- * Fetches a small body by ID from any replica that has it, using hedged requests (hedged-request.ts). Length and SHA-256
- * must match the record, so a corrupt replica is skipped like a missing one. Source: protocol R6, R8.
+ * Fetches a small body by ID from any replica that has it, using hedged requests. Length and SHA-256 must match the
+ * record, so a corrupt replica is skipped like a missing one. Source: protocol R6, R8.
  */
 import { hash } from 'node:crypto';
 import type { NodeId } from '../../common/domain/ids.ts';

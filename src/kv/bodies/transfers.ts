@@ -31,7 +31,7 @@ export interface TransfersOptions extends BackgroundRateOptions {
 
 export class Transfers {
   readonly #bytes: Counter;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   readonly rate: BackgroundRate;
   readonly downloads: BodyDownloads;
   /** Options for streaming large bodies from other nodes. */
@@ -47,8 +47,8 @@ export class Transfers {
       labelNames: ['direction'],
       initial: ['in', 'out'].map((direction) => ({ direction })),
     });
-    this.pauses = new Sleeper(clock);
-    this.rate = new BackgroundRate(this.pauses, options);
+    this.sleeper = new Sleeper(clock);
+    this.rate = new BackgroundRate(this.sleeper, options);
     this.streams = {
       chunkBytes: bodies.chunkBytes,
       fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
@@ -57,7 +57,14 @@ export class Transfers {
       progressMs: bodies.progressMs,
     };
     this.downloads = new BodyDownloads(
-      { caller, store, views, pauses: this.pauses, onBytes: this.recordReceived, throttle: this.rate.throttleReceive },
+      {
+        caller,
+        store,
+        views,
+        sleeper: this.sleeper,
+        onBytes: this.recordReceived,
+        throttle: this.rate.throttleReceive,
+      },
       // The store writes one chunk at a time.
       { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
     );

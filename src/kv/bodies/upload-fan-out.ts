@@ -30,7 +30,7 @@ import { buildOutOfSpaceRejection, type WriteRejection } from './rejection.ts';
 
 export interface UploadFanOutDeps {
   readonly caller: PeerCaller;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
 }
 
 export interface UploadFanOutOptions extends UploadSenderOptions {
@@ -45,7 +45,7 @@ export type FanOutResult =
   /** `holders` grows as slower replicas finish. */
   | { readonly kind: 'staged'; readonly body: RecordBody; readonly holders: readonly NodeId[] }
   /** Nothing was proposed, and the upload was aborted on all replicas. */
-  | ({ readonly kind: 'refused' } & WriteRejection);
+  | ({ readonly kind: 'rejected' } & WriteRejection);
 
 /** Initial time budget for waiting on lagging replicas, and also the longest single wait without progress. */
 const BASE_GRACE_MS = 250;
@@ -59,7 +59,7 @@ interface Replica {
 }
 
 export class UploadFanOut {
-  readonly #pauses: Sleeper;
+  readonly #sleeper: Sleeper;
   readonly #options: UploadFanOutOptions;
   readonly #sets: ReplicaSets;
   readonly #bodyId: BodyId;
@@ -80,8 +80,8 @@ export class UploadFanOut {
     name: string,
     bodyId: BodyId,
   ) {
-    this.#pauses = deps.pauses;
-    this.#startedAt = deps.pauses.clock.monotonicNow();
+    this.#sleeper = deps.sleeper;
+    this.#startedAt = deps.sleeper.clock.monotonicNow();
     this.#options = options;
     this.#sets = sets;
     this.#bodyId = bodyId;
@@ -157,7 +157,7 @@ export class UploadFanOut {
 
   #reject({ code, detail }: WriteRejection): FanOutResult {
     this.abort();
-    return { kind: 'refused', code, detail };
+    return { kind: 'rejected', code, detail };
   }
 
   /**
@@ -165,7 +165,7 @@ export class UploadFanOut {
    */
   async #waitForWindow(): Promise<boolean> {
     const { windowBytes, lagBytes } = this.#options;
-    const { clock } = this.#pauses;
+    const { clock } = this.#sleeper;
     for (;;) {
       if (!(await this.#waitForQuorum(({ ackedBytes }) => this.#readBytes - ackedBytes < windowBytes))) return false;
       const laggards = this.#replicas.filter(
@@ -177,7 +177,7 @@ export class UploadFanOut {
         BASE_GRACE_MS,
         BASE_GRACE_MS + GRACE_SHARE * elapsedMs(this.#startedAt, now) - this.#waitedMs,
       );
-      const change = graceMs <= 0 ? null : await this.#pauses.withTimeout(this.#waitForChange(), graceMs);
+      const change = graceMs <= 0 ? null : await this.#sleeper.withTimeout(this.#waitForChange(), graceMs);
       this.#waitedMs += elapsedMs(now, clock.monotonicNow());
       if (change === null) for (const { sender } of laggards) sender.drop();
     }

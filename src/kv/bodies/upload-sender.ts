@@ -18,7 +18,7 @@ import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
 
 export interface UploadSenderDeps {
   readonly caller: PeerCaller;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   /** Called when the replica acknowledges more bytes or the sender reaches a final state. */
   readonly onChange: () => void;
 }
@@ -140,7 +140,7 @@ export class UploadSender {
   }
 
   #handleReply(reply: StageReply | null): void {
-    if (reply?.state === 'refused') {
+    if (reply?.state === 'rejected') {
       this.drop();
       return;
     }
@@ -206,14 +206,14 @@ export class UploadSender {
   /** Once nothing is in flight, retries with the first unacknowledged chunk. */
   #recover(): void {
     if (this.#inFlight > 0) return;
-    const { pauses } = this.#deps;
-    const now = pauses.clock.monotonicNow();
+    const { sleeper } = this.#deps;
+    const now = sleeper.clock.monotonicNow();
     this.#failingSince ??= now;
-    if (pauses.isStopped || elapsedMs(this.#failingSince, now) >= this.#options.retryTimeoutMs) {
+    if (sleeper.isStopped || elapsedMs(this.#failingSince, now) >= this.#options.retryTimeoutMs) {
       this.drop();
       return;
     }
-    void pauses.wait(this.#options.retryMs).then(() => {
+    void sleeper.wait(this.#options.retryMs).then(() => {
       if (this.#state !== 'sending') return;
       const first = this.#unackedChunks[0];
       this.#flow = first === undefined ? 'open' : 'probing';

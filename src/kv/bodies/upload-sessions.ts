@@ -33,7 +33,7 @@ import { toFaultReply } from './rejection.ts';
 export interface UploadSessionsDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
 }
 
 export interface UploadSessionsOptions {
@@ -82,7 +82,7 @@ export class UploadSessions {
   /** Appends a chunk. Resolves once it is written. */
   stage({ name, bodyId, offset, body }: StageRequest): Promise<StageReply | FaultReply> {
     const { chunkBytes } = this.#options;
-    const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'refused', length: 0 };
+    const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'rejected', length: 0 };
     return this.#enqueue(name, bodyId, rejection, 'overlap', async (session) => {
       const { writer } = session;
       if (writer === 'held') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
@@ -105,7 +105,7 @@ export class UploadSessions {
 
   /** Verifies the body. Replies `held` only after the file, its directories and the log record are durable (R1). */
   stageEnd({ name, bodyId, size, sha256 }: StageEndRequest): Promise<StageEndReply | FaultReply> {
-    const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'refused' };
+    const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
     return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
       const { writer } = session;
       if (writer === 'held') {
@@ -165,28 +165,30 @@ export class UploadSessions {
     step: (session: Session) => Promise<R>,
   ): Promise<R> {
     const layout = this.#deps.views.current()?.layout;
-    if (layout === undefined || this.#deps.pauses.isStopped) return Promise.resolve(rejection);
+    if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(rejection);
     const session = this.#sessions.get(bodyId) ?? this.#begin(objectKey(name, layout.keyBits), bodyId);
     if (session === null) return Promise.resolve(rejection);
     session.pendingCount++;
-    const started = session.tail.then(() => ({ end: session.isClosed ? Promise.resolve(rejection) : step(session) }));
+    const started = session.tail.then(() => ({
+      completion: session.isClosed ? Promise.resolve(rejection) : step(session),
+    }));
     session.tail = started
-      .then(({ end }) => (mode === 'overlap' ? undefined : end))
+      .then(({ completion }) => (mode === 'overlap' ? undefined : completion))
       .then(
         () => undefined,
         () => undefined,
       );
     return started
-      .then(({ end }) => end)
+      .then(({ completion }) => completion)
       .finally(() => {
         session.pendingCount--;
-        session.lastActiveAt = this.#deps.pauses.clock.monotonicNow();
+        session.lastActiveAt = this.#deps.sleeper.clock.monotonicNow();
       });
   }
 
   #begin(key: ObjectKey, bodyId: BodyId): Session | null {
     if (this.#sessions.size >= this.#options.sessionsMax) return null;
-    const { store, pauses } = this.#deps;
+    const { store, sleeper } = this.#deps;
     const { promise: ended, resolve: resolveEnded } = Promise.withResolvers<void>();
     const session: Session = {
       key,
@@ -194,7 +196,7 @@ export class UploadSessions {
       length: 0,
       tail: Promise.resolve(),
       pendingCount: 0,
-      lastActiveAt: pauses.clock.monotonicNow(),
+      lastActiveAt: sleeper.clock.monotonicNow(),
       isAwaited: false,
       isClosed: false,
       ended,
@@ -202,7 +204,7 @@ export class UploadSessions {
     };
     this.#sessions.set(bodyId, session);
     session.tail = this.#open(store, bodyId, session);
-    this.#idleTimer ??= pauses.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
+    this.#idleTimer ??= sleeper.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
       this.#closeIdleSessions();
     });
     return session;
@@ -238,7 +240,7 @@ export class UploadSessions {
   }
 
   #closeIdleSessions(): void {
-    const { clock } = this.#deps.pauses;
+    const { clock } = this.#deps.sleeper;
     const { progressMs, awaitedIdleMs } = this.#options;
     const now = clock.monotonicNow();
     for (const [bodyId, session] of this.#sessions) {

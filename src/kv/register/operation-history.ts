@@ -1,14 +1,14 @@
 /**
- * Operation history: the most recent operations on one key, oldest first and without gaps. A record keeps MAX_OP_HISTORY
- * of them, which covers less than a second on a hot key. A replica builds a longer history by joining the overlapping
- * histories of successive records.
+ * Operation history: the most recent operations on one key, oldest first and without gaps. A record keeps at most
+ * MAX_OP_HISTORY of them, which covers less than a second on a hot key. A replica builds a longer history by joining
+ * the overlapping histories of successive records.
  */
 import { equalBallots } from '../../common/domain/ballot.ts';
 import type { OpResult } from '../../common/domain/stored-object.ts';
 
 /**
- * Extends `history` in place so that it ends with `ops`. Entries after the last common operation lost to a competing
- * write and are dropped. If no operation is common, there is a gap and `history` is replaced.
+ * Extends `history` in place so that it ends with `ops`. Entries after the last common operation are dropped, because a
+ * competing write superseded them. If no operation is common, there is a gap and `history` is replaced.
  *
  * @returns The change in length.
  */

@@ -66,7 +66,7 @@ function isCompleteSince(ops: readonly OpResult[], ballot: Ballot): boolean {
  * Checks whether an operation missing from `ops` could still have been applied at or after `sinceHlc`.
  *
  * @param historyWatermark - The watermark above which the key's current history began.
- * @returns `dropped` if it may have been evicted from the history, `erased` if it may have been purged with a
+ * @returns `evicted` if it may have been evicted from the history, `purged` if it may have been purged with a
  *   tombstone, and otherwise `none`.
  */
 export function checkEarlierAttempt(
@@ -74,8 +74,8 @@ export function checkEarlierAttempt(
   historyWatermark: Ballot,
   sinceHlc: number,
   rules: Rules,
-): 'none' | 'dropped' | 'erased' {
-  if (rules.retryAsksErased && historyWatermark.hlc >= sinceHlc) return 'erased';
+): 'none' | 'evicted' | 'purged' {
+  if (rules.retryAsksErased && historyWatermark.hlc >= sinceHlc) return 'purged';
   const [oldest] = ops;
-  return isHistoryFull(ops) && oldest !== undefined && oldest.version.hlc > sinceHlc ? 'dropped' : 'none';
+  return isHistoryFull(ops) && oldest !== undefined && oldest.version.hlc > sinceHlc ? 'evicted' : 'none';
 }

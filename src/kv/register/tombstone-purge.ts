@@ -20,10 +20,10 @@ import { JointQuorum, type ReplicaSets } from './joint-quorum.ts';
 export type TombstoneComparison = 'equal' | 'differs';
 
 /**
- * `erase`: purge on all replicas. `reconcile`: run a write-back first. `abort`: a replica did not reply, or the token
+ * `purge`: purge on all replicas. `reconcile`: run a write-back first. `abort`: a replica did not reply, or the token
  * range is moving.
  */
-export type PurgeDecision = 'wait' | 'erase' | 'reconcile' | 'abort';
+export type PurgeDecision = 'wait' | 'purge' | 'reconcile' | 'abort';
 
 /** Compares a replica's state with the tombstone at `ballot`. A ballot identifies exactly one value. */
 export function compareTombstone(state: AcceptorState, ballot: Ballot): TombstoneComparison {
@@ -32,9 +32,9 @@ export function compareTombstone(state: AcceptorState, ballot: Ballot): Tombston
 }
 
 /** Decides from the replica's own state whether to honor a request to purge the tombstone at `ballot`. */
-export function decidePurge(state: AcceptorState, ballot: Ballot): 'erase' | 'keep' {
+export function decidePurge(state: AcceptorState, ballot: Ballot): 'purge' | 'keep' {
   return !isZeroBallot(ballot) && equalBallots(state.accepted, ballot) && equalBallots(state.promised, ballot)
-    ? 'erase'
+    ? 'purge'
     : 'keep';
 }
 
@@ -69,10 +69,10 @@ export class PurgeTally {
   }
 
   get decision(): PurgeDecision {
-    if (!this.#rules.eraseNeedsAll && this.#matchingQuorum.isMet) return 'erase';
+    if (!this.#rules.eraseNeedsAll && this.#matchingQuorum.isMet) return 'purge';
     if (this.#isFailed) return 'abort';
     if (this.#responders.size < this.#sets.old.length) return 'wait';
-    if (!this.#isDifferent) return 'erase';
+    if (!this.#isDifferent) return 'purge';
     return this.#rules.eraseReconciles ? 'reconcile' : 'abort';
   }
 }

@@ -32,7 +32,7 @@ import { decideRetry, checkEarlierAttempt, isHistoryFull, type SentProposal } fr
 
 /** A replica's reply to PREPARE. */
 export interface PromiseReport {
-  readonly state: 'promised' | 'refused';
+  readonly state: 'promised' | 'rejected';
   readonly promised: Ballot;
   readonly accepted: AcceptedValue | null;
   readonly watermark: Ballot;
@@ -138,7 +138,7 @@ export class WriteOperation {
   onPrepareReply(nodeId: NodeId, report: PromiseReport): WriteStep {
     if (this.#phase !== 'preparing') return WAIT;
     this.#holders.push({ nodeId, accepted: report.accepted, isStaged: report.isStaged });
-    if (report.state === 'refused') return this.#recordFailure(this.#promises, nodeId, report.promised);
+    if (report.state === 'rejected') return this.#recordFailure(this.#promises, nodeId, report.promised);
     this.#watermark = maxBallot(this.#watermark, report.watermark);
     const order = compareBallots(report.accepted?.ballot ?? ZERO_BALLOT, this.#highest?.ballot ?? ZERO_BALLOT);
     if (order > 0) {
@@ -158,7 +158,7 @@ export class WriteOperation {
   }
 
   /** Handles a reply to ACCEPT. On a rejection, `promised` is the ballot to exceed. */
-  onAcceptReply(nodeId: NodeId, state: 'accepted' | 'refused' | 'body-missing', promised: Ballot): WriteStep {
+  onAcceptReply(nodeId: NodeId, state: 'accepted' | 'rejected' | 'body-missing', promised: Ballot): WriteStep {
     if (state === 'accepted') this.#accepts.add(nodeId);
     if (this.#phase !== 'accepting') return WAIT;
     if (state !== 'accepted') return this.#recordFailure(this.#accepts, nodeId, promised);
@@ -272,7 +272,7 @@ export class WriteOperation {
     const isNoOp = intent.kind === 'delete' && intent.condition.kind === 'none' && current?.kind !== 'object';
     if (isNoOp || !this.#rules.retryAsksSinceSent) return null;
     const state = checkEarlierAttempt(ops, current?.historyWatermark ?? this.#watermark, hlc, this.#rules);
-    if (this.#histories === null && (state === 'dropped' || (!isCertain && isHistoryFull(ops)))) {
+    if (this.#histories === null && (state === 'evicted' || (!isCertain && isHistoryFull(ops)))) {
       this.#phase = 'fetching-history';
       return { kind: 'fetch-history' };
     }

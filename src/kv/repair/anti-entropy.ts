@@ -35,7 +35,7 @@ export interface AntiEntropyDeps extends RangeSyncDeps {
   readonly random: Random;
   readonly log: Log;
   /** Returns false while the disk is too full to store repaired data, which postpones the comparison. */
-  readonly mayCopy: () => boolean;
+  readonly hasSpaceForRepair: () => boolean;
   /** Called after each comparison with a peer. */
   readonly onRun: (result: 'ok' | 'failed', seconds: number) => void;
   /** Called when a pass over all peers completes. */
@@ -164,7 +164,7 @@ export class AntiEntropy {
   async #compare(peer: NodeId): Promise<SyncOutcome> {
     const { views, store } = this.#deps;
     const view = views.current();
-    if (view === null || views.gate() !== null || !this.#deps.mayCopy()) return 'failed';
+    if (view === null || views.gate() !== null || !this.#deps.hasSpaceForRepair()) return 'failed';
     const { layout, self } = view;
     const member = findMember(layout, peer);
     const ranges = findSharedRanges(layout, self, peer);

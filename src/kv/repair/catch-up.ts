@@ -31,7 +31,7 @@ export interface CatchUpDeps extends RangeSyncDeps {
   /** Called when a range transfer ends, unless a newer layout superseded it. */
   readonly onTransfer: (result: 'ok' | 'failed') => void;
   /** Reports to the layout leader all ranges, identified by end token, that this node has completed in the epoch. */
-  readonly onCaughtUp: (epoch: Epoch, arcEnds: readonly Position[]) => void;
+  readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
 }
 
 export interface CatchUpOptions extends RangeSyncOptions {
@@ -57,7 +57,7 @@ interface RangeTask {
   readonly subranges: readonly TokenRange[];
   readonly sources: readonly PeerTarget[];
   readonly requiredReplies: number;
-  readonly isMoved: boolean;
+  readonly isRangeMoving: boolean;
   readonly isLayoutMoving: boolean;
 }
 
@@ -147,16 +147,16 @@ export class CatchUp {
     this.#pendingRanges = new Map();
     if (!this.#deps.rules.retainedCatchUp) this.#markRetainedCaughtUp(layout, self);
     for (const range of getAllReplicaSets(layout)) {
-      const isMoved =
+      const isRangeMoving =
         range.isMoving && range.new.includes(self) && (this.#deps.rules.retainedCatchUp || !range.old.includes(self));
       const isUnfinished = this.#isBehind && range.old.includes(self);
-      if (!(isMoved && !completedRanges.has(range.end)) && !isUnfinished) continue;
+      if (!(isRangeMoving && !completedRanges.has(range.end)) && !isUnfinished) continue;
       this.#pendingRanges.set(range.end, {
         end: range.end,
         subranges: splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits),
         sources: toTargets(range.old),
         requiredReplies: Math.floor(range.old.length / 2) + 1 - (range.old.includes(self) ? 1 : 0),
-        isMoved,
+        isRangeMoving,
         isLayoutMoving: layout.phase === 'moving',
       });
     }
@@ -257,7 +257,7 @@ export class CatchUp {
     }
     this.#pendingRanges.delete(task.end);
     this.#rangesDone += 1;
-    if (task.isMoved) {
+    if (task.isRangeMoving) {
       const completedRanges = new Set(this.#deps.state.caughtUpRanges()).add(task.end);
       await this.#deps.state.saveCaughtUpRanges(this.#epoch, completedRanges);
       if (generation === this.#generation) this.#report();

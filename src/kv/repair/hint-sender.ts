@@ -42,11 +42,11 @@ export class HintSender {
   }
 
   /** Stores a hint that the node missed the write with this ballot. */
-  addHint(nodeId: NodeId, name: string, acceptedCount: Ballot, cause: HintCause): void {
+  addHint(nodeId: NodeId, name: string, ballot: Ballot, cause: HintCause): void {
     const { views, hintStore, clock } = this.#deps;
     const layout = views.current()?.layout;
     if (this.#isStopped || layout === undefined) return;
-    hintStore.add(nodeId, objectKey(name, layout.keyBits), acceptedCount, cause, clock.wallNow());
+    hintStore.add(nodeId, objectKey(name, layout.keyBits), ballot, cause, clock.wallNow());
     this.#scheduleDelivery();
   }
 

@@ -39,9 +39,9 @@ export const REPAIR_CAUSES: readonly RepairCause[] = ['body', 'write', 'read'];
 export interface KeyRepairDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly random: Random;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   /** Returns false while the disk is too full to store repaired data. Keys then stay queued. */
-  readonly mayCopy: () => boolean;
+  readonly hasSpaceForRepair: () => boolean;
   /** Called after each attempt. Failed attempts are retried. */
   readonly onAttempt: (cause: RepairCause, result: 'ok' | 'failed') => void;
 }
@@ -114,7 +114,7 @@ export class KeyRepair {
 
   /** Queues every accepted record whose body is missing locally. */
   async scanBodies(): Promise<void> {
-    const { store, pauses } = this.#deps;
+    const { store, sleeper } = this.#deps;
     if (this.#isScanning) return;
     this.#isScanning = true;
     for (let after: ObjectKey | null = null, isLast = false; !isLast && !this.#isStopped;) {
@@ -124,7 +124,7 @@ export class KeyRepair {
       }
       after = page.entries.at(-1)?.key ?? after;
       isLast = page.isLast;
-      if (!isLast) await pauses.wait(1);
+      if (!isLast) await sleeper.wait(1);
     }
     this.#isScanning = false;
   }
@@ -209,7 +209,7 @@ export class KeyRepair {
 
   async #repair(key: ObjectKey): Promise<SyncOutcome> {
     const view = this.#deps.views.current();
-    if (view === null || !this.#deps.mayCopy()) return 'failed';
+    if (view === null || !this.#deps.hasSpaceForRepair()) return 'failed';
     const { layout, self } = view;
     const position = getKeyPosition(key, layout.keyBits);
     const { old, all } = findReplicaSets(layout, position);

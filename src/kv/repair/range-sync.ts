@@ -97,7 +97,7 @@ interface MergedEntry {
   readonly promised: Ballot;
   readonly source: PeerTarget | null;
   /** Number of sources that hold this exact record. */
-  readonly heldBy: number;
+  readonly holderCount: number;
 }
 
 /** Approximate wire sizes of a record (excluding its body) and of a page entry. */
@@ -157,7 +157,7 @@ export class RangeSync {
     return views.gate() === null && views.current()?.layout.epoch === this.#task.epoch;
   }
 
-  /** Fetches the next page from at least `needed` sources. Resolves to null if too few reply. */
+  /** Fetches the next page from at least `requiredReplies` sources. Resolves to null if too few reply. */
   async #fetchPages(after: ObjectKey | null): Promise<readonly SourcePage[] | null> {
     const { sources, requiredReplies } = this.#task;
     const targetCount = Math.max(requiredReplies, this.#getPreferredSourceCount());
@@ -224,13 +224,13 @@ export class RangeSync {
             accepted,
             promised: maxBallot(promised, existing?.promised ?? ZERO_BALLOT),
             source,
-            heldBy: 1,
+            holderCount: 1,
           });
         else
           merged.set(key, {
             ...existing,
             promised: maxBallot(promised, existing.promised),
-            heldBy: existing.heldBy + (order === 0 ? 1 : 0),
+            holderCount: existing.holderCount + (order === 0 ? 1 : 0),
           });
       }
     }
@@ -241,7 +241,7 @@ export class RangeSync {
   #decide(merged: MergedEntry, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
     const { store, rules } = this.#deps;
     const head = store.head(merged.key);
-    const isChosen = merged.heldBy >= this.#majority && equalBallots(accepted, merged.accepted);
+    const isChosen = merged.holderCount >= this.#majority && equalBallots(accepted, merged.accepted);
     const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
     const local = {
       promised: maxBallot(head?.promised ?? ZERO_BALLOT, mayBeSuperseded ? store.promiseFloor : ZERO_BALLOT),
@@ -385,7 +385,7 @@ export class RangeSync {
       this.#deps.onBytes(bytes.length);
       staged.push(store.stage(key, record.body.bodyId, bytes));
     }
-    // A nearly full volume rejects the body but would accept the record, violating R6. `holdsBody` reflects the result
+    // A nearly full volume rejects the body but would accept the record, violating R6. `hasBody` reflects the result
     // of `stage` synchronously, so check it first.
     const isBodyRejected = staged.length > 0 && record.kind === 'object' && !store.hasBody(key, record.body.bodyId);
     try {

@@ -1,4 +1,6 @@
-/** Repair requests from other replicas. `receipts` (acknowledgments) and `erase` (purge) are the wire names. */
+/**
+ * Repair requests from other replicas. `receipts` (acknowledgments) and `erase` (purge) are public metric label values.
+ */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';

@@ -64,13 +64,13 @@ export interface RepairDeps {
     settle: SettleKeyFn;
   };
   /** Reports all ranges, identified by end token, that this node has caught up on in the epoch. */
-  readonly onCaughtUp: (epoch: Epoch, arcEnds: readonly Position[]) => void;
+  readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
   /** Called when nothing is left to clean up. */
   readonly onCleanupDone: () => void;
 }
 
 export interface RepairOptions {
-  /** Maximum entries per register page. At 92 bytes each, a page must fit in a frame head. */
+  /** Maximum entries per register page, at 92 bytes each. */
   readonly pageEntriesMax: number;
   /** Maximum keys per `records` request. */
   readonly recordKeysMax: number;
@@ -96,7 +96,7 @@ export class Repair {
   readonly keys: KeyRepair;
   readonly catchUp: CatchUp;
   readonly antiEntropy: AntiEntropy;
-  readonly release: ReplicaCleanup;
+  readonly cleanup: ReplicaCleanup;
   readonly corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
   readonly #hintSender: HintSender;
@@ -115,7 +115,7 @@ export class Repair {
     } = options;
     const pageOptions = { pageEntriesMax, recordKeysMax, callTimeoutMs };
     const syncDeps = buildSyncDeps(deps);
-    const mayCopy = (): boolean => acceptsRepairs(store.spaceView().level);
+    const hasSpaceForRepair = (): boolean => acceptsRepairs(store.spaceView().level);
     this.#metrics = metrics;
     this.hints = new HintStore(metrics.recordHintsDropped, options.hints);
     this.#hintSender = new HintSender(
@@ -123,7 +123,7 @@ export class Repair {
       { intervalMs: options.hints.intervalMs, callTimeoutMs },
     );
     this.keys = new KeyRepair(
-      { ...syncDeps, mayCopy, random: random.fork('key repair'), onAttempt: metrics.recordKeyRepair },
+      { ...syncDeps, hasSpaceForRepair, random: random.fork('key repair'), onAttempt: metrics.recordKeyRepair },
       { ...pageOptions, ...options.keyRepair },
     );
     this.catchUp = new CatchUp(
@@ -136,10 +136,10 @@ export class Repair {
     };
     const antiEntropyCallbacks = { onCopied: metrics.recordObjectsRepaired, onRun: metrics.recordComparison, onPass };
     this.antiEntropy = new AntiEntropy(
-      { ...syncDeps, ...antiEntropyCallbacks, mayCopy, log, random: random.fork('anti-entropy') },
+      { ...syncDeps, ...antiEntropyCallbacks, hasSpaceForRepair, log, random: random.fork('anti-entropy') },
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
-    this.release = new ReplicaCleanup(
+    this.cleanup = new ReplicaCleanup(
       { ...syncDeps, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onCleanupDone },
       { ...pageOptions, retryMs, minorityRecordsMax: options.minorityRecordsMax },
     );
@@ -165,14 +165,14 @@ export class Repair {
     this.catchUp.onLayout(layout);
     this.antiEntropy.onLayout(layout);
     this.antiEntropy.startAfterOutage();
-    this.release.onLayout(layout);
+    this.cleanup.onLayout(layout);
     void this.keys.scanBodies();
   }
 
   onLayout(layout: Layout): void {
     this.catchUp.onLayout(layout);
     this.antiEntropy.onLayout(layout);
-    this.release.onLayout(layout);
+    this.cleanup.onLayout(layout);
   }
 
   /** Stores a hint for a replica that missed a chosen write. */
@@ -199,14 +199,14 @@ export class Repair {
     return request.kind === 'missed' ? this.keys.handleHints(request) : this.#source.handle(from, request);
   }
 
-  /** Stops scheduling work. Tombstone GC stops separately, when `transfers.pauses` is stopped. */
+  /** Stops scheduling work. Tombstone GC stops separately, when `transfers.sleeper` is stopped. */
   stop(): void {
     this.corruptions.stop();
     this.catchUp.stop();
     this.antiEntropy.stop();
     this.keys.stop();
     this.#hintSender.stop();
-    this.release.stop();
+    this.cleanup.stop();
   }
 }
 
@@ -219,7 +219,7 @@ function buildSyncDeps({
   rules,
   transfers,
   coordinator,
-}: RepairDeps): RangeSyncDeps & Pick<RepairDeps, 'clock'> & { readonly pauses: Transfers['pauses'] } {
+}: RepairDeps): RangeSyncDeps & Pick<RepairDeps, 'clock'> & { readonly sleeper: Transfers['sleeper'] } {
   return {
     caller,
     clock,
@@ -227,7 +227,7 @@ function buildSyncDeps({
     views,
     rules,
     downloads: transfers.downloads,
-    pauses: transfers.pauses,
+    sleeper: transfers.sleeper,
     throttle: transfers.rate.throttleReceive,
     onBytes: transfers.recordReceived,
     onCopied: () => undefined,

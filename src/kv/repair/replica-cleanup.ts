@@ -187,13 +187,13 @@ export class ReplicaCleanup {
       entries.map(async (entry, i) => {
         if (ackStatuses[i] !== 'minority' || this.#roundsLeft === 0) return;
         this.#roundsLeft -= 1;
-        const end = await settleMinorityRecord(this.#deps.store, this.#deps.settle, layout, entry);
-        if (end === 'droppable') isDeletable[i] = true;
-        if (end === 'kept') isKept[i] = true;
-        if (end !== 'failed')
+        const result = await settleMinorityRecord(this.#deps.store, this.#deps.settle, layout, entry);
+        if (result === 'droppable') isDeletable[i] = true;
+        if (result === 'kept') isKept[i] = true;
+        if (result !== 'failed')
           this.#deps.log.warn('Resolved a record that no majority of replicas held', {
             key: entry.key,
-            end,
+            end: result,
             epoch: layout.epoch,
           });
       }),
@@ -231,7 +231,7 @@ export class ReplicaCleanup {
           replyCount += 1;
           for (const [i, state] of outcome.reply.states.entries()) {
             const key = acceptedEntries[i]?.key;
-            if (key === undefined || state === 'lacking') continue;
+            if (key === undefined || state === 'missing') continue;
             const counts = state === 'held' ? heldCounts : purgedCounts;
             counts.set(key, (counts.get(key) ?? 0) + 1);
           }
@@ -240,16 +240,16 @@ export class ReplicaCleanup {
     }
     return entries.map(({ key, kind, accepted }) => {
       if (isZeroBallot(accepted)) return 'all';
-      const [heldBy, purgedBy] = [heldCounts.get(key) ?? 0, purgedCounts.get(key) ?? 0];
+      const [heldCount, purgedCount] = [heldCounts.get(key) ?? 0, purgedCounts.get(key) ?? 0];
       const replicaCount = range.new.length;
       if (
-        heldBy === replicaCount ||
-        purgedBy === replicaCount ||
-        (kind === 'tombstone' && heldBy + purgedBy === replicaCount)
+        heldCount === replicaCount ||
+        purgedCount === replicaCount ||
+        (kind === 'tombstone' && heldCount + purgedCount === replicaCount)
       )
         return 'all';
       // A record on a majority was copied by the rebalance, and the remaining replicas will catch up.
-      return replyCount === replicaCount && heldBy < majoritySize(replicaCount) ? 'minority' : 'pending';
+      return replyCount === replicaCount && heldCount < majoritySize(replicaCount) ? 'minority' : 'pending';
     });
   }
 }

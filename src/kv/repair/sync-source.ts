@@ -34,7 +34,7 @@ export interface SyncSourceDeps {
 }
 
 export interface SyncSourceOptions {
-  /** Maximum entries per page. At 84 bytes each, 512 entries fit in a frame head. */
+  /** Maximum entries per page, at 92 bytes each. */
   readonly pageEntriesMax: number;
 }
 
@@ -134,9 +134,9 @@ export class SyncSource {
       const head = store.head(key);
       if (head !== null && head.kind !== 'none') {
         const hasBody = head.bodyId === null || store.hasBody(key, head.bodyId);
-        return hasBody && compareBallots(head.accepted, accepted) >= 0 ? 'held' : 'lacking';
+        return hasBody && compareBallots(head.accepted, accepted) >= 0 ? 'held' : 'missing';
       }
-      return compareBallots(store.watermark(key), accepted) >= 0 ? 'erased' : 'lacking';
+      return compareBallots(store.watermark(key), accepted) >= 0 ? 'purged' : 'missing';
     });
     await store.flushed();
     return { kind: 'receipts-reply', epoch: request.epoch, states };

@@ -33,7 +33,7 @@ export interface TombstoneGcDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly rules: Rules;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
 }
 
@@ -73,10 +73,10 @@ export class TombstoneGc {
   }
 
   async #run(): Promise<void> {
-    const { pauses, store } = this.#deps;
+    const { sleeper, store } = this.#deps;
     for (;;) {
-      await pauses.wait(this.#options.passMs);
-      if (pauses.isStopped) return;
+      await sleeper.wait(this.#options.passMs);
+      if (sleeper.isStopped) return;
       if (store.totals().tombstones > 0) await this.#runPass();
     }
   }
@@ -103,15 +103,15 @@ export class TombstoneGc {
 
   /** Resolves to false if the layout changed or the node is shutting down. */
   async #scanRange(layout: Layout, sets: ReplicaSets, range: TokenRange, replicaIndex: number): Promise<boolean> {
-    const { store, pauses } = this.#deps;
+    const { store, sleeper } = this.#deps;
     let page = store.scanTombstones(range, null, this.#options.scanBatchSize);
     for (;;) {
       const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
       if (dueEntries.length > 0) await this.#purgeBatch(layout, sets, dueEntries);
       if (!this.#isCurrent(layout)) return false;
       if (page.next === null) return true;
-      await pauses.wait(this.#options.stepMs);
-      if (pauses.isStopped || !this.#isCurrent(layout)) return false;
+      await sleeper.wait(this.#options.stepMs);
+      if (sleeper.isStopped || !this.#isCurrent(layout)) return false;
       page = store.scanTombstones(range, page.next, this.#options.scanBatchSize);
     }
   }
@@ -123,7 +123,7 @@ export class TombstoneGc {
 
   #isDue({ version, accepted }: TombstoneEntry, replicaIndex: number): boolean {
     const { ageMs, settledMs, staggerMs } = this.#options;
-    const now = this.#deps.pauses.clock.wallNow();
+    const now = this.#deps.sleeper.clock.wallNow();
     return (
       now - getBallotWallMs(version) >= ageMs + replicaIndex * staggerMs && now - getBallotWallMs(accepted) >= settledMs
     );
@@ -142,18 +142,18 @@ export class TombstoneGc {
           { kind: 'tombstones', epoch, entries },
           callTimeoutMs,
         );
-        const views =
+        const matches =
           outcome.kind === 'reply' && outcome.reply.kind === 'tombstones-reply' && outcome.reply.epoch === epoch
             ? outcome.reply.isEqual
             : [];
         for (const [i, tally] of tallies.entries()) {
-          const isEqual = views[i];
+          const isEqual = matches[i];
           if (isEqual === undefined) tally.fail(nodeId);
           else tally.add(nodeId, isEqual ? 'equal' : 'differs');
         }
       }),
     );
-    const purgeable = entries.filter((_, i) => tallies[i]?.decision === 'erase');
+    const purgeable = entries.filter((_, i) => tallies[i]?.decision === 'purge');
     if (purgeable.length > 0) {
       await Promise.all(
         sets.old.map((nodeId) =>
@@ -167,7 +167,7 @@ export class TombstoneGc {
     }
     for (const [i, entry] of dueEntries.entries()) {
       if (tallies[i]?.decision !== 'reconcile') continue;
-      if (this.#reconciliationsLeft === 0 || this.#deps.pauses.isStopped) return;
+      if (this.#reconciliationsLeft === 0 || this.#deps.sleeper.isStopped) return;
       this.#reconciliationsLeft--;
       await this.#reconcile(entry);
     }

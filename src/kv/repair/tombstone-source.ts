@@ -73,14 +73,14 @@ export class TombstoneSource {
       ({ key, ballot }) =>
         this.#isStableReplica(key) &&
         this.#isOldEnough(key, ballot) &&
-        (!rules.eraseChecksAgain || decidePurge(this.#getAcceptorState(key), ballot) === 'erase'),
+        (!rules.eraseChecksAgain || decidePurge(this.#getAcceptorState(key), ballot) === 'purge'),
     );
     if (!rules.eraseChecksAgain) await this.#purgeUnchecked(purgeable);
     if (!rules.eraseRaisesWatermark)
       await store.release(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
-    const erased = await store.purgeTombstones(purgeable);
-    if (erased > 0) onPurged(erased);
-    return { kind: 'erase-reply', epoch, erased };
+    const purgedCount = await store.purgeTombstones(purgeable);
+    if (purgedCount > 0) onPurged(purgedCount);
+    return { kind: 'erase-reply', epoch, purgedCount };
   }
 
   /** Test only: purges without rechecking the register, in violation of R13. */

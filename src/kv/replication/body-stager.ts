@@ -37,23 +37,23 @@ export class BodyStager {
     const {
       views,
       caller,
-      large,
+      largeBodies,
       random,
       options: { bodies },
     } = this.#context;
     const { fanOutsMax, fanOutBytesMax, senderRetryTimeoutMs, senderRetryMs } = this.#options;
     const view = views.current();
     if (view === null)
-      return { kind: 'refused', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
+      return { kind: 'rejected', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
     if (this.#inFlight >= fanOutsMax)
-      return { kind: 'refused', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
+      return { kind: 'rejected', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
     this.#inFlight++;
     const lagBytes = Math.max(
       2 * bodies.chunkBytes,
       Math.min(bodies.lagBytesMax, Math.floor(fanOutBytesMax / this.#inFlight)),
     );
     const fanOut = new UploadFanOut(
-      { caller, pauses: large.pauses },
+      { caller, sleeper: largeBodies.sleeper },
       {
         chunkBytes: bodies.chunkBytes,
         lagBytes,

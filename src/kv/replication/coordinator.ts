@@ -104,13 +104,16 @@ export class Coordinator {
 
   constructor(deps: CoordinatorDeps, options: CoordinatorOptions) {
     const timers = new OperationTimers(deps.clock);
-    const large = { pauses: new Sleeper(deps.clock), readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax) };
+    const largeBodies = {
+      sleeper: new Sleeper(deps.clock),
+      readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax),
+    };
     this.#context = {
       ...deps,
       ballots: new HybridClock(),
       acceptedBallots: new AcceptedBallots(deps.clock, deps.caller, options.callTimeoutMs),
       timers,
-      large,
+      largeBodies,
       retries: new RetryBudget(deps.clock.monotonicNow(), options.retries),
       options,
     };
@@ -121,15 +124,15 @@ export class Coordinator {
   }
 
   /** Returns the number of operations in flight and of keys whose outcome is still being resolved. */
-  load(): { readonly inWork: number; readonly unresolved: number } {
-    return { inWork: this.#inFlight, unresolved: this.#resolver.pendingCount };
+  load(): { readonly inFlight: number; readonly unresolved: number } {
+    return { inFlight: this.#inFlight, unresolved: this.#resolver.pendingCount };
   }
 
   /** Wakes all waiting operations, which then finish as if their deadline had passed. */
   stop(): void {
     this.#resolver.stop();
     this.#context.timers.stop();
-    this.#context.large.pauses.stop();
+    this.#context.largeBodies.sleeper.stop();
   }
 
   /**
@@ -197,9 +200,10 @@ export class Coordinator {
   async #putLarge(request: PutStreamRequest): Promise<PutOutcome> {
     const failure = await this.#checkPrecondition(request);
     if (failure !== null) return this.#recordFailure(failure);
-    const end = await this.#stager.stage(request);
-    if (end.kind === 'refused') return this.#recordFailure({ kind: 'not-applied', code: end.code, detail: end.detail });
-    return this.#putRecord({ ...request, meta: mergeMetadata(request) }, end.body, end.holders);
+    const outcome = await this.#stager.stage(request);
+    if (outcome.kind === 'rejected')
+      return this.#recordFailure({ kind: 'not-applied', code: outcome.code, detail: outcome.detail });
+    return this.#putRecord({ ...request, meta: mergeMetadata(request) }, outcome.body, outcome.holders);
   }
 
   /** Replaces an object's metadata by writing a new record that references the existing body. */
@@ -240,14 +244,15 @@ export class Coordinator {
         intent,
         staged,
         this.#getRequester(request),
-        (end) => {
-          const op = getAppliedOp(end);
-          if (op === null || end.kind !== 'settled') resolve(this.#recordFailure(this.#toWriteFailure(name, end)));
+        (outcome) => {
+          const op = getAppliedOp(outcome);
+          if (op === null || outcome.kind !== 'settled')
+            resolve(this.#recordFailure(this.#toWriteFailure(name, outcome)));
           else
             resolve({
               kind: 'stored',
               isCreated: op.kind === 'created',
-              receipt: buildReceipt(name, body, op, end.round),
+              receipt: buildReceipt(name, body, op, outcome.round),
             });
         },
         resolve,
@@ -267,11 +272,11 @@ export class Coordinator {
         { ...write, ...this.#assignOpIds(request, write), onReplace: request.onReplace },
         null,
         this.#getRequester(request),
-        (end) => {
-          if (getAppliedOp(end) !== null) resolve({ kind: 'deleted', wasPresent: true });
-          else if (end.kind === 'settled' && end.result.kind === 'unchanged')
+        (outcome) => {
+          if (getAppliedOp(outcome) !== null) resolve({ kind: 'deleted', wasPresent: true });
+          else if (outcome.kind === 'settled' && outcome.result.kind === 'unchanged')
             resolve({ kind: 'deleted', wasPresent: false });
-          else resolve(this.#recordFailure(this.#toWriteFailure(name, end)));
+          else resolve(this.#recordFailure(this.#toWriteFailure(name, outcome)));
         },
         resolve,
       );
@@ -325,8 +330,8 @@ export class Coordinator {
    */
   writeBack(name: string, above: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#runWriteBack(name, above, this.#newDeadline(), (end) => {
-        resolve(end.kind === 'settled' && end.result.kind === 'unchanged');
+      this.#runWriteBack(name, above, this.#newDeadline(), (outcome) => {
+        resolve(outcome.kind === 'settled' && outcome.result.kind === 'unchanged');
       });
     });
   }
@@ -336,17 +341,21 @@ export class Coordinator {
    */
   settle(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
     return new Promise((resolve) => {
-      this.#runWriteBack(name, ZERO_BALLOT, this.#newDeadline(), (end) => {
-        if (end.kind !== 'settled' || end.result.kind !== 'unchanged' || end.round.view.layout.epoch !== epoch)
+      this.#runWriteBack(name, ZERO_BALLOT, this.#newDeadline(), (outcome) => {
+        if (
+          outcome.kind !== 'settled' ||
+          outcome.result.kind !== 'unchanged' ||
+          outcome.round.view.layout.epoch !== epoch
+        )
           resolve('failed');
-        else resolve(end.result.current === null ? 'absent' : 'chosen');
+        else resolve(outcome.result.current === null ? 'absent' : 'chosen');
       });
     });
   }
 
   #read(name: string, wantBody: boolean, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
-    const writeBack = (end: (end: WriteRunResult) => void): void => {
-      this.#runWriteBack(name, ZERO_BALLOT, deadline, end);
+    const writeBack = (onDone: (outcome: WriteRunResult) => void): void => {
+      this.#runWriteBack(name, ZERO_BALLOT, deadline, onDone);
     };
     new ReadRun(this.#context, name, wantBody, deadline, writeBack, done).begin();
   }
@@ -397,7 +406,7 @@ export class Coordinator {
     return plusMs(this.#context.clock.monotonicNow(), this.#options.operationDeadlineMs);
   }
 
-  #runWriteBack(name: string, above: Ballot, deadline: MonotonicMs, done: (end: WriteRunResult) => void): void {
+  #runWriteBack(name: string, above: Ballot, deadline: MonotonicMs, done: (outcome: WriteRunResult) => void): void {
     const isQueued = this.#enqueue(name, { kind: 'identity' }, null, above, deadline, INTERNAL_REQUESTER, done);
     if (!isQueued) done({ kind: 'aborted', isProposed: false, reason: 'no-quorum' });
   }
@@ -407,7 +416,7 @@ export class Coordinator {
     intent: WriteIntent,
     body: WriteBody,
     requester: WriteRequester,
-    done: (end: WriteRunResult) => void,
+    done: (outcome: WriteRunResult) => void,
     onRejected: (failure: WriteFailure) => void,
   ): void {
     if (this.#inFlight >= this.#options.operationsMax) {
@@ -415,9 +424,9 @@ export class Coordinator {
       return;
     }
     this.#inFlight++;
-    const isQueued = this.#enqueue(name, intent, body, ZERO_BALLOT, this.#newDeadline(), requester, (end) => {
+    const isQueued = this.#enqueue(name, intent, body, ZERO_BALLOT, this.#newDeadline(), requester, (outcome) => {
       this.#inFlight--;
-      done(end);
+      done(outcome);
     });
     if (isQueued) return;
     this.#inFlight--;
@@ -431,40 +440,40 @@ export class Coordinator {
     above: Ballot,
     deadline: MonotonicMs,
     requester: WriteRequester,
-    done: (end: WriteRunResult) => void,
+    done: (outcome: WriteRunResult) => void,
   ): boolean {
     return this.#queue.enter(name, () => {
-      new WriteRun(this.#context, name, intent, body, deadline, requester, (end) => {
-        done(end);
+      new WriteRun(this.#context, name, intent, body, deadline, requester, (outcome) => {
+        done(outcome);
         this.#queue.leave(name);
       }).begin(above);
     });
   }
 
-  #toWriteFailure(name: string, end: WriteRunResult): WriteFailure {
-    if (end.kind === 'refused') return { kind: 'not-applied', ...end.rejection };
-    if (end.kind === 'aborted') {
-      if (end.isProposed) {
+  #toWriteFailure(name: string, outcome: WriteRunResult): WriteFailure {
+    if (outcome.kind === 'rejected') return { kind: 'not-applied', ...outcome.rejection };
+    if (outcome.kind === 'aborted') {
+      if (outcome.isProposed) {
         return this.#resolveInBackground(
           name,
-          end.reason === 'body-lost'
+          outcome.reason === 'body-lost'
             ? 'the write was proposed, but its data is no longer on any replica'
             : 'the write was proposed, but a quorum did not acknowledge it before the deadline',
         );
       }
-      if (end.reason === 'abandoned')
+      if (outcome.reason === 'abandoned')
         return {
           kind: 'not-applied',
           code: 'DHT_ERR_NO_QUORUM',
           detail: 'the client disconnected before a quorum replied',
         };
       const [code, detail]: [ErrorCode, string] =
-        end.reason === 'no-layout'
+        outcome.reason === 'no-layout'
           ? ['DHT_ERR_NOT_READY', 'this node has not joined a cluster yet']
           : ['DHT_ERR_NO_QUORUM', 'too few replicas replied before the deadline'];
       return { kind: 'not-applied', code, detail };
     }
-    const { result } = end;
+    const { result } = outcome;
     switch (result.kind) {
       case 'precondition-failed':
         return result;
@@ -517,8 +526,8 @@ function toOverloadFailure(detail: string): WriteFailure {
   return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail };
 }
 
-function getAppliedOp(end: WriteRunResult): OpResult | null {
-  return end.kind === 'settled' && end.result.kind === 'applied' ? end.result.op : null;
+function getAppliedOp(outcome: WriteRunResult): OpResult | null {
+  return outcome.kind === 'settled' && outcome.result.kind === 'applied' ? outcome.result.op : null;
 }
 
 function buildReceipt(name: string, body: RecordBody, op: OpResult, round: FinalRound): WriteReceipt {

@@ -159,8 +159,8 @@ export class KeyMerger {
     const { layout } = this.#view;
     const unresponsive = layout.members.filter((member) => !ready.has(member.nodeId)).map((member) => member.name);
     return (
-      `${this.#quorum.countRangesWithoutQuorum(ready)} of ${getAllReplicaSets(layout).length} token ranges have no quorum; no ` +
-      `reply from ${unresponsive.slice(0, MAX_REPORTED_NODES).join(', ')}`
+      `${this.#quorum.countRangesWithoutQuorum(ready)} of ${getAllReplicaSets(layout).length} token ranges ` +
+      `have no quorum; no reply from ${unresponsive.slice(0, MAX_REPORTED_NODES).join(', ')}`
     );
   }
 }

@@ -12,8 +12,9 @@ export class KeyQueue {
   }
 
   /**
-   * Runs `run` now or after the key's earlier writes. It must call `leave` when done. Returns false if the queue is
-   * full.
+   * Runs the callback now or after the key's earlier writes. The callback must call `leave` when done.
+   *
+   * @returns False if the queue is full.
    */
   enter(key: string, run: () => void): boolean {
     const queue = this.#queues.get(key);

@@ -42,16 +42,20 @@ export function openStored(
   body: RecordBody,
   holders: readonly NodeId[],
 ): OpenBody {
-  const { large, caller, options } = context;
+  const { largeBodies, caller, options } = context;
   return (range) =>
-    new RemoteBodyReader({ caller, pauses: large.pauses, readAheadBudget: large.readAheadBudget }, options.streams, {
-      name,
-      bodyId: body.bodyId,
-      size: body.size,
-      range,
-      isInFile: body.where === 'file',
-      holders: () => rankTargets(context, name, holders),
-    });
+    new RemoteBodyReader(
+      { caller, sleeper: largeBodies.sleeper, readAheadBudget: largeBodies.readAheadBudget },
+      options.streams,
+      {
+        name,
+        bodyId: body.bodyId,
+        size: body.size,
+        range,
+        isInFile: body.where === 'file',
+        holders: () => rankTargets(context, name, holders),
+      },
+    );
 }
 
 /**

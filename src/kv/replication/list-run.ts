@@ -109,20 +109,20 @@ class ListRun {
     const isBeforePrefix = from !== null && compareNames(from.name, prefix) < 0;
     const isPastPrefix = from === null ? this.#position !== null : !isBeforePrefix && !from.name.startsWith(prefix);
     if (isPastPrefix) return { kind: 'end' };
-    const names = new KeyMerger(this.#context, view, { prefix, delimiter }, isBeforePrefix ? null : from);
+    const merger = new KeyMerger(this.#context, view, { prefix, delimiter }, isBeforePrefix ? null : from);
     for (;;) {
-      while (!names.needsRefill) {
-        const { batch, isLast } = this.#takeBatch(names);
+      while (!merger.needsRefill) {
+        const { batch, isLast } = this.#takeBatch(merger);
         const readError = batch.every(({ isSettled }) => isSettled) ? '' : await this.#resolveBatch(batch);
         for (const next of batch) {
           if (!next.isSettled) return { kind: 'failed', detail: readError };
-          if (this.#addToPage(names, next) === 'page-full') return { kind: 'more' };
+          if (this.#addToPage(merger, next) === 'page-full') return { kind: 'more' };
         }
         if (isLast) return { kind: 'end' };
       }
       if (this.#count === limit) return { kind: 'more' };
       if (this.#remainingMs === 0) return { kind: 'failed', detail: 'too few nodes replied before the deadline' };
-      const fillOutcome = await names.fill(
+      const fillOutcome = await merger.fill(
         limit - this.#count + 1,
         Math.min(this.#context.options.callTimeoutMs, this.#remainingMs),
       );
@@ -134,13 +134,13 @@ class ListRun {
    * Takes the next batch of keys. A batch ends at a common prefix, because what follows depends on whether it is
    * listed.
    */
-  #takeBatch(names: KeyMerger): { readonly batch: MergedKey[]; readonly isLast: boolean } {
+  #takeBatch(merger: KeyMerger): { readonly batch: MergedKey[]; readonly isLast: boolean } {
     const { prefix, delimiter, limit } = this.#request;
     const batch: MergedKey[] = [];
     let projectedCount = this.#count;
     let reads = 0;
-    while (!names.needsRefill && projectedCount <= limit && reads < READ_CONCURRENCY) {
-      const next = names.next();
+    while (!merger.needsRefill && projectedCount <= limit && reads < READ_CONCURRENCY) {
+      const next = merger.next();
       if (next === null) return { batch, isLast: true };
       batch.push(next);
       if (!next.isSettled) reads += 1;
@@ -170,7 +170,7 @@ class ListRun {
   }
 
   /** Adds the key or its common prefix to the page, or skips the key if it is not a live object. */
-  #addToPage(names: KeyMerger, { name, entry }: MergedKey): 'decided' | 'page-full' {
+  #addToPage(merger: KeyMerger, { name, entry }: MergedKey): 'decided' | 'page-full' {
     const { prefix, delimiter, limit } = this.#request;
     if (entry?.recordKind !== 'object') {
       this.#position = { kind: 'name', text: name };
@@ -184,7 +184,7 @@ class ListRun {
     } else {
       this.#commonPrefixes.push(group);
       this.#position = { kind: 'prefix', text: group };
-      names.skip(group);
+      merger.skip(group);
     }
     return 'decided';
   }
@@ -215,7 +215,7 @@ class ListRun {
   #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof loadListedRecords> {
     const semaphore = loadingRecords.get(this.#context) ?? new FairSemaphore(this.#context.clock, MAX_LOADING_RECORDS);
     loadingRecords.set(this.#context, semaphore);
-    // Queued by prefix, so that a flood of one listing does not delay the lookups of writes to other keys.
+    // Queue by prefix, so that many listings of one prefix do not delay the listings that other writes depend on.
     return semaphore.run(this.#request.prefix, entries.length, () =>
       loadListedRecords(this.#context, this.#readName, entries, this.#deadline),
     );

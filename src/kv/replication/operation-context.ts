@@ -56,7 +56,7 @@ export const RETRIED_OPS: readonly RetriedOp[] = ['put', 'delete', 'identity', '
 
 /** State shared by all client transfers of large bodies. */
 export interface LargeBodies {
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   /** Read-ahead budget shared by all client reads. */
   readonly readAheadBudget: ReadAheadBudget;
 }
@@ -79,7 +79,7 @@ export interface OperationContext {
   readonly ballots: HybridClock;
   readonly acceptedBallots: AcceptedBallots;
   readonly timers: OperationTimers;
-  readonly large: LargeBodies;
+  readonly largeBodies: LargeBodies;
   readonly retries: RetryBudget;
   /** Called for each retried round. */
   readonly onRetry: (op: RetriedOp) => void;

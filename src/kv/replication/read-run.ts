@@ -70,7 +70,7 @@ export class ReadRun {
   readonly #wantBody: boolean;
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
-  readonly #writeBack: (done: (end: WriteRunResult) => void) => void;
+  readonly #writeBack: (done: (outcome: WriteRunResult) => void) => void;
   readonly #done: (outcome: GetOutcome) => void;
   #round: Round | null = null;
   #attempt = 0;
@@ -84,7 +84,7 @@ export class ReadRun {
     name: string,
     wantBody: boolean,
     deadline: MonotonicMs,
-    writeBack: (done: (end: WriteRunResult) => void) => void,
+    writeBack: (done: (outcome: WriteRunResult) => void) => void,
     done: (outcome: GetOutcome) => void,
   ) {
     this.#context = context;
@@ -154,7 +154,6 @@ export class ReadRun {
     ];
   }
 
-  /** Queries the remaining replicas. */
   #queryRemaining(round: Round): void {
     const { unqueried } = round;
     round.unqueried = [];
@@ -317,10 +316,10 @@ export class ReadRun {
 
   #settleByWriteBack(round: Round): void {
     this.#endRound(round);
-    this.#writeBack((end) => {
-      this.#context.repair.onReadRepair(end.kind === 'settled');
-      if (end.kind === 'settled' && end.result.kind === 'unchanged')
-        this.#deliver(round, end.result.current, end.result.holders);
+    this.#writeBack((outcome) => {
+      this.#context.repair.onReadRepair(outcome.kind === 'settled');
+      if (outcome.kind === 'settled' && outcome.result.kind === 'unchanged')
+        this.#deliver(round, outcome.result.current, outcome.result.holders);
       else this.#retry(round);
     });
   }
@@ -343,9 +342,9 @@ export class ReadRun {
       return;
     }
     const bodyReply = round.bodyReply;
-    const isSame =
+    const isSameBody =
       bodyReply?.accepted?.record.kind === 'object' && bodyReply.accepted.record.body.bodyId === record.body.bodyId;
-    const bytes = isSame ? bodyReply.body : record.body.size === 0 ? Buffer.alloc(0) : null;
+    const bytes = isSameBody ? bodyReply.body : record.body.size === 0 ? Buffer.alloc(0) : null;
     if (bytes !== null && matchesBody(record.body, bytes)) {
       this.#completeInline(record, bytes);
       return;

@@ -60,7 +60,7 @@ export interface ReplicaDeps {
   readonly views: ViewSource;
   readonly caller: PeerCaller;
   readonly rules: Rules;
-  readonly pauses: Sleeper;
+  readonly sleeper: Sleeper;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly operations: StoreOperations;
@@ -138,7 +138,7 @@ export class Replica {
     return {
       kind: 'prepare-reply',
       epoch: request.epoch,
-      state: isPromised ? 'promised' : 'refused',
+      state: isPromised ? 'promised' : 'rejected',
       promised: isPromised ? request.ballot : state.promised,
       accepted,
       watermark: state.watermark,
@@ -161,7 +161,7 @@ export class Replica {
       switch (decision) {
         case 'reject':
           await this.#waitDurable(store.settled(key));
-          return buildAcceptReply(request.epoch, 'refused', getBallotToExceed(state));
+          return buildAcceptReply(request.epoch, 'rejected', getBallotToExceed(state));
         case 'repeat':
           // A refetched body stays only staged, and would expire, unless the record is written again to reference it.
           await this.#waitDurable(
@@ -258,7 +258,7 @@ export class Replica {
     const { store, views } = this.#deps;
     const layout = views.current()?.layout;
     if (layout === undefined) return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
-    // Do not check `holdsBody`: a body that was just replaced must remain readable until its readers finish.
+    // Do not check `hasBody`: a body that was just replaced must remain readable until its readers finish.
     const key = objectKey(request.name, layout.keyBits);
     const stored = await store
       .readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES))
@@ -292,7 +292,7 @@ export class Replica {
   async #computeDigest(key: ObjectKey, { bodyId, size }: RecordBody, deadlineMs: number): Promise<string | null> {
     const {
       store,
-      pauses: { clock },
+      sleeper: { clock },
     } = this.#deps;
     const startedAt = clock.monotonicNow();
     const digest = createHash('sha256');
@@ -313,7 +313,7 @@ export class Replica {
   async #waitForGate(deadlineMs: number): Promise<boolean> {
     const {
       views,
-      pauses: { clock },
+      sleeper: { clock },
     } = this.#deps;
     const startedAt = clock.monotonicNow();
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
@@ -399,7 +399,7 @@ export class Replica {
     const timeoutMs = Math.min(this.#options.bodyFetchTimeoutMs, deadlineMs);
     const {
       caller,
-      pauses: { clock },
+      sleeper: { clock },
     } = this.#deps;
     return fetchBody(
       { caller, clock, graceMs: this.#options.bodyGraceMs },

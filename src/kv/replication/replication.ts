@@ -90,7 +90,7 @@ export class Replication {
       initial: WRITE_COUNTS.map((result) => ({ result })),
     });
     this.#staging = new UploadSessions(
-      { store, views, pauses: transfers.pauses },
+      { store, views, sleeper: transfers.sleeper },
       { ...options.staging, chunkBytes: bodies.chunkBytes, progressMs: bodies.progressMs },
     );
     this.#replica = new Replica(
@@ -99,7 +99,7 @@ export class Replication {
         views,
         caller,
         rules,
-        pauses: transfers.pauses,
+        sleeper: transfers.sleeper,
         staging: this.#staging,
         downloads: transfers.downloads,
         operations,

@@ -31,7 +31,6 @@ export class RingQuorum {
     return this.#groups.every(({ sets }) => hasQuorum(sets, responders));
   }
 
-  /** Returns the number of token ranges without a quorum. */
   countRangesWithoutQuorum(responders: ReadonlySet<NodeId>): number {
     return this.#groups.reduce((sum, group) => sum + (hasQuorum(group.sets, responders) ? 0 : group.rangeCount), 0);
   }

@@ -65,7 +65,7 @@ export type WriteRunResult =
       readonly reason: 'no-quorum' | 'no-layout' | 'body-lost' | 'abandoned';
     }
   /** Too many replicas are out of space. Nothing was proposed. */
-  | { readonly kind: 'refused'; readonly rejection: WriteRejection };
+  | { readonly kind: 'rejected'; readonly rejection: WriteRejection };
 
 /** An inline body for PREPARE to stage, the nodes that hold a large body (the list may grow), or null for no body. */
 export type WriteBody = Buffer | readonly NodeId[] | null;
@@ -99,7 +99,7 @@ export class WriteRun {
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
   readonly #requester: WriteRequester;
-  readonly #done: (end: WriteRunResult) => void;
+  readonly #done: (outcome: WriteRunResult) => void;
   #round: Round | null = null;
   /** Null until a replica reports the body missing. */
   #downloadProgress: DownloadProgress | null = null;
@@ -115,7 +115,7 @@ export class WriteRun {
     body: WriteBody,
     deadline: MonotonicMs,
     requester: WriteRequester,
-    done: (end: WriteRunResult) => void,
+    done: (outcome: WriteRunResult) => void,
   ) {
     this.#context = context;
     this.#name = name;
@@ -282,7 +282,7 @@ export class WriteRun {
           )
         ) {
           this.#end({
-            kind: 'refused',
+            kind: 'rejected',
             rejection: buildOutOfSpaceRejection(
               findMember(round.view.layout, fullReplica.id)?.name ?? fullReplica.id,
               fullReplica.rejection,
@@ -418,10 +418,10 @@ export class WriteRun {
     return true;
   }
 
-  #end(end: WriteRunResult): void {
+  #end(outcome: WriteRunResult): void {
     this.#isDone = true;
     this.#round = null;
-    this.#done(end);
+    this.#done(outcome);
   }
 
   /** Handles a `stale-epoch` reply. Calls `onNotResent` if the request will not be resent in this round. */

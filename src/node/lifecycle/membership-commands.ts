@@ -158,7 +158,7 @@ export class MembershipCommands {
   }
 
   finishLeaveIfDone(): void {
-    if (!this.#isLeaving || this.#parts.member.membership.state.kind !== 'left' || !this.#parts.repair.release.isDone)
+    if (!this.#isLeaving || this.#parts.member.membership.state.kind !== 'left' || !this.#parts.repair.cleanup.isDone)
       return;
     this.#onLeft();
   }

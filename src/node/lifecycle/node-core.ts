@@ -67,7 +67,7 @@ export function buildCore(
   );
   const router = new RequestRouter({ member, replication, repair, capacity });
   const halt = (): void => {
-    transfers.pauses.stop();
+    transfers.sleeper.stop();
     for (const part of [repair, member, replication]) part.stop();
   };
   return { member, transfers, replication, repair, router, halt };

@@ -89,7 +89,7 @@ export class StatusReporter {
   ring(): RingView {
     const layout = this.#parts.member.driver.current()?.layout ?? null;
     const catchUp = this.#parts.repair.catchUp.progress();
-    const release = this.#parts.repair.release.progress();
+    const cleanup = this.#parts.repair.cleanup.progress();
     const { detail } = this.storage();
     return buildRingReport({
       layout,
@@ -102,8 +102,8 @@ export class StatusReporter {
       storageProblem: detail === 'ok' ? null : detail,
       moves: {
         arcs: catchUp?.rangesLeft ?? 0,
-        keysLeft: release?.keysLeft ?? 0,
-        bytesLeft: (release?.bytesLeft ?? 0) + (catchUp?.bytesLeft ?? 0),
+        keysLeft: cleanup?.keysLeft ?? 0,
+        bytesLeft: (cleanup?.bytesLeft ?? 0) + (catchUp?.bytesLeft ?? 0),
         estimatedSeconds: catchUp?.estimatedSeconds ?? null,
       },
       repair: this.repair(),
@@ -201,7 +201,7 @@ export class StatusReporter {
     const member = view === null ? undefined : findMember(view.layout, view.self);
     // The membership state covers a removal that another node initiated.
     if (this.#isLeaving() || membership.state.kind === 'leaving') {
-      const remaining = this.#parts.repair.release.progress();
+      const remaining = this.#parts.repair.cleanup.progress();
       return {
         state: 'leaving',
         detail:
@@ -233,8 +233,8 @@ export class StatusReporter {
   }
 
   #progress(): NodeView['progress'] {
-    const release = this.#parts.repair.release.progress();
-    if (release !== null) return release;
+    const cleanup = this.#parts.repair.cleanup.progress();
+    if (cleanup !== null) return cleanup;
     const catchUp = this.#parts.repair.catchUp.progress();
     return catchUp === null ? null : { keysLeft: 0, bytesLeft: catchUp.bytesLeft };
   }

@@ -17,13 +17,13 @@ interface TransferProgress {
     readonly throughput: number | null;
     progress(): { readonly rangesLeft: number; readonly bytesLeft: number } | null;
   };
-  readonly release: { progress(): { readonly bytesLeft: number } | null };
+  readonly cleanup: { progress(): { readonly bytesLeft: number } | null };
 }
 
 /** Builds this node's reply to a `capacity` request. */
 export async function buildCapacityReply(
   store: LocalStore,
-  { catchUp, release }: TransferProgress,
+  { catchUp, cleanup }: TransferProgress,
   history: CapacityHistory,
 ): Promise<CapacityReply> {
   const { totalBytes, freeBytes } = store.spaceView();
@@ -34,7 +34,7 @@ export async function buildCapacityReply(
     freeBytes,
     bodyBytes: store.totals().bodyBytes,
     arcsLeft: incoming?.rangesLeft ?? 0,
-    bytesLeft: (incoming?.bytesLeft ?? 0) + (release.progress()?.bytesLeft ?? 0),
+    bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),
     copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
     samples: await history.samples(),
   };

@@ -12,7 +12,7 @@ export type CallFailure =
   /** The request never left this node, so it was not applied. */
   | { readonly kind: 'not-sent'; readonly detail: string }
   /** The call timed out or the connection broke after sending. The request may have been applied. */
-  | { readonly kind: 'no-answer'; readonly detail: string }
+  | { readonly kind: 'no-reply'; readonly detail: string }
   /** The address now belongs to a different node ID or cluster. The request was not applied. */
   | { readonly kind: 'wrong-node'; readonly detail: string };
 

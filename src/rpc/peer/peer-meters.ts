@@ -145,7 +145,7 @@ function toResultLabel(outcome: CallOutcome<RequestKind>): Result {
   switch (outcome.kind) {
     case 'reply':
       return outcome.reply.kind === 'fault' ? 'error' : 'ok';
-    case 'no-answer':
+    case 'no-reply':
       return 'timeout';
     case 'not-sent':
     case 'wrong-node':

@@ -2,7 +2,7 @@
  * Pending calls and the single timer that enforces their deadlines.
  *
  * The state of a call determines what a failure means. While it is `waiting`, the request has not left this node
- * (`not-sent`). Once it is `sent`, the outcome is unknown (`no-answer`).
+ * (`not-sent`). Once it is `sent`, the outcome is unknown (`no-reply`).
  *
  * The timer is set for the earliest deadline and is not rescheduled when calls settle. Timeouts are far longer than
  * typical latencies, so it fires about once per timeout period instead of once per call.
@@ -80,9 +80,9 @@ export class CallDeadlines {
     call.resolve(outcome);
   }
 
-  /** Fails the call as `not-sent` or `no-answer`, depending on its state. */
+  /** Fails the call as `not-sent` or `no-reply`, depending on its state. */
   fail(call: PendingCall, detail: string): void {
-    this.settle(call, { kind: call.state === 'waiting' ? 'not-sent' : 'no-answer', detail });
+    this.settle(call, { kind: call.state === 'waiting' ? 'not-sent' : 'no-reply', detail });
   }
 
   /** Returns the remaining time to send with the request, in whole milliseconds and at least 1. */

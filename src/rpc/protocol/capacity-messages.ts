@@ -23,7 +23,7 @@ export interface CapacityReply {
   readonly freeBytes: number;
   /** Total size of the stored objects. */
   readonly bodyBytes: number;
-  /** Token ranges still to be received (a public JSON field name). `bytesLeft` covers incoming and outgoing data. */
+  /** Token ranges still to be received. `arcsLeft` is the public JSON field name. */
   readonly arcsLeft: number;
   readonly bytesLeft: number;
   /** Streaming rate of the last catch-up that ran long enough to measure; 0 if there was none. */

@@ -32,7 +32,7 @@ export interface FrameLimits {
   readonly headBytesMax: number;
   readonly bodyBytesMax: number;
   /** The receiver frees the body buffer explicitly, so it can be allocated from the chunk pool. */
-  readonly isBodyDone?: true;
+  readonly freesBody?: true;
 }
 
 /** Indexed by frame type. A type without an entry is invalid. */
@@ -188,7 +188,7 @@ export class FrameDecoder {
         filled: 0,
       };
     }
-    const isPooled = this.#limits[buffer[offset + 3] ?? 0]?.isBodyDone === true;
+    const isPooled = this.#limits[buffer[offset + 3] ?? 0]?.freesBody === true;
     const body = isPooled ? allocateChunk(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
     return { headerAndHead: Buffer.allocUnsafe(headerAndHeadBytes), body, filled: 0 };
   }

@@ -40,7 +40,7 @@ export interface LayoutPrepareRequest {
 
 export interface LayoutPrepareReply {
   readonly kind: 'layout-prepare-reply';
-  readonly state: 'promised' | 'refused';
+  readonly state: 'promised' | 'rejected';
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly value: Layout } | null;
 }
@@ -53,7 +53,7 @@ export interface LayoutAcceptRequest {
 }
 
 /**
- * Phase 1 of an operator-initiated recovery (membership/recovery-coordinator.ts). The survivors agree on a proposer, a base layout
+ * Phase 1 of an operator-initiated recovery (see RecoveryCoordinator). The survivors agree on a proposer, a base layout
  * and the lost nodes. A node that promises temporarily stops voting on successors of that layout.
  */
 export interface RecoverPrepareRequest {
@@ -65,7 +65,7 @@ export interface RecoverPrepareRequest {
 
 export interface RecoverPrepareReply {
   readonly kind: 'recover-prepare-reply';
-  readonly state: 'promised' | 'refused';
+  readonly state: 'promised' | 'rejected';
   /** Whether the receiver has voted in a layout consensus round that has not completed. */
   readonly hasPendingVote: boolean;
   /** Human-readable reason for a rejection. */
@@ -81,20 +81,20 @@ export interface RecoverAdoptRequest {
 
 export interface RecoverAdoptReply {
   readonly kind: 'recover-adopt-reply';
-  readonly state: 'adopted' | 'refused';
+  readonly state: 'adopted' | 'rejected';
   readonly detail: string;
 }
 
 export interface LayoutAcceptReply {
   readonly kind: 'layout-accept-reply';
-  readonly state: 'accepted' | 'refused';
+  readonly state: 'accepted' | 'rejected';
   readonly promised: Ballot;
 }
 
 const SMALL_HEAD = { headBytesMax: 1024, bodyBytesMax: MAX_FRAME_BODY_BYTES } as const;
-const PREPARE_STATES: readonly LayoutPrepareReply['state'][] = ['promised', 'refused'];
-const ADOPT_STATES: readonly RecoverAdoptReply['state'][] = ['adopted', 'refused'];
-const ACCEPT_STATES: readonly LayoutAcceptReply['state'][] = ['accepted', 'refused'];
+const PREPARE_STATES: readonly LayoutPrepareReply['state'][] = ['promised', 'rejected'];
+const ADOPT_STATES: readonly RecoverAdoptReply['state'][] = ['adopted', 'rejected'];
+const ACCEPT_STATES: readonly LayoutAcceptReply['state'][] = ['accepted', 'rejected'];
 
 const decodeLayout = (body: Buffer): Layout => readLayout(new BinaryReader(body));
 

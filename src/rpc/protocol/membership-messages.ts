@@ -143,7 +143,7 @@ export interface JoinRequest {
 export interface JoinReply {
   readonly kind: 'join-reply';
   /** `accepted` means that the join is queued. For a rejection, `detail` gives the reason. */
-  readonly state: 'accepted' | 'member' | 'refused';
+  readonly state: 'accepted' | 'member' | 'rejected';
   readonly detail: string;
 }
 
@@ -154,7 +154,7 @@ export interface LeaveRequest {
 
 export interface LeaveReply {
   readonly kind: 'leave-reply';
-  readonly state: 'accepted' | 'gone' | 'refused';
+  readonly state: 'accepted' | 'gone' | 'rejected';
 }
 
 /** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */
@@ -168,7 +168,10 @@ export interface NotifyReply {
   readonly kind: 'notify-reply';
 }
 
-/** Reports that the sender has caught up on the token ranges with these end tokens in this epoch (L5). */
+/**
+ * Reports that the sender has caught up on the token ranges with these end tokens in this epoch (L5). The kind `caught`
+ * is a public metric label value.
+ */
 export interface CaughtUpRequest {
   readonly kind: 'caught';
   readonly nodeId: NodeId;
@@ -199,8 +202,8 @@ const MAX_RANGE_ENDS = MAX_FRAME_HEAD_BYTES / 8;
 
 const GOSSIP_STATES: readonly GossipState[] = ['alive', 'restarting', 'suspect', 'down', 'left'];
 const DISCOVERY_STATES: readonly WhoAreYouReply['state'][] = ['empty', 'member'];
-const JOIN_STATES: readonly JoinReply['state'][] = ['accepted', 'member', 'refused'];
-const LEAVE_STATES: readonly LeaveReply['state'][] = ['accepted', 'gone', 'refused'];
+const JOIN_STATES: readonly JoinReply['state'][] = ['accepted', 'member', 'rejected'];
+const LEAVE_STATES: readonly LeaveReply['state'][] = ['accepted', 'gone', 'rejected'];
 
 function writeGossip(writer: BinaryWriter, entry: GossipEntry): void {
   writeNodeRef(writer, entry);

@@ -66,7 +66,7 @@ interface AnyRequest {
   readonly channel: Channel;
   readonly replies: Readonly<Record<string, true>>;
   readonly lane?: (message: never) => string;
-  readonly isBodyDone?: true;
+  readonly freesBody?: true;
 }
 const getRequestEntry = (kind: RequestKind): AnyRequest => MESSAGES[kind];
 
@@ -103,7 +103,7 @@ export function getMinProtocolVersion(kind: MessageKind): number {
 
 /** Whether the request body can be freed once the request has been handled. */
 export function canFreeBody(kind: RequestKind): boolean {
-  return getRequestEntry(kind).isBodyDone === true;
+  return getRequestEntry(kind).freesBody === true;
 }
 
 /** Returns the request's ordering key, or null if it may use any connection of its channel. */

@@ -56,7 +56,7 @@ export interface PrepareRequest {
 export interface PrepareReply {
   readonly kind: 'prepare-reply';
   readonly epoch: Epoch;
-  readonly state: 'promised' | 'refused';
+  readonly state: 'promised' | 'rejected';
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
   readonly watermark: Ballot;
@@ -81,7 +81,7 @@ export interface AcceptReply {
    * `body-missing`: not accepted, because no holder supplied the body. `body-pulling`: not accepted yet, because a
    * large body is still downloading. The proposer should retry; `pulledBytes` reports the progress.
    */
-  readonly state: 'accepted' | 'refused' | 'body-missing' | 'body-pulling';
+  readonly state: 'accepted' | 'rejected' | 'body-missing' | 'body-pulling';
   readonly pulledBytes: number;
   readonly promised: Ballot;
 }
@@ -137,8 +137,8 @@ const readBallot = (reader: BinaryReader): Ballot => reader.ballot();
 
 const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as const;
 const WITH_INLINE_BODY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: MAX_INLINE_BODY_BYTES } as const;
-const PREPARE_STATES: readonly PrepareReply['state'][] = ['promised', 'refused'];
-const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'refused', 'body-missing', 'body-pulling'];
+const PREPARE_STATES: readonly PrepareReply['state'][] = ['promised', 'rejected'];
+const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'rejected', 'body-missing', 'body-pulling'];
 
 export const REGISTER_MESSAGES = {
   prepare: request<PrepareRequest, PrepareReply | StaleEpochReply>({

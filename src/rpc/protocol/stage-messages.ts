@@ -18,8 +18,8 @@ export interface StageRequest {
 
 export interface StageReply {
   readonly kind: 'stage-reply';
-  /** On `out-of-order`, resume from `length`. On `refused`, abort the upload to this replica. */
-  readonly state: 'ok' | 'out-of-order' | 'refused' | 'full';
+  /** On `out-of-order`, resume from `length`. On `rejected`, abort the upload to this replica. */
+  readonly state: 'ok' | 'out-of-order' | 'rejected' | 'full';
   /** Current size of the staging file. */
   readonly length: number;
 }
@@ -35,7 +35,7 @@ export interface StageEndRequest {
 
 export interface StageEndReply {
   readonly kind: 'stage-end-reply';
-  readonly state: 'held' | 'mismatch' | 'refused';
+  readonly state: 'held' | 'mismatch' | 'rejected';
 }
 
 /** Discards the staging file after a client disconnect or a digest mismatch. */
@@ -51,8 +51,8 @@ export interface StageAbortReply {
 
 const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as const;
 const WITH_BODY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: MAX_FRAME_BODY_BYTES } as const;
-const STAGE_STATES: readonly StageReply['state'][] = ['ok', 'out-of-order', 'refused', 'full'];
-const STAGE_END_STATES: readonly StageEndReply['state'][] = ['held', 'mismatch', 'refused'];
+const STAGE_STATES: readonly StageReply['state'][] = ['ok', 'out-of-order', 'rejected', 'full'];
+const STAGE_END_STATES: readonly StageEndReply['state'][] = ['held', 'mismatch', 'rejected'];
 
 export const STAGE_MESSAGES = {
   stage: request<StageRequest, StageReply>({

@@ -23,7 +23,10 @@ export interface TombstonesReply {
   readonly isEqual: readonly boolean[];
 }
 
-/** Purges tombstones that matched on all replicas. The receiver skips any that have changed since. */
+/**
+ * Purges tombstones that matched on all replicas. The receiver skips any that have changed since. The kind `erase` is a
+ * public metric label value.
+ */
 export interface PurgeRequest {
   readonly kind: 'erase';
   readonly epoch: Epoch;
@@ -33,7 +36,7 @@ export interface PurgeRequest {
 export interface PurgeReply {
   readonly kind: 'erase-reply';
   readonly epoch: Epoch;
-  readonly erased: number;
+  readonly purgedCount: number;
 }
 
 const ENTRY_BYTES = KEY_BYTES + 32;
@@ -105,9 +108,9 @@ export const TOMBSTONE_GC_MESSAGES = {
     type: 0x83,
     write: (w, m) => {
       w.u64(m.epoch);
-      w.u32(m.erased);
+      w.u32(m.purgedCount);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'erase-reply', epoch: r.u64(), erased: r.u32() }),
+    read: (r) => ({ kind: 'erase-reply', epoch: r.u64(), purgedCount: r.u32() }),
   }),
 };

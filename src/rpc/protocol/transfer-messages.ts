@@ -118,10 +118,10 @@ export interface ReceiptsReply {
   readonly kind: 'receipts-reply';
   readonly epoch: Epoch;
   /**
-   * One state per entry, in order. `erased` means that there is no value and the watermark is at or above the record's
+   * One state per entry, in order. `purged` means that there is no value and the watermark is at or above the record's
    * ballot.
    */
-  readonly states: readonly ('lacking' | 'held' | 'erased')[];
+  readonly states: readonly ('missing' | 'held' | 'purged')[];
 }
 
 /** Requests a replica's stored state for an object key, for `explain`. */
@@ -157,7 +157,7 @@ const RECEIPT_ENTRY_BYTES = KEY_BYTES + BALLOT_BYTES;
 export const MAX_PAGE_ENTRIES = 8192;
 export const MAX_RECORD_KEYS = 8192;
 export const MAX_RECEIPTS = 16_384;
-const RECEIPT_STATES: readonly ReceiptsReply['states'][number][] = ['lacking', 'held', 'erased'];
+const RECEIPT_STATES: readonly ReceiptsReply['states'][number][] = ['missing', 'held', 'purged'];
 const MAX_DETAIL_BYTES = 4096;
 
 /** Maximum total size of the records in the head of a `records-reply`. */

@@ -118,7 +118,7 @@ function readAfterMove(rules: Rules): {
   for (const replica of [a, b, c]) replica.accept(b0, w);
   for (const replica of [a, b, c]) replica.prepare(b1);
   for (const replica of [b, c]) expect(replica.prepare(b2).accepted?.record).toBe(w);
-  expect([a.accept(b1, v), b.accept(b1, v), c.accept(b1, v)]).toEqual(['accepted', 'refused', 'refused']);
+  expect([a.accept(b1, v), b.accept(b1, v), c.accept(b1, v)]).toEqual(['accepted', 'rejected', 'rejected']);
   expect(c.accept(b2, w)).toBe('accepted');
   const sourceState = { promised: b.promised, accepted: b1 };
   const { kind } = decideCatchUp(

@@ -56,7 +56,7 @@ describe('an acceptor', () => {
   test('returns a conflict if it already saw a greater ballot number', () => {
     const replica = new RegisterReplica();
     replica.prepare(ballot(5));
-    expect(replica.prepare(ballot(4))).toMatchObject({ state: 'refused', promised: ballot(5) });
+    expect(replica.prepare(ballot(4))).toMatchObject({ state: 'rejected', promised: ballot(5) });
   });
   test('persists the ballot number as a promise and confirms with the accepted value', () => {
     const acceptors = new AcceptorSet();

@@ -68,7 +68,7 @@ export function applyTombstoneGcReply(
   sets.old.forEach((id) => {
     if ((matchingMask & (1 << toReplicaIndex(id))) !== 0) decision = tally.add(id, 'equal');
   });
-  return { ...gcState, matchingMask, isPurging: decision === 'erase' };
+  return { ...gcState, matchingMask, isPurging: decision === 'purge' };
 }
 
 export interface CatchUpCell {

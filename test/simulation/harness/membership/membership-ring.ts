@@ -300,7 +300,7 @@ export class MembershipRing {
       this.#step(sender, event);
     };
     this.at(timeoutMs, () => {
-      settle({ kind: 'no-reply', tag, failure: 'no-answer', detail: 'timed out' });
+      settle({ kind: 'no-reply', tag, failure: 'no-reply', detail: 'timed out' });
     });
     const receiver = this.nodes.get(target.advertise);
     const from = {

@@ -311,7 +311,7 @@ class LayoutRun {
     this.#sim.clock.after(25, () => {
       for (const host of this.#hosts) {
         const core = host.node.process?.core;
-        if (host.isLeaving && core?.member.membership.hasLeft === true && core.repair.release.isDone)
+        if (host.isLeaving && core?.member.membership.hasLeft === true && core.repair.cleanup.isDone)
           this.#clearHost(host);
       }
       this.#stopDepartedNodes();

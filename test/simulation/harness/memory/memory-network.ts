@@ -82,7 +82,7 @@ export class MemoryNetwork {
     return new Promise((resolve) => {
       const timer = this.#clock.after(timeoutMs, () => {
         caller.gate.deliver(() => {
-          resolve({ kind: 'no-answer', detail: 'timed out' });
+          resolve({ kind: 'no-reply', detail: 'timed out' });
         });
       });
       const sendReply = (outcome: CallOutcome<K>, responder: Peer | null): void => {

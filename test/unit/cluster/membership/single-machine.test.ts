@@ -142,7 +142,7 @@ test('retries a failed layout fetch, rotating through the peers that reported th
       clusterId: layout.clusterId,
       epoch: 2,
     });
-  for (const failure of ['no-answer', 'not-sent', 'no-answer'] as const) {
+  for (const failure of ['no-reply', 'not-sent', 'no-reply'] as const) {
     machine.tick(100);
     machine.step({ kind: 'no-reply', tag: fetches().at(-1)?.tag ?? 0, failure, detail: '' });
   }
@@ -218,7 +218,7 @@ describe('a voter', () => {
     const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 3 } });
     expect(machine.findReply(id)).toBeNull();
     machine.persist();
-    expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'refused' });
+    expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'rejected' });
   });
 
   test('does not vote for recoverFenceMs after promising a recovery', () => {
@@ -245,14 +245,14 @@ describe('a voter', () => {
     expect(
       machine.findReply(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
     ).toMatchObject({
-      state: 'refused',
+      state: 'rejected',
     });
     machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] });
     machine.request('c:1', { kind: 'recover-prepare', layout, ballot: { ...ballot, hlc: 8 }, lost: [] });
     expect(
       machine.findReply(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
     ).toMatchObject({
-      state: 'refused',
+      state: 'rejected',
     });
     expect(machine.writes('adopt')).toEqual([]);
   });

@@ -21,7 +21,7 @@ test.each([
     });
   const deps = {
     caller: { call },
-    pauses: { clock: { monotonicNow: () => 0 } },
+    sleeper: { clock: { monotonicNow: () => 0 } },
     readAheadBudget: new ReadAheadBudget(SIZE),
   };
   const reader = new RemoteBodyReader(

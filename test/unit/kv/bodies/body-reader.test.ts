@@ -9,7 +9,7 @@ test.each([0, 2])('a stalled reader holds one chunk beyond a read-ahead budget o
   const call = jest.fn(() => Promise.resolve({ kind: 'reply', reply }));
   const deps = {
     caller: { call },
-    pauses: { clock: { monotonicNow: () => 0 } },
+    sleeper: { clock: { monotonicNow: () => 0 } },
     readAheadBudget: new ReadAheadBudget(budgetChunks * chunkBytes),
   };
   const reader = new RemoteBodyReader(

@@ -8,14 +8,14 @@ import { generateBytes, KEY, createLargeBodyRing, SMALL_BODY_LIMITS } from '../.
 const BYTES = generateBytes(500);
 
 /** Creates a cluster in which nodes a and b hold bodies 1 to `count`. Node d downloads them. */
-async function createCluster(count: number): Promise<{ ring: ReplicaRing; task: (i: number) => BodyDownloadTask }> {
+async function createCluster(count: number): Promise<{ cluster: ReplicaRing; task: (i: number) => BodyDownloadTask }> {
   const cluster = createLargeBodyRing();
   const toBodyId = (i: number): BodyId => String(i).repeat(32) as BodyId;
   for (let i = 1; i <= count; i++)
     for (const { store } of cluster.nodes.slice(0, 2)) await store.stage(KEY, toBodyId(i), BYTES);
   const holders = cluster.nodes.slice(0, 2).map(({ id }) => id);
   return {
-    ring: cluster,
+    cluster,
     task: (i) => ({
       key: KEY,
       name: 'n',
@@ -28,7 +28,7 @@ async function createCluster(count: number): Promise<{ ring: ReplicaRing; task: 
 
 describe('a body download', () => {
   test('is shared by concurrent callers', async () => {
-    const { ring: cluster, task } = await createCluster(1);
+    const { cluster, task } = await createCluster(1);
     const { downloads, store } = cluster.node(3);
     const results = [downloads.download(task(1)), downloads.download(task(1)), downloads.download(task(1))];
     expect(await cluster.clock.until(Promise.all(results))).toEqual(['held', 'held', 'held']);
@@ -45,7 +45,7 @@ describe('a body download', () => {
   test.each(
     Array.from({ length: Math.ceil(500 / SMALL_BODY_LIMITS.chunkBytes) }, (_, i) => i * SMALL_BODY_LIMITS.chunkBytes),
   )('fails over to another replica at byte %i', async (offset) => {
-    const { ring: cluster, task } = await createCluster(1);
+    const { cluster, task } = await createCluster(1);
     cluster.interfere = (_from, to, request) =>
       to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? 'hang' : undefined;
     expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('held');
@@ -53,7 +53,7 @@ describe('a body download', () => {
   });
 
   test('resumes from its partial file after an interruption', async () => {
-    const { ring: cluster, task } = await createCluster(1);
+    const { cluster, task } = await createCluster(1);
     cluster.interfere = (_from, _to, request) =>
       request.kind === 'body-fetch' && request.offset >= 256 ? 'lose-request' : undefined;
     expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('failed');
@@ -64,7 +64,7 @@ describe('a body download', () => {
   });
 
   test('fails on a checksum mismatch and succeeds on retry', async () => {
-    const { ring: cluster, task } = await createCluster(1);
+    const { cluster, task } = await createCluster(1);
     const corruptBytes = Buffer.from(BYTES).fill(0, 7, 9);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, corruptBytes);
     expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('failed');
@@ -74,7 +74,7 @@ describe('a body download', () => {
   });
 
   test('closes its writer after a write error and succeeds on retry', async () => {
-    const { ring: cluster, task } = await createCluster(1);
+    const { cluster, task } = await createCluster(1);
     const { downloads, store } = cluster.node(3);
     store.beforeAppend = () => Promise.reject(new Error('EIO'));
     expect(await cluster.clock.until(downloads.download(task(1)))).toBe('failed');
@@ -84,13 +84,13 @@ describe('a body download', () => {
   });
 
   test('fails immediately if no replica has the body', async () => {
-    const { ring: cluster, task } = await createCluster(0);
+    const { cluster, task } = await createCluster(0);
     expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('failed');
     expect(cluster.clock.nowMs).toBe(0);
   });
 
   test('uses a source that is added while it is running', async () => {
-    const { ring: cluster, task } = await createCluster(1);
+    const { cluster, task } = await createCluster(1);
     const singleSourceTask = { ...task(1), holders: [cluster.node(0).id] };
     cluster.interfere = (_from, to, request) =>
       to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= 64 ? 'lose-request' : undefined;
@@ -101,7 +101,7 @@ describe('a body download', () => {
   });
 
   test('fails if the disk is full or another writer is open', async () => {
-    const { ring: cluster, task } = await createCluster(1);
+    const { cluster, task } = await createCluster(1);
     const { downloads, store } = cluster.node(3);
     store.isFull = true;
     expect(await downloads.download(task(1))).toBe('failed');
@@ -113,7 +113,7 @@ describe('a body download', () => {
 
 describe('concurrent downloads', () => {
   test('all complete within the concurrency limit', async () => {
-    const { ring: cluster, task } = await createCluster(9);
+    const { cluster, task } = await createCluster(9);
     const { downloads, store } = cluster.node(3);
     let peakWriters = 0;
     cluster.interfere = () => {
@@ -128,11 +128,11 @@ describe('concurrent downloads', () => {
   });
 
   test('fail on shutdown and leave no timers', async () => {
-    const { ring: cluster, task } = await createCluster(5);
+    const { cluster, task } = await createCluster(5);
     cluster.interfere = () => 'lose-request';
     const results = Promise.all([1, 2, 3, 4, 5].map((i) => cluster.node(3).downloads.download(task(i))));
     await flushMicrotasks();
-    cluster.node(3).pauses.stop();
+    cluster.node(3).sleeper.stop();
     expect(await results).toEqual(Array.from({ length: 5 }, () => 'failed'));
     expect(cluster.clock.timerCount).toBe(0);
   });

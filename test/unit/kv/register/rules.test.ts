@@ -40,8 +40,8 @@ describe('acceptor', () => {
     ['without the body, below the promise', state(6, 0), 5, false, 'reject'],
     ['repeated', state(5, 5), 5, true, 'repeat'],
     ['repeated after its body was corrupted', state(5, 5), 5, false, 'fetch-body'],
-  ])('ACCEPT %s', (_title, at, requestedHlc, isHeld, decision) => {
-    expect(decideAccept(at, ballot(requestedHlc), isHeld, ALL_RULES)).toBe(decision);
+  ])('ACCEPT %s', (_title, acceptorState, requestedHlc, isHeld, decision) => {
+    expect(decideAccept(acceptorState, ballot(requestedHlc), isHeld, ALL_RULES)).toBe(decision);
   });
   test('a newer epoch outranks any timestamp', () => {
     expect(decidePrepare({ ...state(1_000_000, 0) }, ballot(1, 2), ALL_RULES)).toBe('promise');

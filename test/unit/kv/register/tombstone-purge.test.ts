@@ -20,12 +20,12 @@ const state = (promised: Ballot, accepted: Ballot, watermark: Ballot = ZERO_BALL
 
 describe('tombstone comparison on a replica', () => {
   test.each([
-    ['that holds the same tombstone', state(TOMBSTONE_BALLOT, TOMBSTONE_BALLOT), 'equal', 'erase'],
+    ['that holds the same tombstone', state(TOMBSTONE_BALLOT, TOMBSTONE_BALLOT), 'equal', 'purge'],
     [
       'that holds it with an equal watermark inherited during catch-up',
       state(TOMBSTONE_BALLOT, TOMBSTONE_BALLOT, TOMBSTONE_BALLOT),
       'equal',
-      'erase',
+      'purge',
     ],
     ['that has already purged it', state(ZERO_BALLOT, ZERO_BALLOT, TOMBSTONE_BALLOT), 'equal', 'keep'],
     [
@@ -63,7 +63,7 @@ describe('purge tally', () => {
       'wait',
       'wait',
       'wait',
-      'erase',
+      'purge',
     ]);
   });
   test('reconciles when all replicas reply and one differs', () => {
@@ -91,7 +91,7 @@ describe('purge tally', () => {
     expect(tally.decision).toBe('wait');
   });
   test('purges on a single vote in a one-node cluster', () => {
-    expect(new PurgeTally({ old: [a], new: [a], isMoving: false }, ALL_RULES).add(a, 'equal')).toBe('erase');
+    expect(new PurgeTally({ old: [a], new: [a], isMoving: false }, ALL_RULES).add(a, 'equal')).toBe('purge');
   });
 });
 

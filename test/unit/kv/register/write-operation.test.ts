@@ -39,7 +39,7 @@ const promiseReport = (accepted: AcceptedValue | null = null): PromiseReport => 
 });
 const rejectedReport = (hlc: number): PromiseReport => ({
   ...promiseReport(),
-  state: 'refused',
+  state: 'rejected',
   promised: ballot(hlc),
 });
 
@@ -142,7 +142,7 @@ describe('a write that the client may have sent through another node', () => {
   ])('is proposed if the history %s', (_, accepted, firstSent, kind) => {
     expect(runPrepare(accepted, firstSent)[1].kind).toBe(kind);
   });
-  test("fetches extended histories if the record's is too short, and is unknown if those are too", () => {
+  test("fetches extended histories if the record's is too short, and is unknown if those are also too short", () => {
     const [operation, step] = runPrepare(valueWithHistory(otherOps(5)), sentAt(4));
     expect(step).toEqual({ kind: 'fetch-history' });
     expect(operation.onPrepareReply(C, promiseReport())).toEqual({ kind: 'wait' });
@@ -182,7 +182,7 @@ describe('a write that the client may have sent through another node', () => {
     const [operation] = runPrepare(valueWithHistory(otherOps(5)), sentAt(4), intent({ kind: 'absent' }));
     expect(operation.onHistories([])).toEqual({ kind: 'finished', result: { kind: 'earlier-attempt-unknown' } });
   });
-  test('fetches extended histories if the first-sent time is uncertain, and is proposed if it is in none', () => {
+  test('fetches extended histories if the first-sent time is uncertain, and is proposed if none contains it', () => {
     const [operation, step] = runPrepare(valueWithHistory(otherOps(5)), { hlc: 99, isCertain: false });
     expect(step).toEqual({ kind: 'fetch-history' });
     expect(operation.onHistories([otherOps(5)]).kind).toBe('accept');

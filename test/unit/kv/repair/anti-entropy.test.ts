@@ -61,7 +61,7 @@ function createFixture(): Fixture {
       throttle: () => Promise.resolve(),
       random: new SimRandom('anti-entropy'),
       log: silentLog,
-      mayCopy: () => fixture.hasSpace,
+      hasSpaceForRepair: () => fixture.hasSpace,
       onRun: (result) => {
         fixture.results.push(result);
       },
@@ -92,7 +92,7 @@ function createFixture(): Fixture {
 }
 
 async function put(cluster: ReplicaRing, name: string): Promise<void> {
-  const put = cluster.node(0).coordinator.put({
+  const outcome = cluster.node(0).coordinator.put({
     name,
     body: Buffer.from(name),
     contentType: 'text/plain',
@@ -100,7 +100,7 @@ async function put(cluster: ReplicaRing, name: string): Promise<void> {
     condition: { kind: 'none' },
     opId: null,
   });
-  expect((await cluster.clock.until(put)).kind).toBe('stored');
+  expect((await cluster.clock.until(outcome)).kind).toBe('stored');
   await flushMicrotasks();
 }
 

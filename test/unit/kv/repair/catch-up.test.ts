@@ -10,7 +10,7 @@ import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../
 import { silentLog } from '../../../support/silent-log.ts';
 
 test('starts as soon as the layout takes effect, without waiting for the retry delay', async () => {
-  const { catchUp, joiner: joiningNode, transfers } = createFixture();
+  const { catchUp, joiningNode, transfers } = createFixture();
   const layoutGate = Promise.withResolvers<undefined>();
   joiningNode.views.closed = layoutGate.promise;
   catchUp.onLayout(joiningNode.views.view.layout);
@@ -23,16 +23,16 @@ test('starts as soon as the layout takes effect, without waiting for the retry d
 });
 
 test('retries after a delay if the volume is full', async () => {
-  const { catchUp, joiner: joiningNode, transfers, ring: cluster, disk } = createFixture();
+  const { catchUp, joiningNode, transfers, cluster, disk } = createFixture();
   disk.isFull = true;
   catchUp.onLayout(joiningNode.views.view.layout);
   await flushMicrotasks();
-  expect(disk.caught.size).toBe(0);
+  expect(disk.caughtUpRanges.size).toBe(0);
   expect(transfers).toEqual(['failed']);
   disk.isFull = false;
   cluster.clock.step();
   await flushMicrotasks();
-  expect(disk.caught.size).toBe(1);
+  expect(disk.caughtUpRanges.size).toBe(1);
   expect(transfers).toEqual(['failed', 'ok']);
   expect(catchUp.progress()).toBe(null);
 });
@@ -62,13 +62,13 @@ function createFixture() {
     from: target.nodeId,
     reply: await sources.get(target.nodeId)?.page(request as never),
   });
-  const disk = { isFull: false, caught: new Set<Position>() };
+  const disk = { isFull: false, caughtUpRanges: new Set<Position>() };
   const state = {
     layout: () => joiningNode.views.view.layout,
-    caught: () => disk.caught,
+    caughtUpRanges: () => disk.caughtUpRanges,
     saveCaughtUpRanges: (_epoch: number, rangeEnds: Set<Position>) => {
       if (disk.isFull) return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'no space'));
-      disk.caught = rangeEnds;
+      disk.caughtUpRanges = rangeEnds;
       return Promise.resolve();
     },
   } as unknown as NodeStateStore;
@@ -94,5 +94,5 @@ function createFixture() {
     },
     { pageEntriesMax: 10, recordKeysMax: 4, callTimeoutMs: 500, rangeConcurrency: 2, retryMs: 1_000 },
   );
-  return { catchUp, joiner: joiningNode, transfers, ring: cluster, disk };
+  return { catchUp, joiningNode, transfers, cluster, disk };
 }

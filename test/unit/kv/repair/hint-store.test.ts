@@ -7,10 +7,10 @@ import { ballot, keyAt, node } from '../../storage/store-fixture.ts';
 const [B, C] = [node(2), node(3)];
 const toWallMs = (ms: number): WallMs => ms as WallMs;
 
-function createStore(entriesMax = 10): { book: HintStore; drops: (readonly [HintDropReason, number])[] } {
+function createStore(entriesMax = 10): { store: HintStore; drops: (readonly [HintDropReason, number])[] } {
   const drops: (readonly [HintDropReason, number])[] = [];
   return {
-    book: new HintStore(
+    store: new HintStore(
       (reason, count) => {
         drops.push([reason, count]);
       },
@@ -25,7 +25,7 @@ const listKeys = (store: HintStore, target: NodeId, max = 10): readonly string[]
 
 describe('hints', () => {
   test('are stored per node, oldest first, with only the newest ballot of each key', () => {
-    const { book: store } = createStore();
+    const { store } = createStore();
     store.add(B, keyAt(1), ballot(1), 'write', toWallMs(5));
     store.add(C, keyAt(9), ballot(1), 'write', toWallMs(3));
     store.add(B, keyAt(2), ballot(2), 'write', toWallMs(6));
@@ -43,7 +43,7 @@ describe('hints', () => {
   });
 
   test('are removed on delivery unless their ballot has since been updated', () => {
-    const { book: store } = createStore();
+    const { store } = createStore();
     for (const key of [keyAt(1), keyAt(2)]) store.add(B, key, ballot(1), 'write', toWallMs(0));
     const batch = store.peekOldest(B, 10)?.entries ?? [];
     store.add(B, keyAt(2), ballot(5), 'write', toWallMs(1));
@@ -54,7 +54,7 @@ describe('hints', () => {
   });
 
   test('are bounded in number and age, and drops are reported with a reason', () => {
-    const { book: store, drops } = createStore(2);
+    const { store, drops } = createStore(2);
     for (const [i, target] of [B, C, B, C].entries())
       store.add(target, keyAt(i), ballot(1), 'write', toWallMs(i * 600));
     expect([store.count, drops]).toEqual([
@@ -73,7 +73,7 @@ describe('hints', () => {
   });
 
   test('are batched by cause', () => {
-    const { book: store } = createStore();
+    const { store } = createStore();
     store.add(B, keyAt(1), ballot(1), 'read', toWallMs(0));
     store.add(B, keyAt(2), ballot(1), 'write', toWallMs(0));
     expect(store.peekOldest(B, 10)).toMatchObject({ cause: 'read', entries: [{ key: keyAt(1) }] });

@@ -45,10 +45,10 @@ function createKeyRepair(cluster: ReplicaRing): KeyRepair {
       writeBack: (name, above) => node.coordinator.writeBack(name, above),
       onBytes: () => undefined,
       onCopied: () => undefined,
-      mayCopy: () => hasSpace,
+      hasSpaceForRepair: () => hasSpace,
       throttle: () => Promise.resolve(),
       random: new SimRandom('repair'),
-      pauses: node.pauses,
+      sleeper: node.sleeper,
       onAttempt: () => undefined,
     },
     {
@@ -133,13 +133,13 @@ describe('key repair', () => {
     repair.addMissingBody('n');
     await until(cluster, () => node.store.head(KEY)?.kind === 'object' && repair.pendingCount === 0);
     node.store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', `failure ${++failures}`));
-    const holdsBody = node.store.hasBody;
+    const originalHasBody = node.store.hasBody;
     node.store.hasBody = () => false;
     repair.addMissingBody('n');
     await until(cluster, () => failures >= 5);
     expect(repair.pendingCount).toBe(1);
     node.store.load = load;
-    node.store.hasBody = holdsBody;
+    node.store.hasBody = originalHasBody;
     await until(cluster, () => repair.pendingCount === 0);
   });
 

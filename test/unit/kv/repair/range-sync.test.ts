@@ -22,11 +22,11 @@ interface SyncResult {
 type Prepare = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
 
 /** Moves replica set abc to acd. After `prepare` seeds the stores, d syncs from a and b, a majority of the old set. */
-const copyToD = (prepare: Prepare, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
-  copyTo(3, [0, 1], prepare, options);
+const syncToD = (prepare: Prepare, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
+  syncTo(3, [0, 1], prepare, options);
 
 /** Syncs the node at index `self` from the nodes at the `from` indexes. */
-async function copyTo(
+async function syncTo(
   self: number,
   from: readonly number[],
   prepare: Prepare,
@@ -61,7 +61,7 @@ async function copyTo(
       request.kind === 'page' ? await source?.page(request as never) : await source?.records(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
-  const copy = new RangeSync(
+  const sync = new RangeSync(
     {
       caller: { call: call as unknown as PeerCaller['call'] },
       store: localNode.store,
@@ -85,11 +85,11 @@ async function copyTo(
       requiredReplies: others.length,
     },
   );
-  return { cluster, outcome: await copy.run(), writeBacks, requests };
+  return { cluster, outcome: await sync.run(), writeBacks, requests };
 }
 
 test('copies a record at the highest promise', async () => {
-  const { cluster, outcome, writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
     for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
@@ -97,7 +97,7 @@ test('copies a record at the highest promise', async () => {
 });
 
 test("writes back a record that is below another source's promise instead of copying it", async () => {
-  const { cluster, outcome, writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
     await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
     await b?.store.accept(KEY, 'n', ballot(3), tombstone(ballot(3)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
@@ -107,7 +107,7 @@ test("writes back a record that is below another source's promise instead of cop
 });
 
 test('copies a promise if no source has a record', async () => {
-  const { cluster, outcome, writeBacks } = await copyToD(async ({ nodes: [a] }) => {
+  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a] }) => {
     await a?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
@@ -116,7 +116,7 @@ test('copies a promise if no source has a record', async () => {
 
 test('updates existing keys and reports a partial sync if the index is full', async () => {
   const existingKey = 'ff'.repeat(20) as ObjectKey;
-  const { cluster, outcome } = await copyToD(async ({ nodes: [a, b, , d] }) => {
+  const { cluster, outcome } = await syncToD(async ({ nodes: [a, b, , d] }) => {
     for (const node of [a, b])
       for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
     await d?.store.accept(existingKey, 'n', ballot(3), tombstone(ballot(3)));
@@ -131,7 +131,7 @@ test('batches small records and reads them concurrently on the source', async ()
   const keys = Array.from({ length: 100 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   let activeReads = 0;
   let peakReads = 0;
-  const { cluster, outcome, requests } = await copyToD(
+  const { cluster, outcome, requests } = await syncToD(
     async ({ nodes: [a, b] }) => {
       for (const node of [a, b]) {
         if (node === undefined) continue;
@@ -156,7 +156,7 @@ test('batches small records and reads them concurrently on the source', async ()
 test('fetches the next batch while the previous one is being written', async () => {
   const keys = Array.from({ length: 8 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   const requestsAtWrite: number[] = [];
-  await copyToD(async ({ nodes: [a, b, , d] }, requests) => {
+  await syncToD(async ({ nodes: [a, b, , d] }, requests) => {
     for (const node of [a, b])
       for (const key of keys) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
     if (d === undefined) return;
@@ -181,7 +181,7 @@ describe('with a source that may have lost promises in a crash', () => {
   test.each([['nothing', null] as const, ['an older record', 3] as const])(
     'writes back above the promise ceiling if that source has %s',
     async (_title, olderHlc) => {
-      const { writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+      const { writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
         simulateCrash(b);
         await accept(a, 5);
         if (olderHlc !== null) await accept(b, olderHlc);
@@ -191,7 +191,7 @@ describe('with a source that may have lost promises in a crash', () => {
   );
 
   test('copies a record that a majority, including that source, holds', async () => {
-    const { cluster, writeBacks } = await copyToD(async ({ nodes: [a, b] }) => {
+    const { cluster, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
       simulateCrash(b);
       for (const node of [a, b]) await accept(node, 5);
     });
@@ -200,7 +200,7 @@ describe('with a source that may have lost promises in a crash', () => {
   });
 
   test('writes back a record that only the local replica holds', async () => {
-    const { writeBacks } = await copyTo(0, [1], async ({ nodes: [a, b] }) => {
+    const { writeBacks } = await syncTo(0, [1], async ({ nodes: [a, b] }) => {
       simulateCrash(b);
       await accept(a, 5);
     });
@@ -208,7 +208,7 @@ describe('with a source that may have lost promises in a crash', () => {
   });
 
   test('passes the promise ceiling to the new replica', async () => {
-    const { cluster } = await copyToD(({ nodes: [a] }) => {
+    const { cluster } = await syncToD(({ nodes: [a] }) => {
       simulateCrash(a);
       return Promise.resolve();
     });
@@ -217,7 +217,7 @@ describe('with a source that may have lost promises in a crash', () => {
 });
 
 test("writes back a local record that is below a source's promise", async () => {
-  const { writeBacks } = await copyTo(0, [1], async ({ nodes: [a, b] }) => {
+  const { writeBacks } = await syncTo(0, [1], async ({ nodes: [a, b] }) => {
     await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
   });

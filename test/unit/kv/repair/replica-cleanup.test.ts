@@ -77,17 +77,17 @@ class Fixture {
     await store.raiseWatermark({ from: 0 as never, to: 0 as never }, this.ballot);
   }
 
-  async runPass(layout: Layout = this.previousReplica.views.view.layout): Promise<'kept' | 'released'> {
+  async runPass(layout: Layout = this.previousReplica.views.view.layout): Promise<'kept' | 'deleted'> {
     this.cleanup.onLayout(layout);
     await flushMicrotasks();
-    return this.previousReplica.store.head(KEY) === null ? 'released' : 'kept';
+    return this.previousReplica.store.head(KEY) === null ? 'deleted' : 'kept';
   }
 }
 
 describe('cleanup on a previous replica', () => {
   test('deletes a record that every current replica holds', async () => {
     const fixture = new Fixture();
-    expect(await fixture.runPass()).toBe('released');
+    expect(await fixture.runPass()).toBe('deleted');
     expect([fixture.cleanup.isDone, fixture.doneCount]).toEqual([true, 1]);
   });
 
@@ -151,9 +151,9 @@ describe('cleanup on a previous replica', () => {
     );
   });
 
-  test.each<readonly [string, RecordKind, number, 'kept' | 'released']>([
-    ['deletes a tombstone that some replicas have purged', 'tombstone', 2, 'released'],
-    ['deletes an object that all replicas have purged', 'object', 3, 'released'],
+  test.each<readonly [string, RecordKind, number, 'kept' | 'deleted']>([
+    ['deletes a tombstone that some replicas have purged', 'tombstone', 2, 'deleted'],
+    ['deletes an object that all replicas have purged', 'object', 3, 'deleted'],
     ['keeps an object that is below the watermark on only some replicas', 'object', 1, 'kept'],
   ])('%s', async (_, kind, purgedCount, expected) => {
     const fixture = new Fixture(kind);
@@ -167,7 +167,7 @@ describe('cleanup on a previous replica', () => {
     await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);
     for (const { store } of fixture.replicas) await store.release([{ key: KEY }]);
     expect(fixture.previousReplica.store.head(KEY)?.accepted).toEqual(ZERO_BALLOT);
-    expect(await fixture.runPass()).toBe('released');
+    expect(await fixture.runPass()).toBe('deleted');
   });
 });
 
@@ -180,7 +180,7 @@ describe('a record that only a previous replica holds', () => {
   };
 
   test.each([
-    ['absent', 'released'],
+    ['absent', 'deleted'],
     ['chosen', 'kept'],
     ['failed', 'kept'],
   ] as const)('after a write-back with result %s is %s', async (settleResult, expected) => {

@@ -176,7 +176,7 @@ describe('put and get', () => {
       const cluster = createCluster();
       cluster.interfere = (from, to, request) =>
         from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
-      const again = (nodeIndex: number, body: string, id: string): Promise<PutOutcome> =>
+      const putWithOpId = (nodeIndex: number, body: string, id: string): Promise<PutOutcome> =>
         cluster.node(nodeIndex).coordinator.put({
           name: 'n',
           body: Buffer.from(body),
@@ -185,19 +185,19 @@ describe('put and get', () => {
           condition: { kind: 'none' },
           opId: opId(id),
         });
-      const delayedAttempt = again(0, 'early', 'a');
+      const delayedAttempt = putWithOpId(0, 'early', 'a');
       while (cluster.clock.nowMs < 1_500) {
         await flushMicrotasks();
         cluster.clock.step();
       }
-      expect((await cluster.clock.until(again(1, 'early', 'a'))).kind).toBe('stored');
+      expect((await cluster.clock.until(putWithOpId(1, 'early', 'a'))).kind).toBe('stored');
       for (let i = 0; i < laterWrites; i++)
         expect((await cluster.clock.until(put(cluster, cluster.node(1), `other ${i}`))).kind).toBe('stored');
       cluster.interfere = () => undefined;
       expect((await cluster.clock.until(delayedAttempt)).kind).toBe(kind);
       expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`other ${laterWrites - 1}`);
       // The operation has left the history, so resending it is a new write.
-      expect((await cluster.clock.until(again(0, 'early', 'a'))).kind).toBe('stored');
+      expect((await cluster.clock.until(putWithOpId(0, 'early', 'a'))).kind).toBe('stored');
     },
   );
   test('a delayed first attempt is applied regardless of how many writes preceded it', async () => {
@@ -296,10 +296,10 @@ describe('conditions and deletes', () => {
   test('writes with the same operation ID are applied once', async () => {
     const cluster = createCluster();
     const first = await put(cluster, cluster.node(0), 'a', { kind: 'absent' }, opId('1'));
-    const again = await put(cluster, cluster.node(1), 'a', { kind: 'absent' }, opId('1'));
-    if (first.kind !== 'stored' || again.kind !== 'stored') throw new Error(again.kind);
-    expect(again.isCreated).toBe(true);
-    expect(again.receipt.version).toBe(first.receipt.version);
+    const retry = await put(cluster, cluster.node(1), 'a', { kind: 'absent' }, opId('1'));
+    if (first.kind !== 'stored' || retry.kind !== 'stored') throw new Error(retry.kind);
+    expect(retry.isCreated).toBe(true);
+    expect(retry.receipt.version).toBe(first.receipt.version);
   });
 });
 

@@ -82,7 +82,7 @@ describe('a large get', () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();
-    cluster.interfere = (startedAt, to) => (startedAt !== to ? 'lose-request' : undefined);
+    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
     const outcome = await cluster.clock.until(
       cluster.node(2).coordinator.get({ name: 'n', consistency: 'one', wantBody: true }),
     );
@@ -132,8 +132,8 @@ describe('replica failure during a read', () => {
   });
 });
 
-describe('an object that is replaced', () => {
-  test('during a read fails the read immediately instead of mixing versions', async () => {
+describe('replacing an object', () => {
+  test('during a read fails that read immediately instead of mixing versions', async () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
@@ -145,7 +145,7 @@ describe('an object that is replaced', () => {
     expect(cluster.clock.nowMs).toBe(startedAt);
   });
 
-  test('before the first byte is read from its new record', async () => {
+  test('before the first byte is sent restarts the read on the new record', async () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), generateBytes(200, 3));
     await flushMicrotasks();

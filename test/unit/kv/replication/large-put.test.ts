@@ -301,8 +301,8 @@ describe('a failed upload leaves no object or staged data', () => {
     await flushMicrotasks();
     cluster.node(0).coordinator.stop();
     expect(await outcome).toMatchObject({ kind: 'not-applied' });
-    for (const { staging, pauses } of cluster.nodes) {
-      pauses.stop();
+    for (const { staging, sleeper } of cluster.nodes) {
+      sleeper.stop();
       await staging.stop();
     }
     await flushMicrotasks();
@@ -326,7 +326,7 @@ describe('a body that is lost between staging and ACCEPT', () => {
     };
   };
 
-  test('on all replicas fails the put immediately with an unknown outcome', async () => {
+  test('ends the put immediately as unknown if all replicas report it missing', async () => {
     const cluster = createLargeBodyRing();
     loseBodies(cluster, null);
     expect(await putBytes(cluster, cluster.node(3), BYTES)).toMatchObject({
@@ -336,16 +336,16 @@ describe('a body that is lost between staging and ACCEPT', () => {
     expect(cluster.clock.nowMs).toBeLessThan(100);
   });
 
-  test('while one replica hangs times out as unknown and does not block the next write', async () => {
+  test('times out as unknown if one replica hangs, and does not block the next write', async () => {
     const cluster = createLargeBodyRing();
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
     expect((await cluster.clock.until(first)).kind).toBe('unknown');
     expect(cluster.clock.nowMs).toBeLessThan(32_000);
     cluster.interfere = () => undefined;
-    const nextAt = cluster.clock.nowMs;
+    const nextStartedAt = cluster.clock.nowMs;
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3))).kind).toBe('stored');
-    expect(cluster.clock.nowMs - nextAt).toBeLessThan(1_000);
+    expect(cluster.clock.nowMs - nextStartedAt).toBeLessThan(1_000);
   });
 });
 
@@ -361,7 +361,7 @@ describe('conditions and retries', () => {
   test('the precondition is evaluated again in the Paxos round', async () => {
     const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
-    const first = source.next.bind(source);
+    const next = source.next.bind(source);
     let wasOvertaken = false;
     source.next = async () => {
       if (source.consumedBytes > 100 && !wasOvertaken) {
@@ -375,7 +375,7 @@ describe('conditions and retries', () => {
           opId: null,
         });
       }
-      return first();
+      return next();
     };
     const outcome = await cluster.clock.until(startPut(cluster.node(0), source, { condition: { kind: 'absent' } }));
     expect([wasOvertaken, outcome.kind]).toEqual([true, 'precondition-failed']);

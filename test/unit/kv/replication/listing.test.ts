@@ -5,13 +5,13 @@ import type { ListOutcome } from '../../../../src/common/domain/object-operation
 import { getResumeBound, encodeCursor, parseCursor } from '../../../../src/common/domain/list-cursor.ts';
 import { toFoundOutcome, ListingRing, type ListingNode } from '../../../support/listing-ring.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
-import { createSingleRangeLayout as arcLayout, OPTIONS, ReplicaRing } from '../../../support/replica-ring.ts';
+import { createSingleRangeLayout, OPTIONS, ReplicaRing } from '../../../support/replica-ring.ts';
 import { buildStableLayout, buildMember } from '../../cluster/ring/ring-fixture.ts';
 
 const LIST_LIMITS = { entriesMax: 100, scanLimit: 200 };
 
 /** Creates three nodes that each hold all of the given keys. */
-function createCluster(names: readonly string[], options = LIST_LIMITS): { ring: ListingRing; first: ListingNode } {
+function createCluster(names: readonly string[], options = LIST_LIMITS): { cluster: ListingRing; first: ListingNode } {
   const cluster = new ListingRing(
     buildStableLayout([buildMember('a', [1]), buildMember('b', [90]), buildMember('c', [170])]),
     options,
@@ -20,7 +20,7 @@ function createCluster(names: readonly string[], options = LIST_LIMITS): { ring:
     for (const { id } of cluster.nodes) cluster.write(id, name, ballot(1024_000_000), 'object', 7);
   const [first] = cluster.nodes;
   if (first === undefined) throw new Error('no node');
-  return { ring: cluster, first };
+  return { cluster, first };
 }
 
 function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }> {
@@ -30,7 +30,7 @@ function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }
 
 describe('a listing page', () => {
   test('has the size, ETag and modification time of each object, and no cursor at the end', async () => {
-    const { ring: cluster, first } = createCluster(['b', 'a']);
+    const { cluster, first } = createCluster(['b', 'a']);
     expect(await cluster.list(first, {})).toEqual({
       kind: 'page',
       objects: ['a', 'b'].map((name) => ({
@@ -45,7 +45,7 @@ describe('a listing page', () => {
   });
 
   test('has a cursor when it is full, even if it ends with a common prefix', async () => {
-    const { ring: cluster, first } = createCluster(['a/1', 'a/2', 'b', 'c/1', 'd']);
+    const { cluster, first } = createCluster(['a/1', 'a/2', 'b', 'c/1', 'd']);
     const firstPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 1 }));
     expect(firstPage).toMatchObject({ objects: [], commonPrefixes: ['a/'] });
     const secondPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 2, cursor: firstPage.cursor }));
@@ -55,7 +55,7 @@ describe('a listing page', () => {
   });
 
   test('needs one request per node if the replicas agree', async () => {
-    const { ring: cluster, first } = createCluster(Array.from({ length: 60 }, (_, i) => `n${i}`));
+    const { cluster, first } = createCluster(Array.from({ length: 60 }, (_, i) => `n${i}`));
     expect(expectPage(await cluster.list(first, { limit: 50 })).objects).toHaveLength(50);
     expect(cluster.listCalls).toHaveLength(3);
     expect(cluster.reads).toEqual([]);
@@ -65,13 +65,13 @@ describe('a listing page', () => {
     const names = Array.from({ length: 40 }, (_, group) =>
       Array.from({ length: 50 }, (__, i) => `g${String(group).padStart(2, '0')}/${i}`),
     ).flat();
-    const { ring: cluster, first } = createCluster(names, { entriesMax: 1000, scanLimit: 10_000 });
+    const { cluster, first } = createCluster(names, { entriesMax: 1000, scanLimit: 10_000 });
     expect(expectPage(await cluster.list(first, { delimiter: '/', limit: 30 })).commonPrefixes).toHaveLength(30);
     expect(cluster.listCalls).toHaveLength(3);
   });
 
   test('includes a common prefix whose only live key follows many tombstones', async () => {
-    const { ring: cluster, first } = createCluster(['g/z']);
+    const { cluster, first } = createCluster(['g/z']);
     for (let i = 0; i < 500; i++)
       for (const { id } of cluster.nodes) cluster.write(id, `g/${i}`, ballot(9), 'tombstone');
     expect(expectPage(await cluster.list(first, { delimiter: '/' }))).toMatchObject({
@@ -82,7 +82,7 @@ describe('a listing page', () => {
   });
 
   test('starts at the prefix if the cursor precedes it, and is empty if the cursor is past it', async () => {
-    const { ring: cluster, first } = createCluster(['a', 'm1', 'm2', 'z']);
+    const { cluster, first } = createCluster(['a', 'm1', 'm2', 'z']);
     expect(
       expectPage(
         await cluster.list(first, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'a' }) }),
@@ -96,16 +96,16 @@ describe('a listing page', () => {
 
 describe('a key on which the replicas disagree', () => {
   /** One replica has accepted a delete of `b`, and the third replica does not reply. */
-  function createPartialDelete(): { ring: ListingRing; first: ListingNode } {
-    const { ring: cluster, first } = createCluster(['a', 'b', 'c', 'd']);
+  function createPartialDelete(): { cluster: ListingRing; first: ListingNode } {
+    const { cluster, first } = createCluster(['a', 'b', 'c', 'd']);
     cluster.write(first.id, 'b', ballot(2048_000_000), 'tombstone');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
-    return { ring: cluster, first };
+    return { cluster, first };
   }
   const names = (outcome: ListOutcome): readonly string[] => expectPage(outcome).objects.map(({ name }) => name);
 
   test('is read, and listed if it exists', async () => {
-    const { ring: cluster, first } = createPartialDelete();
+    const { cluster, first } = createPartialDelete();
     cluster.stubRead = () => toFoundOutcome(ballot(3072_000_000));
     expect(expectPage(await cluster.list(first, {})).objects[1]).toEqual({
       name: 'b',
@@ -117,12 +117,12 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('is skipped if the read finds nothing, and later keys fill the page', async () => {
-    const { ring: cluster, first } = createPartialDelete();
+    const { cluster, first } = createPartialDelete();
     expect(names(await cluster.list(first, { limit: 3 }))).toEqual(['a', 'c', 'd']);
   });
 
   test('is listed on the next page if it is the first key that does not fit', async () => {
-    const { ring: cluster, first } = createPartialDelete();
+    const { cluster, first } = createPartialDelete();
     cluster.stubRead = () => toFoundOutcome(ballot(3));
     const firstPage = await cluster.list(first, { limit: 1 });
     expect(names(firstPage)).toEqual(['a']);
@@ -130,7 +130,7 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('determines whether its common prefix is listed', async () => {
-    const { ring: cluster, first } = createCluster(['x/1', 'y/1', 'z']);
+    const { cluster, first } = createCluster(['x/1', 'y/1', 'z']);
     for (const name of ['x/1', 'y/1']) cluster.write(first.id, name, ballot(2048_000_000), 'tombstone');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = (name) => (name === 'y/1' ? toFoundOutcome(ballot(3)) : { kind: 'absent' });
@@ -141,7 +141,7 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('truncates the page if it cannot be read', async () => {
-    const { ring: cluster, first } = createPartialDelete();
+    const { cluster, first } = createPartialDelete();
     cluster.stubRead = () => ({
       kind: 'unavailable',
       code: 'DHT_ERR_NO_QUORUM',
@@ -158,7 +158,7 @@ describe('a key on which the replicas disagree', () => {
 
   test('is resolved in batches with other such keys', async () => {
     const all = Array.from({ length: 100 }, (_, i) => `n${String(i).padStart(3, '0')}`);
-    const { ring: cluster, first } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
+    const { cluster, first } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
     for (const name of all) cluster.write(first.id, name, ballot(9), 'object');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = () => toFoundOutcome(ballot(9));
@@ -168,7 +168,7 @@ describe('a key on which the replicas disagree', () => {
 
   test('is read during a rebalance only if it was written after the rebalance began', async () => {
     const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
-    const cluster = new ListingRing(arcLayout(4, [a, b, c, d], [a, b, c], [b, c, d]), LIST_LIMITS);
+    const cluster = new ListingRing(createSingleRangeLayout(4, [a, b, c, d], [a, b, c], [b, c, d]), LIST_LIMITS);
     for (const id of [a, b, c]) cluster.write(id, 'before', ballot(9, 3), 'object');
     for (const id of [a, b]) cluster.write(id, 'since', ballot(9, 4), 'object');
     cluster.interfere = (to) => (to === c ? 'lose' : undefined);
@@ -180,14 +180,14 @@ describe('a key on which the replicas disagree', () => {
 
 describe('a listing', () => {
   test('does not wait for a node outside the quorum', async () => {
-    const { ring: cluster, first } = createCluster(['a']);
+    const { cluster, first } = createCluster(['a']);
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'hang' : undefined);
     expect(expectPage(await cluster.list(first, {})).objects).toHaveLength(1);
     expect(cluster.clock.nowMs).toBe(0);
   });
 
   test('reports the token ranges without a quorum and the unresponsive nodes', async () => {
-    const { ring: cluster, first } = createCluster(['a']);
+    const { cluster, first } = createCluster(['a']);
     cluster.interfere = (to) => (to === first.id ? undefined : 'lose');
     expect(await cluster.list(first, {})).toEqual({
       kind: 'failed',
@@ -198,13 +198,13 @@ describe('a listing', () => {
   });
 
   test('succeeds if nodes recover before the deadline', async () => {
-    const { ring: cluster, first } = createCluster(['a', 'b']);
+    const { cluster, first } = createCluster(['a', 'b']);
     cluster.interfere = (to) => (to === first.id || cluster.clock.nowMs > 100 ? undefined : 'lose');
     expect(expectPage(await cluster.list(first, {})).objects).toHaveLength(2);
   });
 
   test('returns a partial page and a cursor if the quorum is lost midway', async () => {
-    const { ring: cluster, first } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
+    const { cluster, first } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
     cluster.interfere = (to) => (to === first.id || cluster.listCalls.length < 3 ? undefined : 'lose');
     const partialPage = expectPage(await cluster.list(first, {}));
     expect(partialPage.objects.map(({ name }) => name)).toEqual(['a', 'b']);
@@ -215,7 +215,7 @@ describe('a listing', () => {
   });
 
   test('drops a node whose reply is out of order or makes no progress', async () => {
-    const { ring: cluster, first } = createCluster(['a', 'b']);
+    const { cluster, first } = createCluster(['a', 'b']);
     const entry = { accepted: ballot(5), version: ballot(5), recordKind: 'object' as const, size: 0 };
     const faultyNode = cluster.nodes[1]?.id;
     for (const entries of [
@@ -244,13 +244,13 @@ describe('a listing', () => {
     encodeCursor({ kind: 'name', text: 'a'.repeat(2000) }),
     `${encodeCursor({ kind: 'name', text: 'a' })}=`,
   ])('rejects the cursor "%s"', async (cursor) => {
-    const { ring: cluster, first } = createCluster([]);
+    const { cluster, first } = createCluster([]);
     expect(await cluster.list(first, { cursor })).toMatchObject({ kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID' });
     expect(cluster.listCalls).toEqual([]);
   });
 
   test('rejects an empty, malformed or oversized delimiter and a malformed or oversized prefix', async () => {
-    const { ring: cluster, first } = createCluster([]);
+    const { cluster, first } = createCluster([]);
     for (const invalidOptions of [
       { delimiter: '' },
       { delimiter: '\udfff' },
@@ -266,7 +266,7 @@ describe('a listing', () => {
   });
 
   test('is rejected above the concurrency limit', async () => {
-    const cluster = new ReplicaRing(1, (ids) => arcLayout(1, ids, ids));
+    const cluster = new ReplicaRing(1, (ids) => createSingleRangeLayout(1, ids, ids));
     cluster.interfere = () => 'hang';
     const request = { prefix: '', delimiter: null, limit: 1, cursor: null };
     const { coordinator } = cluster.node(0);
@@ -280,7 +280,7 @@ describe('a listing', () => {
 
 describe('ListSource', () => {
   test('replies only in its own epoch, after the layout gate opens and the log is flushed', async () => {
-    const { ring: cluster, first } = createCluster(['a']);
+    const { cluster, first } = createCluster(['a']);
     const request = { kind: 'list' as const, epoch: 2, prefix: '', from: null, limit: 5, grouping: null };
     expect(await first.source.list(request)).toEqual({ kind: 'stale-epoch', epoch: 1, layout: null });
     expect(await first.source.list({ ...request, epoch: 0 })).toMatchObject({

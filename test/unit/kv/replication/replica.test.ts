@@ -65,7 +65,7 @@ describe('replies wait for fsync', () => {
     store.sync();
     expect(await Promise.all(pendingReplies)).toMatchObject([
       { state: 'promised' },
-      { state: 'refused' },
+      { state: 'rejected' },
       { state: 'accepted' },
     ]);
     expect(await read).toMatchObject({ kind: 'read-reply', accepted: { ballot: ballot(5, 2) } });
@@ -212,14 +212,14 @@ describe('bodies', () => {
       return undefined;
     };
     expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({
-      state: 'refused',
+      state: 'rejected',
       promised: ballot(9, 2),
     });
   });
   test('a rejected PREPARE still stages its body', async () => {
     const { replica, store } = createCluster().node(0);
     await replica.prepare(prepare(9, 2, null), 1_000);
-    expect(await replica.prepare(prepare(5), 1_000)).toMatchObject({ state: 'refused', isStaged: true });
+    expect(await replica.prepare(prepare(5), 1_000)).toMatchObject({ state: 'rejected', isStaged: true });
     expect(store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('bodies are served in any epoch', async () => {

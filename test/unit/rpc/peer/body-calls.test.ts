@@ -167,7 +167,7 @@ describe('large body transfer', () => {
       expect(sim.clock.nowMs() - crashedAtMs).toBeLessThan(100);
       const sentCount = kinds.indexOf('not-sent');
       expect(sentCount).toBeGreaterThan(0);
-      expect(kinds).toEqual(kinds.map((_, i) => (i < sentCount ? 'no-answer' : 'not-sent')));
+      expect(kinds).toEqual(kinds.map((_, i) => (i < sentCount ? 'no-reply' : 'not-sent')));
       const restarted = await node(B.advertise, '2');
       restarted.handle = () => Promise.resolve(stageReply(7));
       expect(await a.client.call(B, stage(1, 0), 1000)).toMatchObject({ kind: 'reply', reply: { length: 7 } });

@@ -184,7 +184,7 @@ describe('a successful call', () => {
       expect(await a.client.call(target(A), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
       expect(await a.client.call(target(A, '9'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'wrong-node' });
       a.handle = neverReply;
-      expect(await a.client.call(target(A), FIND_SUCCESSOR, 100)).toMatchObject({ kind: 'no-answer' });
+      expect(await a.client.call(target(A), FIND_SUCCESSOR, 100)).toMatchObject({ kind: 'no-reply' });
       expect(network.connectionCount(A)).toBe(0);
       await a.stop();
     });
@@ -240,7 +240,7 @@ describe('a failed call', () => {
     });
   });
 
-  test('is no-answer if it times out after being sent', async () => {
+  test('is no-reply if it times out after being sent', async () => {
     await runPeerSimulation(10, {}, async ({ node, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
@@ -250,29 +250,29 @@ describe('a failed call', () => {
         a.client.call(target(B), FIND_SUCCESSOR, 400),
         a.client.call(target(B), FIND_SUCCESSOR, 300),
       ];
-      expect(await quick).toMatchObject({ kind: 'no-answer' });
+      expect(await quick).toMatchObject({ kind: 'no-reply' });
       expect(sim.clock.nowMs() - before).toBe(300);
-      expect(await slow).toMatchObject({ kind: 'no-answer' });
+      expect(await slow).toMatchObject({ kind: 'no-reply' });
       expect(sim.clock.nowMs() - before).toBe(400);
       await a.stop();
       await b.stop();
     });
   });
 
-  test('is no-answer if the connection breaks after it was sent', async () => {
+  test('is no-reply if the connection breaks after it was sent', async () => {
     await runPeerSimulation(11, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
       const call = a.client.call(target(B), FIND_SUCCESSOR, 60_000);
       await sleep(100);
       network.crash(B);
-      expect(await call).toMatchObject({ kind: 'no-answer' });
+      expect(await call).toMatchObject({ kind: 'no-reply' });
       await a.stop();
     });
   });
 
   test('is never not-sent if the request was delivered', async () => {
-    const counts = { reply: 0, 'no-answer': 0, 'not-sent': 0, 'wrong-node': 0 };
+    const counts = { reply: 0, 'no-reply': 0, 'not-sent': 0, 'wrong-node': 0 };
     for (let seed = 100; seed < 140; seed++) {
       await runPeerSimulation(
         seed,
@@ -311,7 +311,7 @@ describe('a failed call', () => {
       );
     }
     expect(counts).toMatchObject({ 'wrong-node': 0 });
-    for (const kind of ['reply', 'no-answer', 'not-sent'] as const) expect(counts[kind]).toBeGreaterThan(50);
+    for (const kind of ['reply', 'no-reply', 'not-sent'] as const) expect(counts[kind]).toBeGreaterThan(50);
   });
 });
 
@@ -412,7 +412,7 @@ describe('a peer', () => {
       a.self.clusterId = null;
       expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       a.self.clusterId = 'd'.repeat(32) as ClusterId;
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('no-answer');
+      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('no-reply');
       expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
       await a.stop();
       await b.stop();

@@ -77,13 +77,13 @@ export async function runPeerSimulation(
     { clock: sim.clock, random: sim.random.fork('network') },
     { ...HEALTHY_NETWORK, ...faults },
   );
-  const world: PeerSimulation = {
+  const simulation: PeerSimulation = {
     sim,
     network,
     sleep: (ms) => sim.clock.sleep(ms),
     node: (name, idDigit, options = {}) => startNode(sim, network, name, idDigit, { ...PEER_OPTIONS, ...options }),
   };
-  const result = await sim.run(() => main(world));
+  const result = await sim.run(() => main(simulation));
   if (result.violations.length > 0) throw new Error(result.violations.join('\n'));
   return result.digest;
 }

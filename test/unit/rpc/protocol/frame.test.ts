@@ -42,7 +42,7 @@ function decodeChunks(chunks: readonly Buffer[]): {
   return { messages, last, decoder };
 }
 
-function buildHeader(change: (buildHeader: Buffer) => void, type = PING_TYPE): Buffer {
+function buildHeader(change: (header: Buffer) => void, type = PING_TYPE): Buffer {
   const bytes = Buffer.alloc(FRAME_HEADER_BYTES);
   writeFrameHeader(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, deadlineMs: 3 });
   change(bytes);
