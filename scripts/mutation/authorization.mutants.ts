@@ -2,7 +2,7 @@ import { mutantsOf, type Mutant } from './mutant.ts';
 
 const POLICY = ['test/unit/model/access/policy.test.ts'];
 const DECISION = ['test/unit/model/access/decision.test.ts'];
-const GATEKEEPER = ['test/unit/model/objects/authorizer.test.ts'];
+const AUTHORIZER = ['test/unit/model/objects/authorizer.test.ts'];
 const API = ['test/integration/authorization.test.ts'];
 const ROUTES = ['test/integration/permissions.test.ts'];
 
@@ -66,7 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['decision: every user creates buckets', '&& principal.mayCreateBuckets', ''],
       ['decision: every user owns the bucket', 'settings.owner === id', 'id !== null'],
       ['decision: every user manages the policy', 'isBucketOwner && POLICY_ACTIONS', 'POLICY_ACTIONS'],
-      ['decision: the owner escapes every Deny', '&& ABOUT_POLICY.includes(action)', ''],
+      ['decision: the owner escapes every Deny', '&& POLICY_ACTIONS.includes(action)', ''],
       ['decision: Deny is ignored', "if (policyResult === 'deny') return DENIED;", ''],
       ['decision: tags are not awaited', "if (policyResult === 'unknown') return NEEDS_OBJECT;", ''],
       [
@@ -107,18 +107,18 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...mutantsOf(
     'src/model/objects/authorizer.ts',
-    [...GATEKEEPER, ...API],
+    [...AUTHORIZER, ...API],
     [
-      ['gatekeeper: a missing key is revealed', 'return mayList ?', 'return true ?'],
-      ['gatekeeper: listing reads objects', '|| record !== null', ''],
-      ['gatekeeper: listing writes missing keys', "|| OBJECT_PERMISSIONS[query.action] !== 'READ'", ''],
-      ['gatekeeper: any tag key matches', 'EXISTING_TAG + tag === name', 'true'],
-      ['gatekeeper: existing tags are provisional', '{ ...request, isProvisional: false }', 'request'],
-      ['gatekeeper: the current version decides', 'query.versionId ?? null', 'null'],
+      ['authorizer: a missing key is revealed', 'return mayList ?', 'return true ?'],
+      ['authorizer: listing reads objects', '|| record !== null', ''],
+      ['authorizer: listing writes missing keys', "|| OBJECT_PERMISSIONS[query.action] !== 'READ'", ''],
+      ['authorizer: any tag key matches', 'EXISTING_TAG + tag === name', 'true'],
+      ['authorizer: existing tags are provisional', '{ ...request, isProvisional: false }', 'request'],
+      ['authorizer: the current version decides', 'query.versionId ?? null', 'null'],
     ],
   ),
   ...mutantsOf('src/model/objects/authorizer.ts', ROUTES, [
-    ['gatekeeper: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
+    ['authorizer: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
   ]),
   ...mutantsOf('src/model/objects/objects.ts', API, [
     ['recheck: reads', "outcome.kind !== 'found' || isStillAuthorized(authz, outcome.record)", 'true'],
@@ -132,11 +132,15 @@ export const MUTANTS: readonly Mutant[] = [
     ['recheck: versioned writes', 'mayReplace(authz, live)', 'true'],
   ]),
   ...mutantsOf('src/api/s3/authorization.ts', API, [
-    ['s3: versions need no version action', 'versionId === null ? needed : toVersionedAction(needed)', 'needed'],
+    [
+      's3: versions need no version action',
+      'versionId === null ? requiredAction : toVersionedAction(requiredAction)',
+      'requiredAction',
+    ],
     ['s3: attributes need no GetObject', "action !== 's3:GetObjectAttributes'", 'true'],
     ['s3: every upload is provisional', 'if (upload === null) return', 'return'],
     ['s3: the SSE-C key is stored', '(?!-customer-key)', ''],
-    ['s3: a copy keeps its provisional permit', 'copiedTags === null ? putPermit', 'true ? putPermit'],
+    ['s3: a copy keeps its provisional authorization', 'copiedTags === null ? putAuthz', 'true ? putAuthz'],
     ['s3: any ACL is private', 'isPrivateAcl(acl, owner, bucket.owner)', 'true'],
     ['s3: tags need no permission', "await authorize('s3:PutObjectTagging');", ';'],
     ['s3: retention needs no permission', "request.header('x-amz-object-lock-mode') !== null", 'false'],
@@ -166,9 +170,9 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...mutantsOf('src/api/s3/object-version.ts', API, [
     [
-      's3: bodies keep their provisional permit',
+      's3: bodies keep their provisional authorization',
       'key, parseVersionId(request)); }',
-      'key, parseVersionId(request), { valuesOf: () => undefined, isProvisional: true }); }',
+      'key, parseVersionId(request), { conditionValues: () => undefined, isProvisional: true }); }',
     ],
   ]),
   ...mutantsOf('src/api/s3/operations/object-acl.ts', API, [
@@ -182,7 +186,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ]),
   ...mutantsOf('src/api/s3/operations/delete-object.ts', API, [
-    ['s3: deleting needs no bypass permission', "'s3:BypassGovernanceRetention'", 'permit.action'],
+    ['s3: deleting needs no bypass permission', "'s3:BypassGovernanceRetention'", 'authz.action'],
   ]),
   ...mutantsOf('src/api/s3/copy-source.ts', API, [
     [
@@ -208,8 +212,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/admin/admin-app.ts',
     ['test/integration/gateway-authentication.test.ts'],
     [
-      ['admin: see looks up objects', "'/v1/ring/lookup', 'own'", "'/v1/ring/lookup', 'see'"],
-      ['admin: see lists keys', "checkRole(req, 'own', requestId)", "checkRole(req, 'see', requestId)"],
+      ['admin: a viewer looks up objects', "lookup').all(requireRole('own'", "lookup').all(requireRole('see'"],
+      ['admin: a viewer lists keys', "checkRole(req, 'own', requestId)", "checkRole(req, 'see', requestId)"],
     ],
   ),
 ];

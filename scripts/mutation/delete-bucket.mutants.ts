@@ -45,7 +45,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/objects/objects.ts',
     ['test/unit/model/objects/delete-bucket.test.ts'],
     [
-      ['a permit applies to a re-created bucket', 'bucketCreatedMs === bucket.createdMs', 'true'],
+      ['an authorization applies to a re-created bucket', 'bucketCreatedMs === bucket.createdMs', 'true'],
       ['a version of another bucket is deleted', "if (bucket === 'gone') throw toDhtError(NO_BUCKET);", ''],
       ['a version of another bucket is updated', "(await this.#findBucket(authz)) === 'gone'", 'false'],
       ['a write is not confirmed', '!(await buckets.confirmExists(bucket.name))', 'false'],

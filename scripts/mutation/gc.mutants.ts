@@ -15,7 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       [
         'a scan collects the parts of a write in flight',
-        'clock.wallNow() - manifest.decidedMs < MANIFEST_AGE_MS_MIN',
+        'clock.wallNow() - manifest.decidedMs < MIN_MANIFEST_AGE_MS',
         'false',
       ],
       [
@@ -23,7 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
         'if (manifest === null) return false;',
         'if (manifest === null) return true;',
       ],
-      ['an aborted manifest is collected at once', 'clock.wallNow() - list.decidedMs < FORGOTTEN_MS', 'false'],
+      ['an aborted manifest is collected at once', 'clock.wallNow() - manifest.decidedMs < ORPHAN_AGE_MS', 'false'],
       ['an open upload is not a reference', '(await uploads.read(uploadName({ ...manifest, id }))) !== null', 'false'],
       [
         'an unavailable upload is not a reference',

@@ -38,7 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       [
         'the current version is replaced unconditionally',
-        "{ kind: 'version', versions: [latest.version] }",
+        "{ kind: 'version', versions: [current.version] }",
         "{ kind: 'none' }",
       ],
       [
@@ -48,12 +48,12 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       [
         'a version that is being deleted can be locked',
-        'latest !== null && (await this.#hasEnded(permit, latest.record))',
+        'current !== null && (await this.#finishPendingDelete(authz, current.record))',
         'false',
       ],
       [
         'a version that is being deleted can become noncurrent',
-        'present !== null && (await this.#hasEnded(permit, present.record))',
+        'existing !== null && (await this.#finishPendingDelete(authz, existing.record))',
         'false',
       ],
       [
@@ -115,7 +115,11 @@ export const MUTANTS: readonly Mutant[] = [
         'isNull(record) && getVersionHlc(record)',
         'getVersionHlc(record)',
       ],
-      ['a noncurrent null version is deleted unconditionally', 'condition: unchanged', "condition: { kind: 'none' }"],
+      [
+        'a noncurrent null version is deleted unconditionally',
+        'name: noncurrent.name, condition: unchanged',
+        "name: noncurrent.name, condition: { kind: 'none' }",
+      ],
       ['a versioned write is unconditional', 'isMet ? unchanged : NEVER', "isMet ? { kind: 'none' } : NEVER"],
       [
         'a failure to keep the previous version is ignored',
@@ -133,7 +137,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/objects/objects.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
-      ['the default retention is not applied', 'isLockGiven ? {} :', 'true ? {} :'],
+      ['the default retention is not applied', 'skipsDefaultRetention ? {} :', 'true ? {} :'],
       ['the default retention is added to an explicit one', '|| getRetention(request) !== null', ''],
       ['delete markers get the default retention', 'isDeleteMarker(request) ||', ''],
     ],
