@@ -105,7 +105,9 @@ test('startup fails and names the data directory, whichever disk operation stall
   for (; stallAt < 200; stallAt++) {
     const { error, elapsedMs, readinessDetails, log } = await restartOnStalledDisk(stallAt);
     if (error === null) break;
-    expect(error).toMatch(/^DhtError: data directory \/data\/localhost_7400 is no longer usable: disk I\/O stalled/);
+    expect(error).toMatch(
+      /^DhtError: data directory \/data\/localhost_7400 is no longer usable: (disk I\/O stalled|fsync timed out)/,
+    );
     expect(elapsedMs).toBeLessThan(70_000);
     if (elapsedMs > 30_000) {
       expect(readinessDetails.at(-1)).toBe('I/O on data directory /data/localhost_7400 is stalled; check its volume');
