@@ -168,7 +168,8 @@ function buildHealthRow(): Row {
           'rejects writes but keeps its data.',
         queries: [
           query(
-            `min by (job) (${selector('dht_storage_disk_available_bytes')} / ${selector('dht_storage_disk_capacity_bytes')})`,
+            `min by (job) (${selector('dht_storage_disk_available_bytes')} / ` +
+              `${selector('dht_storage_disk_capacity_bytes')})`,
             '{{job}}',
           ),
         ],

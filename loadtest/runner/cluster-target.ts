@@ -17,8 +17,8 @@ export async function createClusterTarget(release: string, namespace: string, al
   const client = new KubeClient(namespace);
   const statefulSet = await client.apps.readNamespacedStatefulSet({ namespace, name: fullname(release) });
   const replicas = statefulSet.spec?.replicas ?? 0;
-  const serviceUrl = await client.serviceUrl(release);
-  const pods = await client.pods(release);
+  const serviceUrl = await client.getServiceUrl(release);
+  const pods = await client.listPods(release);
   const isReachable = await isResponding(serviceUrl);
   const adminUrls: string[] = [];
   for (const { ip } of isReachable ? pods : [])
@@ -32,7 +32,7 @@ export async function createClusterTarget(release: string, namespace: string, al
     machine: describeMachine(),
     ...(adminUrls[0] !== undefined && (await fetchBuildInfo(adminUrls[0]))),
   };
-  const token = await client.namedToken(release);
+  const token = await client.readNamedToken(release);
   const faults = allowFaults ? createClusterFaults(client, release, replicas) : null;
   if (isReachable)
     return { baseUrls: [serviceUrl], adminUrls, token, environment, faults, stop: () => Promise.resolve() };
@@ -43,7 +43,7 @@ export async function createClusterTarget(release: string, namespace: string, al
 function createClusterFaults(client: KubeClient, release: string, replicas: number): Faults {
   return {
     async kill() {
-      const victim = (await client.pods(release)).at(-1)?.name ?? '';
+      const victim = (await client.listPods(release)).at(-1)?.name ?? '';
       await client.deletePod(victim, 0);
       return `${victim} was killed`;
     },

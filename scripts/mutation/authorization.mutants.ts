@@ -43,7 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['parser: any account matches', "(account === '' || isStored)", 'true'],
     ['parser: an unmatchable Deny principal passes', '!isDeny && (isStored', '(isStored'],
     ['parser: a stored Allow loses its condition', 'if (error !== undefined && !isDeny) return null;', ''],
-    ['parser: a stored Deny loses its resource', 'validPatterns : [EVERYTHING]', 'validPatterns : []'],
+    ['parser: a stored Deny loses its resource', 'validPatterns : [MATCH_ALL]', 'validPatterns : []'],
     ['parser: an unreadable policy denies nothing', 'return [DENY_ALL];', 'return [];'],
     ['parser: a Deny without a resource passes', '!actions.some(hasResource)', 'false'],
     ['parser: an inapplicable key passes', 'inapplicable !== undefined', 'false'],

@@ -18,7 +18,7 @@ export function findMissingPrerequisite(): string | null {
 }
 
 /** Identifies a Kubernetes node to a DHT_TEST_* hook: by name, or by number if it is called n<number>. */
-export function nodeArgument(node: string): string {
+export function toNodeArgument(node: string): string {
   return node.replace(/^n(?=\d+$)/, '');
 }
 
@@ -58,7 +58,7 @@ export class KubeClient {
   }
 
   /** Lists the node pods of a release, sorted by ordinal. */
-  async pods(release: string): Promise<readonly PodState[]> {
+  async listPods(release: string): Promise<readonly PodState[]> {
     const { items } = await this.core.listNamespacedPod({
       namespace: this.namespace,
       labelSelector: `app.kubernetes.io/instance=${release},app.kubernetes.io/component=node`,
@@ -79,16 +79,16 @@ export class KubeClient {
   async waitUntilReady(release: string, count: number, deadlineMs: number): Promise<readonly PodState[]> {
     await until(
       async () => {
-        const pods = await this.pods(release);
+        const pods = await this.listPods(release);
         return pods.length === count && pods.every(({ isReady, isTerminating }) => isReady && !isTerminating);
       },
       deadlineMs,
       `${count} pods of ${release} are ready`,
     );
-    return await this.pods(release);
+    return await this.listPods(release);
   }
 
-  async serviceUrl(release: string): Promise<string> {
+  async getServiceUrl(release: string): Promise<string> {
     const service = await this.core.readNamespacedService({ namespace: this.namespace, name: fullname(release) });
     return `http://${service.spec?.clusterIP ?? ''}:${service.spec?.ports?.[0]?.port ?? 0}`;
   }
@@ -108,13 +108,13 @@ export class KubeClient {
   /**
    * Returns the first gateway token of a release. "anonymous" or an empty string means that authentication is disabled.
    */
-  async token(release: string): Promise<string> {
+  async readToken(release: string): Promise<string> {
     const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
   }
 
   /** The first `name:token` line of the cluster Secret, which is also an S3 key pair. Empty if there is none. */
-  async namedToken(release: string): Promise<string> {
+  async readNamedToken(release: string): Promise<string> {
     const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
     return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
   }
@@ -152,7 +152,7 @@ export async function install(client: KubeClient, release: string, ...sets: read
     CHART,
     '--namespace',
     client.namespace,
-    ...imageArguments(),
+    ...buildImageArguments(),
     ...sets.flatMap((set) => ['--set', set]),
     '--wait',
     '--timeout',
@@ -165,7 +165,7 @@ export async function uninstall(client: KubeClient, release: string): Promise<vo
 }
 
 /** Returns the Helm arguments that select the image under test. */
-export function imageArguments(): readonly string[] {
+export function buildImageArguments(): readonly string[] {
   if (IMAGE === '') return [];
   const [, repository = '', tag = ''] = IMAGE_NAME.exec(IMAGE) ?? [];
   return ['--set', `image.registry=,image.repository=${repository},image.tag=${tag}`];

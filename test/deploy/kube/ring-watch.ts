@@ -83,7 +83,7 @@ export class RingWatch {
   }
 
   async #scrape(): Promise<void> {
-    const pods = (await this.#client.pods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
+    const pods = (await this.#client.listPods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
     let unavailable = 0;
     for (const { ip, uid } of pods) {
       unavailable += (await scrapeMetric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
@@ -94,7 +94,7 @@ export class RingWatch {
   }
 
   async #pollLayout(): Promise<void> {
-    const first = (await this.#client.pods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
+    const first = (await this.#client.listPods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
     if (first === undefined) return;
     const ring = await fetchAdminJson<RingView>(first.ip, '/v1/ring');
     if (ring.phase === 'stable' && ring.epoch > (this.#stable.at(-1)?.epoch ?? 0)) this.#stable.push(ring);

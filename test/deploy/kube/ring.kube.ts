@@ -11,10 +11,10 @@ import {
   KubeClient,
   runCommand,
   helm,
-  imageArguments,
+  buildImageArguments,
   install,
   isCommandSet,
-  nodeArgument,
+  toNodeArgument,
   uninstall,
   until,
   findMissingPrerequisite,
@@ -80,7 +80,7 @@ describe('Helm chart on Kubernetes', () => {
     let view: RingView | null = null;
     await until(
       async () => {
-        const pods = await client.pods(RELEASE);
+        const pods = await client.listPods(RELEASE);
         const rings = await Promise.all(
           pods.filter(({ isTerminating }) => !isTerminating).map(({ ip }) => fetchAdminJson<RingView>(ip, '/v1/ring')),
         );
@@ -134,18 +134,18 @@ describe('Helm chart on Kubernetes', () => {
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     console.log(`ready after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
     expect(performance.now() - startMs).toBeLessThan(READY_TIMEOUT_MS);
-    url = await client.serviceUrl(RELEASE);
+    url = await client.getServiceUrl(RELEASE);
   });
 
   test('requires the token generated at install', async () => {
     expect((await http('GET', `${url}/v1/objects`)).status).toBe(401);
-    setBearerToken(await client.token(RELEASE));
+    setBearerToken(await client.readToken(RELEASE));
     expect((await http('GET', `${url}/v1/objects`)).status).toBe(200);
   });
 
   test('serves objects written through the Service from every pod', async () => {
     await storeObjects();
-    for (const { ip } of await client.pods(RELEASE)) expect(await findLostKeys(`http://${ip}:8080`)).toEqual([]);
+    for (const { ip } of await client.listPods(RELEASE)) expect(await findLostKeys(`http://${ip}:8080`)).toEqual([]);
   });
 
   test('passes helm test', async () => {
@@ -165,7 +165,7 @@ describe('Helm chart on Kubernetes', () => {
       const { unavailable, movedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
         await scale(replicas);
         await until(
-          async () => (await client.pods(RELEASE)).length === replicas,
+          async () => (await client.listPods(RELEASE)).length === replicas,
           TERMINATION_TIMEOUT_MS,
           `${replicas} pods exist`,
         );
@@ -189,11 +189,11 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('completes a rolling restart without failed requests', async () => {
-    const before = (await client.pods(RELEASE)).map(({ uid }) => uid);
+    const before = (await client.listPods(RELEASE)).map(({ uid }) => uid);
     await runUnderLoad('rolling restart', async () => {
       await install(client, RELEASE, `podAnnotations.restarted=${randomBytes(4).toString('hex')}x`);
       await until(
-        async () => (await client.pods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
+        async () => (await client.listPods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
         TERMINATION_TIMEOUT_MS,
         'every pod is replaced',
       );
@@ -205,7 +205,7 @@ describe('Helm chart on Kubernetes', () => {
   test('stays available when a pod is force-deleted', async () => {
     await runUnderLoad('kill a pod', async () => {
       await client.deletePod(`${RELEASE}-1`, 0);
-      await until(async () => (await client.pods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+      await until(async () => (await client.listPods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
       await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     });
     await waitUntilStable(3);
@@ -213,7 +213,7 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('replaces a node whose volume is lost', async () => {
-    const original = await fetchAdminJson<NodeView>((await client.pods(RELEASE))[2]?.ip ?? '', '/v1/node');
+    const original = await fetchAdminJson<NodeView>((await client.listPods(RELEASE))[2]?.ip ?? '', '/v1/node');
     await runUnderLoad('lose a volume', async () => {
       await client.core.deleteNamespacedPersistentVolumeClaim({
         namespace: client.namespace,
@@ -222,7 +222,7 @@ describe('Helm chart on Kubernetes', () => {
       await client.deletePod(`${RELEASE}-2`, 0);
       await until(
         async () => {
-          const pod = (await client.pods(RELEASE)).find(({ name }) => name === `${RELEASE}-2`);
+          const pod = (await client.listPods(RELEASE)).find(({ name }) => name === `${RELEASE}-2`);
           return (
             pod?.isReady === true && (await fetchAdminJson<NodeView>(pod.ip, '/v1/node')).nodeId !== original.nodeId
           );
@@ -232,7 +232,7 @@ describe('Helm chart on Kubernetes', () => {
       );
     });
     await waitUntilStable(3);
-    const pods = await client.pods(RELEASE);
+    const pods = await client.listPods(RELEASE);
     expect(await findLostKeys(`http://${pods[2]?.ip ?? ''}:8080`)).toEqual([]);
     expect((await fetchAdminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(original.clusterId);
   });
@@ -250,12 +250,12 @@ describe('Helm chart on Kubernetes', () => {
           (error: unknown) => (error as { code?: number }).code ?? 0,
         );
     await runUnderLoad('drain', async () => {
-      const initial = await client.pods(RELEASE);
+      const initial = await client.listPods(RELEASE);
       expect(await evict(`${RELEASE}-0`)).toBe(201);
       expect(await evict(`${RELEASE}-1`)).toBe(429);
       await until(
         async () =>
-          (await client.pods(RELEASE)).every(({ name, uid }) => name !== `${RELEASE}-0` || uid !== initial[0]?.uid),
+          (await client.listPods(RELEASE)).every(({ name, uid }) => name !== `${RELEASE}-0` || uid !== initial[0]?.uid),
         TERMINATION_TIMEOUT_MS,
         'the evicted pod is replaced',
       );
@@ -266,7 +266,7 @@ describe('Helm chart on Kubernetes', () => {
 
   test('keeps all data when scaled to zero and back', async () => {
     await client.scale(RELEASE, 0);
-    await until(async () => (await client.pods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
     await client.scale(RELEASE, 3);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     await waitUntilStable(3);
@@ -274,9 +274,9 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('a reinstall on the old volumes keeps the cluster, its encrypted objects and its access keys', async () => {
-    const [pod] = await client.pods(RELEASE);
+    const [pod] = await client.listPods(RELEASE);
     const { clusterId } = await fetchAdminJson<NodeView>(pod?.ip ?? '', '/v1/node');
-    const headers = { authorization: `Bearer ${await client.token(RELEASE)}`, 'content-type': 'application/json' };
+    const headers = { authorization: `Bearer ${await client.readToken(RELEASE)}`, 'content-type': 'application/json' };
     await fetch(`${url}/v1/users/anna`, { method: 'PUT', headers, body: '{"mayCreateBuckets":true}' });
     const created = await fetch(`${url}/v1/users/anna/keys`, { method: 'POST', headers, body: '{}' });
     const { accessKey, secretKey } = (await created.json()) as { accessKey: string; secretKey: string };
@@ -296,13 +296,13 @@ describe('Helm chart on Kubernetes', () => {
     await until(() => s3().send(put).then(Boolean), READY_TIMEOUT_MS, 'the encrypted object is stored');
 
     await uninstall(client, RELEASE);
-    await until(async () => (await client.pods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
     await install(client, RELEASE);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
-    url = await client.serviceUrl(RELEASE);
+    url = await client.getServiceUrl(RELEASE);
     await waitUntilStable(3);
     expect(await findLostKeys(url)).toEqual([]);
-    for (const { ip } of await client.pods(RELEASE))
+    for (const { ip } of await client.listPods(RELEASE))
       expect((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId).toBe(clusterId);
     const { Body, ServerSideEncryption } = await s3().send(new GetObjectCommand(object));
     expect([await Body?.transformToString(), ServerSideEncryption]).toEqual(['plaintext', 'AES256']);
@@ -332,12 +332,12 @@ describe('Helm chart on Kubernetes', () => {
     );
     const others = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
     const ids = new Set<string>();
-    for (const { ip } of await client.pods(RELEASE))
+    for (const { ip } of await client.listPods(RELEASE))
       ids.add((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
     ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
     expect(others.length).toBe(2);
     expect(ids.size).toBe(2);
-    expect((await http('GET', `${await client.serviceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
+    expect((await http('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
     const { members } = await fetchAdminJson<RingView>(others[0]?.ip ?? '', '/v1/ring').catch(() => ({ members: [] }));
     // The network policy may block the admin port from this machine, in which case the zone check is skipped.
     for (const { zone } of members) expect(zone).toBe('zone-x');
@@ -363,10 +363,10 @@ describe('Helm chart on Kubernetes', () => {
     expect(oldId).not.toBeNull();
     await deleteClaim('data-other-dht-0');
     const sets = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
-    await helm('install', 'other', CHART, '--namespace', client.namespace, ...imageArguments(), ...sets);
+    await helm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...sets);
     await until(
       async () => {
-        const [pod] = await client.pods('other');
+        const [pod] = await client.listPods('other');
         return (await http('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
       },
       READY_TIMEOUT_MS,
@@ -381,7 +381,7 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('runs without Kubernetes API access when given a Secret', async () => {
-    const stringData = { secret: randomBytes(32).toString('hex'), tokens: `tests:${await client.token(RELEASE)}` };
+    const stringData = { secret: randomBytes(32).toString('hex'), tokens: `tests:${await client.readToken(RELEASE)}` };
     await client.core.createNamespacedSecret({
       namespace: client.namespace,
       body: { metadata: { name: 'existing' }, stringData },
@@ -397,7 +397,7 @@ describe('Helm chart on Kubernetes', () => {
     expect(await helm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
     // Without the API, SIGTERM is treated as a restart and the node remains a member.
     await client.deletePod('no-api-dht-0', 30);
-    await until(async () => (await client.pods('no-api')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+    await until(async () => (await client.listPods('no-api')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
     const pods = await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
     expect((await fetchAdminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
     await uninstall(client, 'no-api');
@@ -405,7 +405,7 @@ describe('Helm chart on Kubernetes', () => {
 
   test('an upgrade keeps authentication disabled on a cluster that predates tokens', async () => {
     const allowsAnonymous = async (): Promise<boolean> =>
-      (await fetch(`${await client.serviceUrl('old')}/v1/objects`)).status === 200;
+      (await fetch(`${await client.getServiceUrl('old')}/v1/objects`)).status === 200;
     await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
     const [before] = await client.waitUntilReady('old', 1, READY_TIMEOUT_MS);
     await until(
@@ -416,7 +416,7 @@ describe('Helm chart on Kubernetes', () => {
     await client.removeSecretEntry('old-dht-cluster', 'tokens');
     await install(client, 'old', 'replicaCount=1');
     await until(
-      async () => (await client.pods('old')).every(({ uid, isReady }) => isReady && uid !== before?.uid),
+      async () => (await client.listPods('old')).every(({ uid, isReady }) => isReady && uid !== before?.uid),
       READY_TIMEOUT_MS,
       'the pod is replaced',
     );
@@ -428,11 +428,11 @@ describe('Helm chart on Kubernetes', () => {
 
   const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
   testWithPartitions('stays available while a Kubernetes node is partitioned, and recovers after healing', async () => {
-    const pods = await client.pods(RELEASE);
+    const pods = await client.listPods(RELEASE);
     const victim = pods[1];
     const survivor = pods[0];
     expect(victim?.node).not.toBe(survivor?.node);
-    const node = nodeArgument(victim?.node ?? '');
+    const node = toNodeArgument(victim?.node ?? '');
     await runCommand(process.env['DHT_TEST_NODE_CUT'] ?? '', [node]);
     const partitionWrites = new Map<string, string>();
     try {

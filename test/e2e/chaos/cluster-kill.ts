@@ -9,7 +9,7 @@
  */
 import { PassThrough } from 'node:stream';
 import { Exec, type V1ContainerStatus, type V1Pod } from '@kubernetes/client-node';
-import { runCommand, nodeArgument, until, type KubeClient } from '../../deploy/kube/kube-client.ts';
+import { runCommand, toNodeArgument, until, type KubeClient } from '../../deploy/kube/kube-client.ts';
 
 export type KillMethod = 'hook' | 'exec' | 'delete';
 
@@ -54,7 +54,7 @@ export async function killPod(client: KubeClient, name: string): Promise<Kill> {
   const hook = process.env['DHT_TEST_CONTAINER_KILL'] ?? '';
   const method = hook !== '' ? 'hook' : (await execKill(client, name)) ? 'exec' : 'delete';
   if (method === 'hook')
-    await runCommand(hook, [nodeArgument(pod.spec?.nodeName ?? ''), containerId.replace(/^.*:\/\//, '')]);
+    await runCommand(hook, [toNodeArgument(pod.spec?.nodeName ?? ''), containerId.replace(/^.*:\/\//, '')]);
   if (method === 'delete') await client.deletePod(name, 1);
   return { method, confirm: () => confirmDeath(client, pod, containerId, method) };
 }

@@ -106,7 +106,7 @@ const results: ScenarioResult[] = [];
 console.log(`${driver}; seed ${seed}; histories and logs in ${directory}`);
 
 if (ownsRelease) await client.create();
-const replicas = ownsRelease ? (selected[0]?.replicas ?? 3) : (await client.pods(release)).length;
+const replicas = ownsRelease ? (selected[0]?.replicas ?? 3) : (await client.listPods(release)).length;
 if (replicas === 0) fail(`Release ${release} has no pods in namespace ${client.namespace}`);
 const ring = new ClusterRing(client, release, replicas, HELM_VALUES, values['port-forward']);
 if (ownsRelease) await ring.install();
@@ -115,7 +115,7 @@ else await ring.watch();
 const enforcesTiming = !values.busy && !ring.usesPortForward;
 const route = ring.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
 console.log(`${route}; timing limits are ${enforcesTiming ? '' : 'not '}enforced`);
-const token = process.env['TOKEN'] ?? (await client.namedToken(release));
+const token = process.env['TOKEN'] ?? (await client.readNamedToken(release));
 if (token !== '') setBearerToken(token);
 if ((await http('GET', `${ring.serviceUrl}/v1/objects?limit=1`)).status === 401)
   fail('The release requires authentication: set TOKEN to NAME:TOKEN');

@@ -12,9 +12,9 @@ import {
   runCommand,
   fullname,
   helm,
-  imageArguments,
+  buildImageArguments,
   install,
-  nodeArgument,
+  toNodeArgument,
   uninstall,
   until,
   type KubeClient,
@@ -182,7 +182,7 @@ export class ClusterRing implements ChaosRing {
 
   /** Starts polling the pods. The first call decides between direct connections and port forwarding. */
   async watch(): Promise<void> {
-    const clusterIpUrl = await this.client.serviceUrl(this.release);
+    const clusterIpUrl = await this.client.getServiceUrl(this.release);
     if (!this.#isWatching) this.#usesPortForward ||= !(await this.#isRoutable(clusterIpUrl));
     this.#pods = await this.#listPods();
     if (!this.#usesPortForward) this.#serviceUrl = clusterIpUrl;
@@ -303,7 +303,7 @@ export class ClusterRing implements ChaosRing {
     await this.deletePod(ordinal, 0);
     await until(
       async () =>
-        (await this.client.pods(this.release)).some((pod) => pod.name === this.podName(ordinal) && pod.uid !== uid),
+        (await this.client.listPods(this.release)).some((pod) => pod.name === this.podName(ordinal) && pod.uid !== uid),
       60_000,
       `${this.podName(ordinal)} has a new volume`,
     );
@@ -334,7 +334,7 @@ export class ClusterRing implements ChaosRing {
       CHART,
       '--namespace',
       this.client.namespace,
-      ...imageArguments(),
+      ...buildImageArguments(),
       ...[`replicaCount=${this.#replicas}`, ...this.#helmValues, ...helmValues].flatMap((set) => ['--set', set]),
     );
     await this.#waitForRollout();
@@ -342,7 +342,11 @@ export class ClusterRing implements ChaosRing {
 
   async uninstall(): Promise<void> {
     await uninstall(this.client, this.release);
-    await until(async () => (await this.client.pods(this.release)).length === 0, 180_000, 'all pods have terminated');
+    await until(
+      async () => (await this.client.listPods(this.release)).length === 0,
+      180_000,
+      'all pods have terminated',
+    );
   }
 
   /** Isolates a pod from its peers with a NetworkPolicy. Its gateway and admin ports stay reachable. */
@@ -375,7 +379,7 @@ export class ClusterRing implements ChaosRing {
   async disconnectHost(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     this.#disconnectedNodes.add(node);
-    await this.#runHook('DHT_TEST_NODE_CUT', nodeArgument(node));
+    await this.#runHook('DHT_TEST_NODE_CUT', toNodeArgument(node));
     return node;
   }
 
@@ -383,14 +387,14 @@ export class ClusterRing implements ChaosRing {
   async powerOffHost(ordinal: number): Promise<string> {
     const { node } = this.pod(ordinal);
     this.#poweredOffNodes.add(node);
-    await this.#runHook('DHT_TEST_NODE_KILL', nodeArgument(node));
+    await this.#runHook('DHT_TEST_NODE_KILL', toNodeArgument(node));
     return node;
   }
 
   async restoreHosts(): Promise<void> {
-    for (const node of this.#disconnectedNodes) await this.#runHook('DHT_TEST_NODE_HEAL', nodeArgument(node));
+    for (const node of this.#disconnectedNodes) await this.#runHook('DHT_TEST_NODE_HEAL', toNodeArgument(node));
     this.#disconnectedNodes.clear();
-    for (const node of this.#poweredOffNodes) await this.#runHook('DHT_TEST_NODE_START', nodeArgument(node));
+    for (const node of this.#poweredOffNodes) await this.#runHook('DHT_TEST_NODE_START', toNodeArgument(node));
     this.#poweredOffNodes.clear();
   }
 
@@ -495,7 +499,7 @@ export class ClusterRing implements ChaosRing {
   }
 
   async #isRoutable(serviceUrl: string): Promise<boolean> {
-    const pod = (await this.client.pods(this.release)).find(({ isReady }) => isReady);
+    const pod = (await this.client.listPods(this.release)).find(({ isReady }) => isReady);
     const urls = [serviceUrl, `${adminUrl(pod?.ip ?? '')}/livez`];
     const responds = (): Promise<boolean> => Promise.all(urls.map((url) => http('GET', url))).then(Boolean);
     // Retried because the Service's routes lag behind pod readiness.
@@ -507,7 +511,7 @@ export class ClusterRing implements ChaosRing {
 
   /** Lists the pods and, with port forwarding, opens listeners for new ones. */
   async #listPods(): Promise<readonly PodState[]> {
-    const pods = await this.client.pods(this.release);
+    const pods = await this.client.listPods(this.release);
     for (const { name } of this.#usesPortForward ? pods : []) {
       if (this.#forwarded.has(name)) continue;
       const forward = (port: number): Promise<string> =>

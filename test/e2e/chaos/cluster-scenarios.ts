@@ -153,7 +153,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
       context.note('scale to zero');
       await ring.scale(0);
       await until(
-        async () => (await ring.client.pods(ring.release)).length === 0,
+        async () => (await ring.client.listPods(ring.release)).length === 0,
         SCALE_IN_TIMEOUT_MS,
         'all pods have terminated',
       );
