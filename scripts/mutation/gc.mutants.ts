@@ -7,7 +7,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
       ['there is no grace period', '? this.#options.graceMs : 0', '? 0 : 0'],
-      ['references are checked only once', 'rules.partsLookedAtTwice && !(await this.#isUnused(id))', 'false'],
+      ['references are checked only once', 'rules.partGcChecksTwice && !(await this.#isUnused(id))', 'false'],
       [
         'the first check is skipped',
         'if (await this.#isUnused(id)) this.scheduleCheck(id);',

@@ -123,7 +123,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a versioned write is unconditional', 'isMet ? unchanged : NEVER', "isMet ? { kind: 'none' } : NEVER"],
       [
         'a failure to keep the previous version is ignored',
-        'rules.versionFiledFirst) await this.#archiveVersion(authz, existing); const unchanged',
+        'rules.savesNoncurrentVersionFirst) await this.#archiveVersion(authz, existing); const unchanged',
         'true) await this.#archiveVersion(authz, existing).catch(String); const unchanged',
       ],
       [

@@ -237,7 +237,7 @@ export class LayoutLeader {
 
   onLayoutChanged(layout: Layout | null): void {
     const { rules } = this.#deps;
-    if (rules.caughtReset) this.#caughtUp.clear();
+    if (rules.catchUpResetsOnNewEpoch) this.#caughtUp.clear();
     this.#caughtUpSince = null;
     this.#takeoverAt = null;
     this.#nextPlanAt = null;
@@ -246,7 +246,7 @@ export class LayoutLeader {
       this.#leaves.clear();
       return;
     }
-    if (!rules.waitsForCaught)
+    if (!rules.rebalanceWaitsForCatchUp)
       for (const { nodeId } of layout.members) this.#caughtUp.set(nodeId, new Set(layout.ranges.map(({ end }) => end)));
     for (const nodeId of this.#joins.keys()) if (findMember(layout, nodeId) !== undefined) this.#joins.delete(nodeId);
     for (const nodeId of this.#leaves.keys()) {

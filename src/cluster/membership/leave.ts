@@ -108,7 +108,7 @@ export class Leave {
       return;
     }
     const ownEntry = findMember(layout, self.nodeId);
-    if (ownEntry === undefined && (this.#hasMajority(layout) || !rules.leaverWaits)) {
+    if (ownEntry === undefined && (this.#hasMajority(layout) || !rules.leavingNodeAwaitsQuorum)) {
       this.#finish(layout);
       return;
     }

@@ -10,17 +10,17 @@ export interface Rules {
   /** L2: a proposer uses the highest-ballot layout that the voters report. */
   readonly adoptHighest: boolean;
   /** L5: a rebalance completes only after a majority of each new replica set has caught up. */
-  readonly waitsForCaught: boolean;
+  readonly rebalanceWaitsForCatchUp: boolean;
   /** L5: catch-up progress is reset whenever a layout is adopted. */
-  readonly caughtReset: boolean;
+  readonly catchUpResetsOnNewEpoch: boolean;
   /** L6: a rebalance is also aborted when a range loses its majority, not only when a joining node is down. */
   readonly abortsWithoutMajority: boolean;
   /** L9: a leaving node exits only after a majority of the voters has persisted its latest layout. */
-  readonly leaverWaits: boolean;
+  readonly leavingNodeAwaitsQuorum: boolean;
   /** R1: a reply is sent only after the state it reports is fsynced. */
   readonly replyAfterFsync: boolean;
   /** R1: after a restart, a replica rejects ballots up to its promise ceiling, because promises may have been lost. */
-  readonly refusesToCeiling: boolean;
+  readonly enforcesPromiseCeiling: boolean;
   /** R8: a read that sees different accepted ballots writes back the highest value before returning. */
   readonly readWriteBack: boolean;
   /** R8: a single-round read requires equal accepted ballots, not just equal versions. */
@@ -32,13 +32,13 @@ export interface Rules {
   /** R9: once an ACCEPT has been sent, a retry checks the operation history first. */
   readonly idempotentRetry: boolean;
   /** R9: a retry returns `unknown` if tombstone GC may have purged its history. */
-  readonly retryAsksErased: boolean;
+  readonly retryChecksPurgedHistory: boolean;
   /** R9: a possible client retry is applied only if the history reaches back to its first attempt. */
-  readonly retryAsksSinceSent: boolean;
+  readonly retryChecksHistoryCoverage: boolean;
   /** R11: retained replicas of a moving range also catch up, not only the new ones. */
   readonly retainedCatchUp: boolean;
   /** L10, R14: a node discards a range's registers if `since` shows a gap in its replication of that range. */
-  readonly sinceDiscard: boolean;
+  readonly discardsStaleRanges: boolean;
   /** L10, R14: that discard is atomic with the adoption of the layout. */
   readonly discardWithLayout: boolean;
   /** R6: a replica accepts a record only if it has durably stored the body. */
@@ -48,87 +48,87 @@ export interface Rules {
   /** R4, L7: a moving range requires a quorum in both its old and new replica sets. */
   readonly jointQuorum: boolean;
   /** R4, L7: a quorum in the old replica set alone is not enough. */
-  readonly newSetCounts: boolean;
+  readonly requiresNewSetQuorum: boolean;
   /** R10: a record is replicated only with its body, within one epoch, and subject to promises. */
-  readonly copyObeysPromise: boolean;
+  readonly repairRespectsPromise: boolean;
   /** R11: catch-up transfers promises as well as records. A record below a promise is re-proposed first. */
   readonly catchUpKeepsPromises: boolean;
   /** R12: anti-entropy skips records at or below the watermark of an absent key. */
-  readonly watermarkStopsCopy: boolean;
+  readonly watermarkStopsRepair: boolean;
   /** R7: a replaced body is deleted only after the new record is durable. */
   readonly unlinkAfterAccept: boolean;
   /** R15: a previous replica deletes a record only after all new replicas have acknowledged it. */
-  readonly releaseNeedsConfirmations: boolean;
+  readonly cleanupRequiresAllAcks: boolean;
   /** R16: after a restart, register messages are blocked until a majority confirms the log position. */
   readonly amnesiaCheck: boolean;
   /** R16: an empty disk gets a new node ID, so the node cannot violate promises that it lost. */
-  readonly emptyDiskIsNew: boolean;
+  readonly emptyDiskGetsNewId: boolean;
   /** R12: if a promise or watermark blocks a repair, the write-back uses a ballot above both. */
   readonly antiEntropyRaisesBallot: boolean;
   /** R13: a tombstone is purged only when all replicas hold it, not just a quorum. */
-  readonly eraseNeedsAll: boolean;
+  readonly purgeRequiresAllReplicas: boolean;
   /** R13: a replica raises its watermark atomically with the purge. */
-  readonly eraseRaisesWatermark: boolean;
+  readonly purgeRaisesWatermark: boolean;
   /** R13: before purging, a replica rechecks that the tombstone is still its latest state. */
-  readonly eraseChecksAgain: boolean;
+  readonly purgeRechecksTombstone: boolean;
   /** R13: a write-back reconciles replicas that disagree about a tombstone. */
-  readonly eraseReconciles: boolean;
+  readonly purgeReconcilesReplicas: boolean;
   /** L12: a recovery is a rebalance, so the survivors' data is read until the new replicas have it. */
   readonly recoveryReadsSurvivors: boolean;
   /** R17: after writing an object, the writer verifies that the bucket still exists. */
   readonly writeConfirmsBucket: boolean;
   /** R18: a multipart upload is completed or aborted exactly once. */
-  readonly partsDecidedOnce: boolean;
+  readonly multipartFinalizedOnce: boolean;
   /** R19: the current version is saved as noncurrent before it is replaced. */
-  readonly versionFiledFirst: boolean;
+  readonly savesNoncurrentVersionFirst: boolean;
   /** R20: deleting a version leaves a tombstone under its noncurrent name. */
-  readonly deletedVersionBuried: boolean;
+  readonly versionDeleteLeavesTombstone: boolean;
   /** R21: a noncurrent version is marked before it is promoted to current. */
-  readonly returningVersionMarked: boolean;
+  readonly marksVersionBeforePromotion: boolean;
   /** R22: parts are deleted only after two checks find them unreferenced. */
-  readonly partsLookedAtTwice: boolean;
+  readonly partGcChecksTwice: boolean;
 }
 
 export const ALL_RULES: Rules = {
   acceptedIsNotDecided: true,
   adoptHighest: true,
-  waitsForCaught: true,
-  caughtReset: true,
+  rebalanceWaitsForCatchUp: true,
+  catchUpResetsOnNewEpoch: true,
   abortsWithoutMajority: true,
-  leaverWaits: true,
+  leavingNodeAwaitsQuorum: true,
   replyAfterFsync: true,
-  refusesToCeiling: true,
+  enforcesPromiseCeiling: true,
   readWriteBack: true,
   readEqualBallots: true,
   promiseStrictlyAbove: true,
   watermarkStopsAccept: true,
   idempotentRetry: true,
-  retryAsksErased: true,
-  retryAsksSinceSent: true,
+  retryChecksPurgedHistory: true,
+  retryChecksHistoryCoverage: true,
   retainedCatchUp: true,
-  sinceDiscard: true,
+  discardsStaleRanges: true,
   discardWithLayout: true,
   acceptNeedsBody: true,
   epochFence: true,
   jointQuorum: true,
-  newSetCounts: true,
-  copyObeysPromise: true,
+  requiresNewSetQuorum: true,
+  repairRespectsPromise: true,
   catchUpKeepsPromises: true,
-  watermarkStopsCopy: true,
+  watermarkStopsRepair: true,
   unlinkAfterAccept: true,
-  releaseNeedsConfirmations: true,
+  cleanupRequiresAllAcks: true,
   amnesiaCheck: true,
-  emptyDiskIsNew: true,
+  emptyDiskGetsNewId: true,
   antiEntropyRaisesBallot: true,
-  eraseNeedsAll: true,
-  eraseRaisesWatermark: true,
-  eraseChecksAgain: true,
-  eraseReconciles: true,
+  purgeRequiresAllReplicas: true,
+  purgeRaisesWatermark: true,
+  purgeRechecksTombstone: true,
+  purgeReconcilesReplicas: true,
   recoveryReadsSurvivors: true,
   writeConfirmsBucket: true,
-  partsDecidedOnce: true,
-  versionFiledFirst: true,
-  deletedVersionBuried: true,
-  returningVersionMarked: true,
-  partsLookedAtTwice: true,
+  multipartFinalizedOnce: true,
+  savesNoncurrentVersionFirst: true,
+  versionDeleteLeavesTombstone: true,
+  marksVersionBeforePromotion: true,
+  partGcChecksTwice: true,
 };

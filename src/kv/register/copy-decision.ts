@@ -27,7 +27,7 @@ export type CopyDecision = 'copy' | 'already-higher' | 'blocked-by-promise';
 
 export function decideCopy(state: AcceptorState, ballot: Ballot, rules: Rules): CopyDecision {
   if (compareBallots(ballot, state.accepted) <= 0) return 'already-higher';
-  if (rules.copyObeysPromise && compareBallots(ballot, state.promised) < 0) return 'blocked-by-promise';
+  if (rules.repairRespectsPromise && compareBallots(ballot, state.promised) < 0) return 'blocked-by-promise';
   return 'copy';
 }
 
@@ -44,7 +44,7 @@ export function decideRepair(
 ): RepairDecision {
   const isBelowWatermark = isZeroBallot(state.accepted) && compareBallots(ballot, state.watermark) <= 0;
   const above = maxBallot(state.promised, state.watermark);
-  if (rules.watermarkStopsCopy && isBelowWatermark)
+  if (rules.watermarkStopsRepair && isBelowWatermark)
     return recordKind === 'tombstone' ? { kind: 'skip' } : { kind: 'write-back', above };
   const decision = decideCopy(state, ballot, rules);
   return decision === 'blocked-by-promise' ? { kind: 'write-back', above } : { kind: decision };

@@ -27,7 +27,7 @@ export function listAllReplicas(sets: ReplicaSets): readonly NodeId[] {
 
 /** Returns the sets that vote. Only tests change them, by disabling a rule so that one set decides alone. */
 export function getVotingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
-  if ((rules.jointQuorum && rules.newSetCounts) || !sets.isMoving) return sets;
+  if ((rules.jointQuorum && rules.requiresNewSetQuorum) || !sets.isMoving) return sets;
   return { old: rules.jointQuorum ? sets.old : sets.new, new: sets.new, isMoving: false };
 }
 

@@ -44,7 +44,7 @@ export function decideRetry(
 ): RetryDecision {
   const op = ops.find((entry) => entry.opId === opId);
   if (op !== undefined) return { kind: 'applied', op };
-  if (rules.retryAsksErased && compareBallots(current?.historyWatermark ?? watermark, sent.firstBallot) >= 0)
+  if (rules.retryChecksPurgedHistory && compareBallots(current?.historyWatermark ?? watermark, sent.firstBallot) >= 0)
     return UNKNOWN;
   if (current === null) return sent.baseVersion === null ? NOT_APPLIED : UNKNOWN;
   if (sent.baseVersion !== null && equalBallots(current.version, sent.baseVersion)) return NOT_APPLIED;
@@ -75,7 +75,7 @@ export function checkEarlierAttempt(
   sinceHlc: number,
   rules: Rules,
 ): 'none' | 'evicted' | 'purged' {
-  if (rules.retryAsksErased && historyWatermark.hlc >= sinceHlc) return 'purged';
+  if (rules.retryChecksPurgedHistory && historyWatermark.hlc >= sinceHlc) return 'purged';
   const [oldest] = ops;
   return isHistoryFull(ops) && oldest !== undefined && oldest.version.hlc > sinceHlc ? 'evicted' : 'none';
 }

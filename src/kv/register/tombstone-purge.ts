@@ -69,10 +69,10 @@ export class PurgeTally {
   }
 
   get decision(): PurgeDecision {
-    if (!this.#rules.eraseNeedsAll && this.#matchingQuorum.isMet) return 'purge';
+    if (!this.#rules.purgeRequiresAllReplicas && this.#matchingQuorum.isMet) return 'purge';
     if (this.#isFailed) return 'abort';
     if (this.#responders.size < this.#sets.old.length) return 'wait';
     if (!this.#isDifferent) return 'purge';
-    return this.#rules.eraseReconciles ? 'reconcile' : 'abort';
+    return this.#rules.purgeReconcilesReplicas ? 'reconcile' : 'abort';
   }
 }

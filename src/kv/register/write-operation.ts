@@ -270,7 +270,7 @@ export class WriteOperation {
       return this.#finish({ kind: 'key-reused' });
     // An unconditional delete of an absent key is a no-op, regardless of which request deleted it.
     const isNoOp = intent.kind === 'delete' && intent.condition.kind === 'none' && current?.kind !== 'object';
-    if (isNoOp || !this.#rules.retryAsksSinceSent) return null;
+    if (isNoOp || !this.#rules.retryChecksHistoryCoverage) return null;
     const state = checkEarlierAttempt(ops, current?.historyWatermark ?? this.#watermark, hlc, this.#rules);
     if (this.#histories === null && (state === 'evicted' || (!isCertain && isHistoryFull(ops)))) {
       this.#phase = 'fetching-history';

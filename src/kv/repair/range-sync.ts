@@ -361,7 +361,7 @@ export class RangeSync {
       const decision = this.#decide(merged, ballot, record.kind);
       if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'failed';
       if (decision.kind !== 'copy') return 'done';
-      if (largeBody === null || !rules.copyObeysPromise || store.hasBody(key, largeBody.bodyId)) break;
+      if (largeBody === null || !rules.repairRespectsPromise || store.hasBody(key, largeBody.bodyId)) break;
       if (
         (await this.#deps.downloads.download({
           key,

@@ -151,9 +151,7 @@ export class ReplicaCleanup {
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
         const ackStatuses = await this.#collectAcks(layout, range, entries);
-        const isDeletable = ackStatuses.map(
-          (status) => status === 'all' || !this.#deps.rules.releaseNeedsConfirmations,
-        );
+        const isDeletable = ackStatuses.map((status) => status === 'all' || !this.#deps.rules.cleanupRequiresAllAcks);
         const isKept = await this.#settleMinority(layout, entries, ackStatuses, isDeletable);
         // A newer layout may have made this node a replica of these keys again.
         if (generation !== this.#generation) return null;

@@ -73,10 +73,10 @@ export class TombstoneSource {
       ({ key, ballot }) =>
         this.#isStableReplica(key) &&
         this.#isOldEnough(key, ballot) &&
-        (!rules.eraseChecksAgain || decidePurge(this.#getAcceptorState(key), ballot) === 'purge'),
+        (!rules.purgeRechecksTombstone || decidePurge(this.#getAcceptorState(key), ballot) === 'purge'),
     );
-    if (!rules.eraseChecksAgain) await this.#purgeUnchecked(purgeable);
-    if (!rules.eraseRaisesWatermark)
+    if (!rules.purgeRechecksTombstone) await this.#purgeUnchecked(purgeable);
+    if (!rules.purgeRaisesWatermark)
       await store.release(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
     const purgedCount = await store.purgeTombstones(purgeable);
     if (purgedCount > 0) onPurged(purgedCount);

@@ -343,7 +343,10 @@ export class Replica {
     if (fence.kind !== 'admitted') return fence;
     const head = store.head(key);
     const state = {
-      promised: maxBallot(head?.promised ?? ZERO_BALLOT, rules.refusesToCeiling ? store.promiseFloor : ZERO_BALLOT),
+      promised: maxBallot(
+        head?.promised ?? ZERO_BALLOT,
+        rules.enforcesPromiseCeiling ? store.promiseFloor : ZERO_BALLOT,
+      ),
       accepted: head?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(key),
     };

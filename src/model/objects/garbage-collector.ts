@@ -85,7 +85,7 @@ export class PartGarbageCollector {
   /** Schedules the second check for a manifest that was found unreferenced. */
   scheduleCheck(id: string): void {
     if (this.#isStopped || this.#waiting.has(id) || this.#waiting.size >= this.#options.waitingMax) return;
-    const graceMs = this.#deps.rules.partsLookedAtTwice ? this.#options.graceMs : 0;
+    const graceMs = this.#deps.rules.partGcChecksTwice ? this.#options.graceMs : 0;
     const timer = this.#deps.clock.after(graceMs, () => {
       void this.#deletions.run('', 1, () => {
         this.#waiting.delete(id);
@@ -133,13 +133,13 @@ export class PartGarbageCollector {
     const { parts, clock, rules } = this.#deps;
     const manifest = await parts.read(id);
     if (manifest === null) return;
-    if (rules.partsLookedAtTwice && clock.wallNow() - manifest.decidedMs < MIN_MANIFEST_AGE_MS) return;
+    if (rules.partGcChecksTwice && clock.wallNow() - manifest.decidedMs < MIN_MANIFEST_AGE_MS) return;
     if (await this.#isUnused(id)) this.scheduleCheck(id);
   }
 
   async #deleteUnused(id: string): Promise<void> {
     const { uploads, parts, rules } = this.#deps;
-    if (this.#isStopped || (rules.partsLookedAtTwice && !(await this.#isUnused(id)))) return;
+    if (this.#isStopped || (rules.partGcChecksTwice && !(await this.#isUnused(id)))) return;
     await uploads.deleteParts(id, () => true);
     await parts.remove(id);
   }

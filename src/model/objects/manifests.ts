@@ -113,7 +113,7 @@ export class ManifestStore {
 
   /** Records the outcome of an upload. The first writer wins; later ones get false. */
   decide(id: string, manifest: Manifest): Promise<boolean> {
-    return this.#write(id, manifest, { kind: this.#rules.partsDecidedOnce ? 'unused' : 'none' });
+    return this.#write(id, manifest, { kind: this.#rules.multipartFinalizedOnce ? 'unused' : 'none' });
   }
 
   /** Marks a complete manifest as aborted. The garbage collector deletes its parts once no object references them. */

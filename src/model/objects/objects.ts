@@ -626,7 +626,7 @@ export class Objects {
       const keepsExisting = existing !== null && (isEnabled || getVersionId(existing.record) !== NULL_VERSION);
       // Object Lock requires versioning, so a locked null version means that `bucket` is stale.
       if (isMet && !keepsExisting && existing !== null && this.#isLocked(existing.record)) return VERSIONING_CHANGED;
-      if (isMet && keepsExisting && rules.versionFiledFirst) await this.#archiveVersion(authz, existing);
+      if (isMet && keepsExisting && rules.savesNoncurrentVersionFirst) await this.#archiveVersion(authz, existing);
       const unchanged: WriteCondition =
         existing === null ? { kind: 'absent' } : { kind: 'version', versions: [existing.record.version] };
       const condition = isMet ? unchanged : NEVER;
@@ -635,7 +635,7 @@ export class Objects {
         if (isMet) continue;
         return failure;
       }
-      if (keepsExisting && !rules.versionFiledFirst) await this.#archiveVersion(authz, existing);
+      if (keepsExisting && !rules.savesNoncurrentVersionFirst) await this.#archiveVersion(authz, existing);
       if (outcome.kind === 'stored' && !isEnabled) {
         if (existing !== null && !keepsExisting) this.#releaseVersion(authz.bucket, existing.record);
         await this.#dropNullVersions(authz, parseBallot(outcome.receipt.version)?.hlc ?? 0);
@@ -735,7 +735,7 @@ export class Objects {
     const name = versionName(bucket, key, getVersionHlc(current));
     const meta = encodeAttributes({ ...identityAttributes(current), version: getVersionId(current), filed: '0' });
     const condition = { kind: 'unused' } as const;
-    if (rules.deletedVersionBuried) {
+    if (rules.versionDeleteLeavesTombstone) {
       const placeholder = await registers.put({ name, body: EMPTY_BODY, contentType: '', meta, condition, opId: null });
       if (placeholder.kind !== 'stored' && placeholder.kind !== 'precondition-failed') throw toDhtError(placeholder);
     }
@@ -761,7 +761,7 @@ export class Objects {
     if (noncurrent === null) return false;
     // Flag the promotion, so that a concurrent update or delete of this version detects it.
     const isMarked =
-      !rules.returningVersionMarked || (await this.#updateRecord(previous.name, noncurrent.record, PROMOTING));
+      !rules.marksVersionBeforePromotion || (await this.#updateRecord(previous.name, noncurrent.record, PROMOTING));
     if (!isMarked) return false;
     const { record, body, open } = noncurrent;
     const { contentType, meta } = record;
@@ -782,7 +782,7 @@ export class Objects {
    * @returns False if the version is current or the key changed concurrently.
    */
   async #confirmNoncurrent({ name }: Authorization, noncurrent: LiveRecord): Promise<boolean> {
-    if (!this.#deps.rules.returningVersionMarked) return true;
+    if (!this.#deps.rules.marksVersionBeforePromotion) return true;
     const current = await this.#read(name);
     if (current === null) return true;
     if (getVersionHlc(current.record) === getVersionHlc(noncurrent)) return false;

@@ -128,7 +128,7 @@ function open({
       bodies: options.tuning.bodies,
       resolveBeforeSync: !rules.replyAfterFsync,
       unlinkBeforeSync: !rules.unlinkAfterAccept,
-      reuseIdAfterWipe: !rules.emptyDiskIsNew,
+      reuseIdAfterWipe: !rules.emptyDiskGetsNewId,
     },
   );
 }

@@ -25,7 +25,7 @@ const CRASH_SCOPE: RegisterScope = { ...BASE_SCOPE, hasCrashes: true };
 const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: RegisterScope])[] = [
   [
     'R1, a promise is lost in a crash',
-    'refusesToCeiling',
+    'enforcesPromiseCeiling',
     { ...CRASH_SCOPE, initial: 'absent', actors: [put('absent', 10), put('absent', 11), get()] },
   ],
   [
@@ -47,28 +47,28 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: Regist
   ],
   [
     'R9, a retry after its history was purged',
-    'retryAsksErased',
+    'retryChecksPurgedHistory',
     { ...BASE_SCOPE, initial: 'absent', hasTombstoneGc: true, actors: [put('none', 10, 12), remove('none', 11)] },
   ],
   [
     'R10, anti-entropy ignores a promise',
-    'copyObeysPromise',
+    'repairRespectsPromise',
     { ...BASE_SCOPE, maxRepairs: 1, actors: [put('none', 10), put('first', 11), get()] },
   ],
-  ['R12, anti-entropy below the watermark', 'watermarkStopsCopy', { ...PURGE_SCOPE, maxRepairs: 1 }],
-  ['R13, a tombstone is purged with only a majority', 'eraseNeedsAll', PURGE_SCOPE],
+  ['R12, anti-entropy below the watermark', 'watermarkStopsRepair', { ...PURGE_SCOPE, maxRepairs: 1 }],
+  ['R13, a tombstone is purged with only a majority', 'purgeRequiresAllReplicas', PURGE_SCOPE],
   [
     'R13, a purge without a recheck',
-    'eraseChecksAgain',
+    'purgeRechecksTombstone',
     { ...BASE_SCOPE, hasTombstoneGc: true, actors: [remove('none', 11), put('none', 12)] },
   ],
-  ['R13, a purge that does not raise the watermark', 'eraseRaisesWatermark', PURGE_SCOPE],
+  ['R13, a purge that does not raise the watermark', 'purgeRaisesWatermark', PURGE_SCOPE],
   ['L7, a quorum of the new replica set only', 'jointQuorum', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
   ['L7, no epoch fence', 'epochFence', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
   ["L8, retained replicas don't catch up", 'retainedCatchUp', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
   [
     'L10, stale registers are kept',
-    'sinceDiscard',
+    'discardsStaleRanges',
     { ...MOVEMENT_SCOPE, initial: 'purged', staleNodes: [toNodeId('d')] },
   ],
 ];
@@ -115,7 +115,7 @@ describe('the register model checker finds a violation in catch-up with R1 disab
     ].map((text) => new RegExp(text));
     const baseline = search(startAfter(new RegisterSpace(scope), tracePrefix), MAX_STATES);
     expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
-    const rules = { ...ALL_RULES, refusesToCeiling: false };
+    const rules = { ...ALL_RULES, enforcesPromiseCeiling: false };
     const faulty = search(startAfter(new RegisterSpace({ ...scope, rules }), tracePrefix), MAX_STATES);
     expect(faulty.violation?.message).toMatch('would return v1');
   });
@@ -157,7 +157,12 @@ const CHAIN_CASES: readonly (readonly [
   ["L1, a vote isn't durable before its reply", { voteDurable: false }, CHANGE_SCOPE, /fork/],
   ['L2, an accepted value is treated as decided', { acceptedIsNotDecided: false }, CHANGE_SCOPE, /never chosen/],
   ['L2, a proposer ignores previously accepted values', { adoptHighest: false }, CHANGE_SCOPE, /fork/],
-  ['L9, a leaving node exits before the next voters have the layout', { leaverWaits: false }, LEAVE_SCOPE, /stuck/],
+  [
+    'L9, a leaving node exits before the next voters have the layout',
+    { leavingNodeAwaitsQuorum: false },
+    LEAVE_SCOPE,
+    /stuck/,
+  ],
 ];
 
 describe('the layout chain model checker finds a violation with a rule disabled:', () => {

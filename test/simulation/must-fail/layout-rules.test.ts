@@ -9,10 +9,10 @@ describe('the layout simulation finds a violation with a rule disabled:', () => 
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     ['an accepted value is treated as decided', 'acceptedIsNotDecided', /fork/],
     ['a proposer ignores previously accepted values', 'adoptHighest', /fork/],
-    ['a rebalance completes before any replica has caught up', 'waitsForCaught', /not linearizable|stuck/],
-    ['catch-up status is not reset when a layout is adopted', 'caughtReset', /not linearizable|stuck/],
+    ['a rebalance completes before any replica has caught up', 'rebalanceWaitsForCatchUp', /not linearizable|stuck/],
+    ['catch-up status is not reset when a layout is adopted', 'catchUpResetsOnNewEpoch', /not linearizable|stuck/],
     ['a rebalance without a live majority is not aborted', 'abortsWithoutMajority', /stuck/],
-    ['a leaving node exits before the next voters have the layout', 'leaverWaits', /stuck/],
+    ['a leaving node exits before the next voters have the layout', 'leavingNodeAwaitsQuorum', /stuck/],
   ];
   test.each(cases)(
     '%s',

@@ -18,20 +18,20 @@ const MAX_SEEDS = 1000;
 describe('the register simulation finds a violation with a rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules])[] = [
     ['acknowledge before fsync', 'replyAfterFsync'],
-    ['a retry after its history was purged', 'retryAsksErased'],
-    ['a wiped node keeps its node ID', 'emptyDiskIsNew'],
+    ['a retry after its history was purged', 'retryChecksPurgedHistory'],
+    ['a wiped node keeps its node ID', 'emptyDiskGetsNewId'],
     ['read without write-back', 'readWriteBack'],
     ['non-idempotent retry', 'idempotentRetry'],
     ['only joining nodes catch up', 'retainedCatchUp'],
-    ['stale registers are kept when a range is regained', 'sinceDiscard'],
+    ['stale registers are kept when a range is regained', 'discardsStaleRanges'],
     ['registers discarded after the layout was adopted', 'discardWithLayout'],
     ['accept without a body', 'acceptNeedsBody'],
     ['no epoch fence', 'epochFence'],
     ['no joint quorum', 'jointQuorum'],
-    ['a quorum of the old replica set only', 'newSetCounts'],
-    ['tombstones are purged with only a quorum', 'eraseNeedsAll'],
-    ['tombstones are purged without a recheck', 'eraseChecksAgain'],
-    ['no write-back of divergent tombstones', 'eraseReconciles'],
+    ['a quorum of the old replica set only', 'requiresNewSetQuorum'],
+    ['tombstones are purged with only a quorum', 'purgeRequiresAllReplicas'],
+    ['tombstones are purged without a recheck', 'purgeRechecksTombstone'],
+    ['no write-back of divergent tombstones', 'purgeReconcilesReplicas'],
   ];
   test.each(cases)(
     '%s',
@@ -199,7 +199,7 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
 
 describe('a promise lost in a crash before it was durable', () => {
   test('lets two clients create the same key without the promise ceiling', async () => {
-    const history = await createTwice({ ...ALL_RULES, refusesToCeiling: false });
+    const history = await createTwice({ ...ALL_RULES, enforcesPromiseCeiling: false });
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
   test('is still honored with the rule enabled', async () => {

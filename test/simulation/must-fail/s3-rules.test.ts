@@ -12,9 +12,9 @@ const MAX_SEEDS = 200;
 describe('the S3 simulation finds a violation with a rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules])[] = [
     ['the bucket is not rechecked after a write', 'writeConfirmsBucket'],
-    ['a multipart upload is both completed and aborted', 'partsDecidedOnce'],
-    ['a version is overwritten before it is saved as noncurrent', 'versionFiledFirst'],
-    ['parts are garbage collected after a single scan', 'partsLookedAtTwice'],
+    ['a multipart upload is both completed and aborted', 'multipartFinalizedOnce'],
+    ['a version is overwritten before it is saved as noncurrent', 'savesNoncurrentVersionFirst'],
+    ['parts are garbage collected after a single scan', 'partGcChecksTwice'],
   ];
   test.each(cases)(
     '%s',
@@ -55,7 +55,7 @@ async function overwriteDuringDelete(rules: Rules): Promise<readonly string[]> {
 
 describe('a deleted version that a concurrent write saves as noncurrent', () => {
   test('is resurrected if the delete leaves no tombstone', async () => {
-    expect(await overwriteDuringDelete({ ...ALL_RULES, deletedVersionBuried: false })).toHaveLength(1);
+    expect(await overwriteDuringDelete({ ...ALL_RULES, versionDeleteLeavesTombstone: false })).toHaveLength(1);
   });
   test('stays deleted with the rule enabled', async () => {
     expect(await overwriteDuringDelete(ALL_RULES)).toEqual([]);
@@ -88,7 +88,7 @@ async function deleteBoth(rules: Rules): Promise<readonly string[]> {
 
 describe('a version deleted while it is being promoted to current', () => {
   test('is resurrected if the promotion is not marked', async () => {
-    expect(await deleteBoth({ ...ALL_RULES, returningVersionMarked: false })).toEqual(['kept/a']);
+    expect(await deleteBoth({ ...ALL_RULES, marksVersionBeforePromotion: false })).toEqual(['kept/a']);
   });
   test('stays deleted with the rule enabled', async () => {
     expect(await deleteBoth(ALL_RULES)).toEqual([]);

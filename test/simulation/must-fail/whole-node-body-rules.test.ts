@@ -30,7 +30,7 @@ describe('the whole-node simulation finds a violation with a body rule disabled:
     ],
     [
       'R10, a replicated record is accepted without its body or despite a promise',
-      'copyObeysPromise',
+      'repairRespectsPromise',
       /without holding its body|can't be read|linearizable|at the end|regressed on/,
     ],
   ];

@@ -12,12 +12,12 @@ describe('the whole-node simulation finds a violation with a tombstone GC or ide
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     [
       'R13, a tombstone is purged with only a quorum',
-      'eraseNeedsAll',
+      'purgeRequiresAllReplicas',
       /not linearizable|was absent|never purged|at the end|not repaired/,
     ],
-    ['R13, a replica purges without a recheck', 'eraseChecksAgain', /regressed on/],
-    ['R16, a wiped node keeps its node ID', 'emptyDiskIsNew', /regressed on|data directory was probably cloned/],
-    ['R13, divergent tombstones are not reconciled', 'eraseReconciles', /never purged/],
+    ['R13, a replica purges without a recheck', 'purgeRechecksTombstone', /regressed on/],
+    ['R16, a wiped node keeps its node ID', 'emptyDiskGetsNewId', /regressed on|data directory was probably cloned/],
+    ['R13, divergent tombstones are not reconciled', 'purgeReconcilesReplicas', /never purged/],
   ];
   test.each(cases)(
     '%s',

@@ -273,7 +273,7 @@ export class MembershipDriver implements ViewSource {
 
   #adopt({ tag, layout, discards }: Extract<MembershipEffect, { kind: 'adopt' }>): void {
     const { clock, rules, state } = this.#deps;
-    const shouldDiscard = rules.sinceDiscard && rules.discardWithLayout;
+    const shouldDiscard = rules.discardsStaleRanges && rules.discardWithLayout;
     this.#pendingAdoptions += 1;
     this.#updateGate();
     this.#persist(tag, state.adoptLayout(layout, shouldDiscard ? discards : []), true);

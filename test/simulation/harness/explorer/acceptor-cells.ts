@@ -92,14 +92,14 @@ export class AcceptorCells {
   purge(cell: AcceptorCell, ballot: Ballot): AcceptorCell | null {
     if (
       cell.accepted === null ||
-      (this.#rules.eraseChecksAgain && decidePurge(toAcceptorState(cell), ballot) === 'keep')
+      (this.#rules.purgeRechecksTombstone && decidePurge(toAcceptorState(cell), ballot) === 'keep')
     )
       return null;
     return {
       ...cell,
       promised: ZERO_BALLOT,
       accepted: null,
-      watermark: this.#rules.eraseRaisesWatermark ? maxBallot(cell.watermark, ballot) : cell.watermark,
+      watermark: this.#rules.purgeRaisesWatermark ? maxBallot(cell.watermark, ballot) : cell.watermark,
     };
   }
 
@@ -107,7 +107,7 @@ export class AcceptorCells {
   crash(cell: AcceptorCell): AcceptorCell | null {
     const accepted = cell.accepted?.ballot ?? ZERO_BALLOT;
     if (cell.promised.epoch !== cell.layout + 1 || compareBallots(cell.promised, accepted) <= 0) return null;
-    return { ...cell, promised: accepted, floor: this.#rules.refusesToCeiling ? cell.promised : ZERO_BALLOT };
+    return { ...cell, promised: accepted, floor: this.#rules.enforcesPromiseCeiling ? cell.promised : ZERO_BALLOT };
   }
 
   adopt(cell: AcceptorCell, layout: number, isDiscarding: boolean): AcceptorCell {

@@ -4,7 +4,7 @@
  */
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 
-export interface ChainRules extends Pick<Rules, 'acceptedIsNotDecided' | 'adoptHighest' | 'leaverWaits'> {
+export interface ChainRules extends Pick<Rules, 'acceptedIsNotDecided' | 'adoptHighest' | 'leavingNodeAwaitsQuorum'> {
   /** L1: the layout in a request is adopted before the slot is read. */
   readonly adoptBeforeSlot: boolean;
   /** L1: a vote is durable before the reply is sent. If disabled, one crash loses a vote. */

@@ -169,7 +169,7 @@ export class ChainSpace implements StateSpace {
     )
       return false;
     return (
-      !rules.leaverWaits ||
+      !rules.leavingNodeAwaitsQuorum ||
       isMajority(layout.voters, (voter) => (state.nodes[nodes.indexOf(voter)]?.layout?.epoch ?? 0) >= layout.epoch)
     );
   }

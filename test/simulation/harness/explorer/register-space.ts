@@ -384,7 +384,7 @@ export class RegisterSpace implements StateSpace {
         const hadLostRange = layouts
           .slice(cell.layout + 1, layout + 1)
           .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
-        const adopted = this.#acceptors.adopt(cell, layout, hadLostRange && rules.sinceDiscard);
+        const adopted = this.#acceptors.adopt(cell, layout, hadLostRange && rules.discardsStaleRanges);
         const after = state.with(replica, this.#acceptors.cells.id(adopted));
         after[this.#offsets.catchUp + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
         visit(this.#pack(after), () => `${toLetter(replica)} adopts layout ${layout + 1}`);

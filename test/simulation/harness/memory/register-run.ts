@@ -236,9 +236,9 @@ class RegisterRun {
     node.crash();
     this.#counts.wipes++;
     const { nodeId, boots } = node.log;
-    node.log = new MemoryLog(this.#rules.emptyDiskIsNew ? (this.#random.hex(16) as NodeId) : nodeId);
+    node.log = new MemoryLog(this.#rules.emptyDiskGetsNewId ? (this.#random.hex(16) as NodeId) : nodeId);
     // Keep the boot count, or peers would detect the regressed incarnation.
-    if (!this.#rules.emptyDiskIsNew) node.log.boots = boots;
+    if (!this.#rules.emptyDiskGetsNewId) node.log.boots = boots;
     this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
       this.#startJoined(node);
     });

@@ -56,7 +56,7 @@ describe('repair in a stable layout', () => {
     expect(
       decideRepair(state(ZERO_BALLOT, ZERO_BALLOT, ballot(7)), OFFERED, 'object', {
         ...ALL_RULES,
-        watermarkStopsCopy: false,
+        watermarkStopsRepair: false,
       }),
     ).toEqual({ kind: 'copy' });
   });

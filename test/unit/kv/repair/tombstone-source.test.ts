@@ -28,5 +28,5 @@ async function getRecordKindAfterPurge(rules: Rules): Promise<string | null> {
 
 test('a purge preserves a newer write unless the recheck is disabled', async () => {
   expect(await getRecordKindAfterPurge(ALL_RULES)).toBe('object');
-  expect(await getRecordKindAfterPurge({ ...ALL_RULES, eraseChecksAgain: false })).toBeNull();
+  expect(await getRecordKindAfterPurge({ ...ALL_RULES, purgeRechecksTombstone: false })).toBeNull();
 });
