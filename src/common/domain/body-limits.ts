@@ -2,7 +2,6 @@
  * Size limits and timeouts for body transfers. They are injectable so that the simulator can exercise every limit with
  * bodies of a few kilobytes. Production always uses BODY_LIMITS.
  */
-import { assert } from './assert.ts';
 import {
   MAX_BODY_LAG_BYTES,
   BODY_LINGER_MS,
@@ -35,9 +34,3 @@ export const BODY_LIMITS: BodyLimits = {
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,
 };
-
-/** Throws if the limits are inconsistent. */
-export function assertBodyLimits({ inlineBytesMax, chunkBytes, lagBytesMax }: BodyLimits): void {
-  assert(inlineBytesMax <= chunkBytes, 'an inline body must fit in one chunk');
-  assert(2 * chunkBytes <= lagBytesMax, 'the lag limit must be at least two chunks');
-}

@@ -55,12 +55,3 @@ export type ObjectRecord = LiveRecord | TombstoneRecord;
 
 /** Operations kept in a record's history (protocol#retries). */
 export const MAX_OP_HISTORY = 8;
-
-/** One replica's state for a key. `accepted` is null if it has no value. */
-export interface RegisterState {
-  /** ZERO_BALLOT if there is no promise. */
-  readonly promised: Ballot;
-  readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
-  /** The tombstone watermark of the index bucket that holds the key, or ZERO_BALLOT. */
-  readonly watermark: Ballot;
-}

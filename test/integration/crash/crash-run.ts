@@ -6,9 +6,8 @@ import { createHash } from 'node:crypto';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { ObjectKey, Position } from '../../../src/common/domain/ring-position.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk, SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
@@ -19,11 +18,11 @@ import {
   bodyId,
   keyAt,
   liveRecord,
-  node,
   openStore,
   tombstone,
+  makeSingleNodeLayout,
 } from '../../unit/storage/store-fixture.ts';
-import { testClock, testRandom, testSimDisk } from '../../unit/storage/test-disk.ts';
+import { testClock, testRandom, testSimDisk, tick } from '../../unit/storage/test-disk.ts';
 
 const KEYS = 8;
 const CHUNK_BYTES = 300;
@@ -100,31 +99,7 @@ function makeBody(n: number): Buffer {
   return bytes;
 }
 
-function makeLayout(epoch: number): Layout {
-  return {
-    clusterId: node(1) as string as ClusterId,
-    epoch,
-    keyBits: 48,
-    replicas: 3,
-    tokensPerNode: 1,
-    candidatesPerToken: 1,
-    members: [
-      {
-        nodeId: node(1),
-        name: '127.0.0.1:7001',
-        advertise: 'a.example:7001',
-        tokens: [100 as Position],
-        zone: '',
-        weight: 1,
-        state: 'member',
-      },
-    ],
-    voters: [node(1)],
-    recoveries: [],
-    phase: 'stable',
-    ranges: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map() }],
-  };
-}
+const makeLayout = (epoch: number): Layout => makeSingleNodeLayout(epoch, null);
 
 function nextChange(model: Model, random: Random, n: number): Change {
   const k = random.below(KEYS);
@@ -268,11 +243,6 @@ async function hasBody(store: LocalStore, k: number, n: number): Promise<boolean
 interface Lifetime {
   hasEnded: boolean;
 }
-
-const tick = (): Promise<void> =>
-  new Promise((resolve) => {
-    setImmediate(resolve);
-  });
 
 export class CrashRun {
   readonly #seed: string;

@@ -1,25 +1,17 @@
 /** A node with a corrupt log never votes under its old ID again, and never discards data that the cluster may need. */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { Scenario } from '../../support/scenario.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
-const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
 
-async function runScenario(
-  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
-): Promise<void> {
-  const scenario = new Scenario(ALL_RULES);
-  expect(
-    await scenario.run(async () => {
-      const nodes = await scenario.bootstrap(NODE_NAMES);
-      for (const file of OBJECT_KEYS) await scenario.put(must(nodes[0], 'a node'), file, `content of ${file}`);
-      await scenario.sleep(2_000);
-      await steps(scenario, nodes as unknown as readonly [SimNode, SimNode, SimNode]);
-    }),
-  ).toEqual([]);
+function runScenario(steps: ThreeNodeSteps): Promise<void> {
+  return runOnThreeNodes(async (scenario, nodes) => {
+    for (const file of OBJECT_KEYS) await scenario.put(nodes[0], file, `content of ${file}`);
+    await scenario.sleep(2_000);
+    await steps(scenario, nodes);
+  });
 }
 
 async function readAll(scenario: Scenario, coordinator: SimNode): Promise<void> {

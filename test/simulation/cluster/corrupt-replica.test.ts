@@ -4,23 +4,11 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { Scenario } from '../../support/scenario.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnThreeNodes } from './run-scenario.ts';
 
-const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const SMALL_BODY = 'small and long enough to be found in the log '.repeat(20);
-
-async function runScenario(
-  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
-): Promise<void> {
-  const scenario = new Scenario(ALL_RULES);
-  expect(
-    await scenario.run(async () => {
-      await steps(scenario, (await scenario.bootstrap(NODE_NAMES)) as unknown as readonly [SimNode, SimNode, SimNode]);
-    }),
-  ).toEqual([]);
-}
 
 /** Flips a bit in every occurrence of `text` on the node's disk, and returns the number of occurrences. */
 function injectCorruption(node: SimNode, text: string): number {
@@ -39,7 +27,7 @@ const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; c
 
 describe('corruption on one replica', () => {
   test('an inline body is detected by the scrub and repaired by write-back', async () => {
-    await runScenario(async (scenario, [a, b, c]) => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await scenario.put(a, 'file', SMALL_BODY);
       await scenario.sleep(1_000);
       expect(injectCorruption(c, SMALL_BODY)).toBeGreaterThan(0);
@@ -60,7 +48,7 @@ describe('corruption on one replica', () => {
   });
 
   test('a corrupt record is not served and is repaired', async () => {
-    await runScenario(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
       const name = 'a name that is easy to find';
       await scenario.put(a, name, SMALL_BODY);
       await scenario.sleep(1_000);
@@ -82,7 +70,7 @@ describe('corruption on one replica', () => {
   });
 
   test('a restart after repair does not replay the corrupt part of the log', async () => {
-    await runScenario(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
       const name = 'a name that is easy to find';
       await scenario.put(a, name, SMALL_BODY);
       await scenario.sleep(1_000);
@@ -106,7 +94,7 @@ describe('corruption on one replica', () => {
   });
 
   test('a corrupt body file is quarantined and fetched from another replica', async () => {
-    await runScenario(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
       const marker = 'here is the middle of a large body';
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);

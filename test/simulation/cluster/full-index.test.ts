@@ -1,12 +1,11 @@
 /** When the index nears its memory limit, new keys are rejected, while overwrites, deletes and repair still succeed. */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
-const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const store = {
   ...NODE_TUNING.store,
   segmentBytes: 2 ** 20,
@@ -23,16 +22,8 @@ const tombstoneGc = {
 };
 const makeLongKey = (n: number): string => `${n}`.padEnd(1000, 'x');
 
-async function runScenario(
-  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
-): Promise<void> {
-  const scenario = new Scenario(ALL_RULES, { store, tombstoneGc });
-  expect(
-    await scenario.run(async () => {
-      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
-      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
-    }),
-  ).toEqual([]);
+function runScenario(steps: ThreeNodeSteps): Promise<void> {
+  return runOnThreeNodes(steps, new Scenario(ALL_RULES, { store, tombstoneGc }));
 }
 
 /** Writes new keys until one is rejected, and returns its index. */

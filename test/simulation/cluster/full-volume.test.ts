@@ -2,22 +2,12 @@
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { Scenario } from '../../support/scenario.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnNodes } from './run-scenario.ts';
 
-const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 /** Time for a change in disk usage level to be sampled and propagated by pings. */
 const PROPAGATION_MS = 6_000;
-
-async function runScenario(steps: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void>): Promise<void> {
-  const scenario = new Scenario(ALL_RULES);
-  expect(
-    await scenario.run(async () => {
-      await steps(scenario, await scenario.bootstrap(NODE_NAMES));
-    }),
-  ).toEqual([]);
-}
 
 function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead: () => void): Promise<PutOutcome> {
   let remaining = 4;
@@ -41,7 +31,7 @@ function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead
 
 describe('a cluster with nearly full volumes', () => {
   test('accepts writes and replicates to all nodes when one of three volumes is nearly full', async () => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
       // Write enough data that one checkpoint cannot change the usage level.
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
@@ -57,7 +47,7 @@ describe('a cluster with nearly full volumes', () => {
   });
 
   test.each([0.86, 0.93])('repairs a previously partitioned node at volume usage %d', async (usage) => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(usage);
@@ -74,7 +64,7 @@ describe('a cluster with nearly full volumes', () => {
   });
 
   test('rejects uploads up front but serves reads and deletes when two volumes are nearly full', async () => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
       await scenario.put(a, 'file', 'x'.repeat(50_000));
       for (const node of [b, c]) node.fillVolume(0.93);
@@ -102,7 +92,7 @@ describe('a cluster with nearly full volumes', () => {
   });
 
   test('fails writes promptly at the replicas before the usage levels have propagated', async () => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
       await scenario.put(a, 'file', 'x'.repeat(50_000));
       for (const node of [b, c]) node.fillVolume(1);

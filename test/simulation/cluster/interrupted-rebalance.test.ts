@@ -1,10 +1,9 @@
 /** Regression scenarios, originally found by swarm testing, in which a crash interrupts a rebalance. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { Scenario } from '../../support/scenario.ts';
+import { runOnNodes } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Exceeds the timeout after which a rebalance to an unreachable joining node is aborted. */
@@ -18,18 +17,9 @@ function memberNames(node: SimNode): readonly string[] {
   return (getLayout(node)?.members ?? []).map(({ name }) => name).sort();
 }
 
-async function runScenario(steps: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void>): Promise<void> {
-  const scenario = new Scenario(ALL_RULES);
-  expect(
-    await scenario.run(async () => {
-      await steps(scenario, await scenario.bootstrap(NODE_NAMES));
-    }),
-  ).toEqual([]);
-}
-
 describe('an interrupted rebalance', () => {
   test('a leaving node resumes leaving after a crash, then exits', async () => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(4, async (scenario, nodes) => {
       const leavingNode = must(nodes[3], 'a node');
       const other = must(nodes[0], 'a node');
       await scenario.put(other, 'file', 'content');
@@ -51,7 +41,7 @@ describe('an interrupted rebalance', () => {
   });
 
   test('a wiped node retries an aborted join and replaces its old identity', async () => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(4, async (scenario, nodes) => {
       const wiped = must(nodes[3], 'a node');
       const other = must(nodes[0], 'a node');
       const oldNodeId = scenario.program(wiped).service.view().nodeId;
@@ -72,7 +62,7 @@ describe('an interrupted rebalance', () => {
   });
 
   test('a joining node cannot leave until it is a member', async () => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(4, async (scenario, nodes) => {
       const joiningNode = scenario.add('node:5', NODE_NAMES, 1);
       await scenario.until(
         () => getLayout(joiningNode)?.phase === 'moving',
@@ -88,7 +78,7 @@ describe('an interrupted rebalance', () => {
   });
 
   test('two members that leave in quick succession both exit without data loss', async () => {
-    await runScenario(async (scenario, nodes) => {
+    await runOnNodes(4, async (scenario, nodes) => {
       const [a, b, c, d] = nodes.map((node) => must(node, 'a node'));
       for (let i = 0; i < 8; i++) await scenario.put(must(a, 'a'), `file ${i}`, `content ${i}`);
       await scenario.program(must(c, 'c')).service.leave();

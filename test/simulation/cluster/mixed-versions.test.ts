@@ -5,22 +5,15 @@ import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const { min: OLD, max: NEW } = PROTOCOL_VERSIONS;
 
-async function runScenario(
-  oldNodes: readonly string[],
-  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
-): Promise<void> {
+function runScenario(oldNodes: readonly string[], steps: ThreeNodeSteps): Promise<void> {
   const scenario = new Scenario(ALL_RULES);
   for (const name of oldNodes) scenario.protocolMax.set(name, OLD);
-  expect(
-    await scenario.run(async () => {
-      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
-      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
-    }),
-  ).toEqual([]);
+  return runOnThreeNodes(steps, scenario);
 }
 
 /** Stops the node and restarts it with `version` as its highest protocol version. */

@@ -1,27 +1,15 @@
 /** Disaster recovery after permanent quorum loss. Any object held by a surviving node must be readable afterward. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { Scenario } from '../../support/scenario.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnNodes } from './run-scenario.ts';
 
 /** Time for every node to declare a failed peer down. */
 const FAILURE_DETECTION_MS = 12_000;
 const OBJECT_KEYS = Array.from({ length: 24 }, (_, i) => `file ${i}`);
-
-async function runScenario(
-  count: number,
-  steps: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void>,
-): Promise<void> {
-  const scenario = new Scenario(ALL_RULES);
-  expect(
-    await scenario.run(async () => {
-      await steps(scenario, await scenario.bootstrap(Array.from({ length: count }, (_, i) => `node:${i + 1}`)));
-    }),
-  ).toEqual([]);
-}
 
 function recover(scenario: Scenario, node: SimNode, acceptDataLoss = true): Promise<RecoverOutcome> {
   return scenario.program(node).service.recover(acceptDataLoss);
@@ -36,7 +24,7 @@ function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
 
 describe('recovery after permanent quorum loss', () => {
   test('one of two nodes lost: the survivor serves all objects and admits new nodes', async () => {
-    await runScenario(2, async (scenario, [survivor, lost]) => {
+    await runOnNodes(2, async (scenario, [survivor, lost]) => {
       const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
       for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
       expect(scenario.program(a).service.ring().warnings.join()).toContain(
@@ -64,7 +52,7 @@ describe('recovery after permanent quorum loss', () => {
   });
 
   test('one of two nodes lost: recovery succeeds after the survivor restarts', async () => {
-    await runScenario(2, async (scenario, [survivor, lost]) => {
+    await runOnNodes(2, async (scenario, [survivor, lost]) => {
       const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
       for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
       b.lose();
@@ -83,7 +71,7 @@ describe('recovery after permanent quorum loss', () => {
   });
 
   test('two of three nodes lost: every object on the survivor is readable', async () => {
-    await runScenario(3, async (scenario, nodes) => {
+    await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = [must(nodes[0], 'a node'), must(nodes[1], 'a node'), must(nodes[2], 'a node')];
       // The survivor holds every object. The second half is replicated to only one other node.
       for (const name of OBJECT_KEYS.slice(0, 12)) await scenario.put(a, name, `body of ${name}`);
@@ -99,7 +87,7 @@ describe('recovery after permanent quorum loss', () => {
   });
 
   test('two of five nodes lost: the newest surviving record wins, and a returning node discards its data', async () => {
-    await runScenario(5, async (scenario, nodes) => {
+    await runOnNodes(5, async (scenario, nodes) => {
       const [first, second] = [must(nodes[3], 'a node'), must(nodes[4], 'a node')];
       const survivors = nodes.slice(0, 3);
       const coordinator = must(survivors[0], 'a node');
@@ -142,7 +130,7 @@ describe('recovery after permanent quorum loss', () => {
   });
 
   test('is rejected while the voters and every token range have a quorum', async () => {
-    await runScenario(3, async (scenario, nodes) => {
+    await runOnNodes(3, async (scenario, nodes) => {
       const a = must(nodes[0], 'a node');
       expect(await recover(scenario, a)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
       must(nodes[2], 'a node').crash();

@@ -1,26 +1,12 @@
 /** Hinted handoff and anti-entropy repair the writes that a replica missed while it was unavailable. */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
 import { equalBallots, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { Position, TokenRange } from '../../../src/common/domain/ring-position.ts';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { Scenario } from '../../support/scenario.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnThreeNodes } from './run-scenario.ts';
 
-const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-
-async function runScenario(
-  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
-): Promise<void> {
-  const scenario = new Scenario(ALL_RULES);
-  expect(
-    await scenario.run(async () => {
-      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
-      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
-    }),
-  ).toEqual([]);
-}
 
 /** Counts the keys whose accepted ballots differ between two nodes. */
 function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
@@ -63,7 +49,7 @@ async function putWithout(
 
 describe('a replica that missed individual writes', () => {
   test('is repaired within seconds by hinted handoff', async () => {
-    await runScenario(async (scenario, [a, b, c]) => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 20, 'before');
       await putWithout(scenario, a, c, ['file 3', 'file 7', 'another']);
       expect(countDivergentKeys(scenario, a, c)).toBe(3);
@@ -77,7 +63,7 @@ describe('a replica that missed individual writes', () => {
   });
 
   test('is reported as under-replicated until it is repaired', async () => {
-    await runScenario(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
       await putAll(scenario, a, 20, 'before');
       await scenario.sleep(100);
       c.crash();
@@ -101,7 +87,7 @@ describe('a replica that missed individual writes', () => {
 
 describe('a replica that was unavailable', () => {
   test('converges within seconds after missing 500 writes', async () => {
-    await runScenario(async (scenario, [a, b, c]) => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 300, 'before');
       c.crash();
       await putAll(scenario, a, 500, 'during outage');
@@ -121,7 +107,7 @@ describe('a replica that was unavailable', () => {
   }, 120_000);
 
   test('converges through anti-entropy alone when all hints are lost', async () => {
-    await runScenario(async (scenario, [a, b, c]) => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 50, 'before');
       await scenario.sleep(100);
       c.crash();
@@ -143,7 +129,7 @@ describe('a replica that was unavailable', () => {
   });
 
   test('converges after a partition heals', async () => {
-    await runScenario(async (scenario, [a, b, c]) => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 40, 'before');
       scenario.partition(a, c);
       scenario.partition(b, c);

@@ -6,6 +6,7 @@ import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
+import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const AGE_MS = 2_000;
@@ -19,16 +20,8 @@ const tombstoneGc = {
   stepMs: 5,
 };
 
-async function runScenario(
-  steps: (scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>,
-): Promise<void> {
-  const scenario = new Scenario(ALL_RULES, { tombstoneGc });
-  expect(
-    await scenario.run(async () => {
-      const [a, b, c] = await scenario.bootstrap(NODE_NAMES);
-      await steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]);
-    }),
-  ).toEqual([]);
+function runScenario(steps: ThreeNodeSteps): Promise<void> {
+  return runOnThreeNodes(steps, new Scenario(ALL_RULES, { tombstoneGc }));
 }
 
 const countTombstones = (scenario: Scenario, nodes: readonly SimNode[]): readonly number[] =>

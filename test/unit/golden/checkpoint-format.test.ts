@@ -6,8 +6,6 @@ import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { crc32 } from 'node:zlib';
-import type { ClusterId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
@@ -27,6 +25,7 @@ import {
   mustOpenStore,
   openStore,
   tombstone,
+  makeSingleNodeLayout,
 } from '../storage/store-fixture.ts';
 import { testSimDisk } from '../storage/test-disk.ts';
 import { asVersion2 } from './directory-version.ts';
@@ -49,29 +48,7 @@ const OPTIONS: Partial<LocalStoreOptions> = {
   maintenance: { checkpointBytes: 16_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 
-const layout: Layout = {
-  clusterId: node(1) as string as ClusterId,
-  epoch: 3,
-  keyBits: 48,
-  replicas: 3,
-  tokensPerNode: 1,
-  candidatesPerToken: 1,
-  members: [
-    {
-      nodeId: node(1),
-      name: '127.0.0.1:7001',
-      advertise: 'a.example:7001',
-      tokens: [100 as Position],
-      zone: 'z1',
-      weight: 1,
-      state: 'member',
-    },
-  ],
-  voters: [node(1)],
-  recoveries: [],
-  phase: 'stable',
-  ranges: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), 2]]) }],
-};
+const layout = makeSingleNodeLayout(3, 2, 'z1');
 
 async function writeEverything(store: LocalStore): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));

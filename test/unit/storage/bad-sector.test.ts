@@ -6,7 +6,7 @@ import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { ballot, bodyId, keyAt, liveRecord, mustOpenStore, openStore } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+import { testClock, testSimDisk, type TestClock, waitTicks } from './test-disk.ts';
 
 const SECTOR_BYTES = 512;
 /** Granularity at which recovery skips unreadable data. */
@@ -20,12 +20,6 @@ const OPTIONS: Partial<LocalStoreOptions> = {
   maintenance: { checkpointBytes: 20_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
 };
 const noDelay = (): Promise<void> => Promise.resolve();
-const ticks = async (count: number): Promise<void> => {
-  for (let i = 0; i < count; i++)
-    await new Promise((resolve) => {
-      setImmediate(resolve);
-    });
-};
 
 function overrideMember<T extends object>(original: T, name: keyof T, replacement: unknown): T {
   return new Proxy(original, {
@@ -87,7 +81,7 @@ async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
     isSettled = true;
   });
   while (!isSettled) {
-    await ticks(1);
+    await waitTicks(1);
     clock.advance(100);
   }
   return work;
@@ -104,7 +98,7 @@ describe('an unreadable sector', () => {
     const sectors = new BadSectors();
     let store = await mustOpenStore(disk.boot(), OPTIONS);
     for (let n = 1; n <= 60; n++) await put(store, n);
-    await ticks(20);
+    await waitTicks(20);
     const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
     expect(position).toBeLessThan(SEGMENT_BYTES);
     await store.close();
@@ -120,7 +114,7 @@ describe('an unreadable sector', () => {
     const sectors = new BadSectors();
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     for (let n = 1; n <= 100; n++) await put(store, n);
-    await ticks(20);
+    await waitTicks(20);
     await store.close();
     const checkpoints = [...disk.snapshot().keys()].filter((path) => path.endsWith('.ckpt')).sort();
     expect(checkpoints).toHaveLength(2);
@@ -175,7 +169,7 @@ describe('an unreadable sector', () => {
     const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
     sectors.markBad(path, position);
     for (let n = 2; n <= 600; n++) await put(store, n, 2 + (n % 20));
-    await ticks(50);
+    await waitTicks(50);
     expect(failures).toEqual([]);
     expect([...corruptKeys]).toEqual([keyAt(1)]);
     expect(store.maintenanceStats().removedSegments).toBeGreaterThan(5);

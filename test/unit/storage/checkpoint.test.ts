@@ -3,8 +3,6 @@
  * checkpoint may only slow startup, and the store must never start with missing data.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { ClusterId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
@@ -25,8 +23,9 @@ import {
   mustOpenStore,
   openStore,
   tombstone,
+  makeSingleNodeLayout,
 } from './store-fixture.ts';
-import { testClock, testRandom, testSimDisk } from './test-disk.ts';
+import { testClock, testRandom, testSimDisk, waitTicks, tick } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
 const LOG = `${DIRECTORY}/log`;
@@ -42,37 +41,6 @@ const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = {
 
 const makeKey = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.alloc((n * 37) % 300, n & 255);
-const tick = (): Promise<void> =>
-  new Promise((resolve) => {
-    setImmediate(resolve);
-  });
-const ticks = async (count: number): Promise<void> => {
-  for (let i = 0; i < count; i++) await tick();
-};
-
-const makeLayout = (epoch: number): Layout => ({
-  clusterId: node(1) as string as ClusterId,
-  epoch,
-  keyBits: 48,
-  replicas: 3,
-  tokensPerNode: 1,
-  candidatesPerToken: 1,
-  members: [
-    {
-      nodeId: node(1),
-      name: '127.0.0.1:7001',
-      advertise: 'a.example:7001',
-      tokens: [100 as Position],
-      zone: '',
-      weight: 1,
-      state: 'member',
-    },
-  ],
-  voters: [node(1)],
-  recoveries: [],
-  phase: 'stable',
-  ranges: [{ end: 100 as Position, old: [], new: [node(1)], since: new Map([[node(1), epoch]]) }],
-});
 
 /** Applies random changes of every kind and returns the bodies that were staged. */
 async function applyRandomChanges(
@@ -109,9 +77,12 @@ async function applyRandomChanges(
         break;
       case 6:
         if (random.below(4) > 0) break;
-        void store.adoptLayout(makeLayout(n), [tokenRange(random.below(2 ** 48), random.below(2 ** 48))]);
+        void store.adoptLayout(makeSingleNodeLayout(n), [tokenRange(random.below(2 ** 48), random.below(2 ** 48))]);
         void store.saveCaughtUpRanges(n, new Set([n as Position]));
-        void store.saveSlot({ promised: ballot(n), accepted: { ballot: ballot(n), value: makeLayout(n + 1) } });
+        void store.saveSlot({
+          promised: ballot(n),
+          accepted: { ballot: ballot(n), value: makeSingleNodeLayout(n + 1) },
+        });
         break;
       default:
         void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
@@ -209,7 +180,7 @@ describe('checkpoints', () => {
     expect(await store.verifyCheckpoints(tick)).toBe(false);
     expect(errors).toEqual(corruptIndexes.map(() => 'Corrupt checkpoint detected; writing a new one'));
     while (store.maintenanceStats().checkpoints === 0) await tick();
-    await ticks(20);
+    await waitTicks(20);
     expect(await store.verifyCheckpoints(tick)).toBe(true);
     const intact = before.filter((__, index) => !corruptIndexes.includes(index));
     expect(listFiles(disk, '.ckpt')).toEqual(expect.arrayContaining(intact));
@@ -228,7 +199,7 @@ describe('checkpoints', () => {
     while (store.maintenanceStats().checkpoints === 0) await tick();
     expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
     expect(await store.verifyCheckpoints(tick)).toBe(true);
-    await ticks(20);
+    await waitTicks(20);
     expect(store.maintenanceStats().checkpoints).toBe(1);
     await store.close();
   });
@@ -240,13 +211,13 @@ describe('checkpoints', () => {
     for (let n = 1; n <= 40; n++) await store.stage(makeKey(n), bodyId(n), Buffer.alloc(300, n));
     for (let n = 100; n < 140; n++) await store.promise(makeKey(n), 'n', ballot(n), null);
     store.requestCheckpoint();
-    await ticks(20);
+    await waitTicks(20);
     clock.advance(2 * STAGING_TTL_MS);
     // The next checkpoint drops the expired bodies and their segments, but the previous one still references them.
     const isDone = (): boolean => store.maintenanceStats().removedSegments > 0 && listFiles(disk, '.ckpt').length === 2;
     for (let n = 140; n < 400 && !isDone(); n++) {
       await store.promise(makeKey(n), 'x'.repeat(100), ballot(n), null);
-      await ticks(2);
+      await waitTicks(2);
     }
     expect(store.maintenanceStats().removedSegments).toBeGreaterThan(0);
     const dump = await dumpStore(store);
@@ -269,7 +240,7 @@ describe('checkpoints', () => {
     // Promises leave no live data. One batch each, of varying size, so that segments end at many positions.
     for (let n = 1; n <= 2000; n++) {
       await store.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
-      await ticks(1);
+      await waitTicks(1);
       if (n % 100 !== 0) continue;
       const dump = await dumpStore(store);
       const copy = testSimDisk('copy');

@@ -9,7 +9,7 @@ import { SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from './store-dump.ts';
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
-import { testRandom, testSimDisk } from './test-disk.ts';
+import { testRandom, testSimDisk, waitTicks, tick } from './test-disk.ts';
 
 const CHECKPOINT_BYTES = 20_000;
 const OPTIONS: Partial<LocalStoreOptions> = {
@@ -24,13 +24,6 @@ const OVERWRITES = 20;
 
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.alloc(SIZE, n & 255);
-const tick = (): Promise<void> =>
-  new Promise((resolve) => {
-    setImmediate(resolve);
-  });
-const ticks = async (count: number): Promise<void> => {
-  for (let i = 0; i < count; i++) await tick();
-};
 
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
@@ -54,7 +47,7 @@ describe('compaction', () => {
         await put(store, makeKey(order === 'random order' ? random.below(KEYS) : n % KEYS), n + 1);
         if (n % KEYS === 0) peakBytes = Math.max(peakBytes, logBytes(disk));
       }
-      await ticks(20);
+      await waitTicks(20);
       const { liveBytes, compactedSegments, removedSegments, copiedBytes } = store.maintenanceStats();
       expect(liveBytes).toBeGreaterThan(KEYS * SIZE);
       expect(logBytes(disk)).toBeLessThan(2 * liveBytes + 3 * CHECKPOINT_BYTES);
@@ -75,7 +68,7 @@ describe('compaction', () => {
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     await store.stage(makeKey(9999), bodyId(77_777), makeBody(7));
     for (let n = 0; n < 10 * KEYS; n++) await put(store, makeKey(n % KEYS), n + 1);
-    await ticks(20);
+    await waitTicks(20);
     expect(listSegments(disk)[0]).not.toBe(`${DIRECTORY}/log/000001.seg`);
     expect((await store.readBody(makeKey(9999), bodyId(77_777), 0, SIZE))?.bytes).toEqual(makeBody(7));
     await store.accept(makeKey(9999), 'late', ballot(1), liveRecord(ballot(1), bodyId(77_777), SIZE));
@@ -112,7 +105,7 @@ describe('compaction', () => {
         if (random.below(8) === 0) await tick();
       }
       await store.flushed();
-      await ticks(10);
+      await waitTicks(10);
       expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
       const check = (candidate: LocalStore): void => {
         for (let k = 0; k < KEYS; k++) {
@@ -139,7 +132,7 @@ describe('compaction', () => {
     const kept = store.head(makeKey(1));
     const replaced = store.head(makeKey(2));
     for (let n = KEYS; n < 12 * KEYS; n++) await put(store, makeKey(2 + (n % (KEYS - 2))), n + 1);
-    await ticks(20);
+    await waitTicks(20);
     if (kept === null || replaced === null) throw new Error('no head');
     expect((await store.load(makeKey(1), kept))?.record.version).toEqual(ballot(2));
     expect(await store.load(makeKey(2), replaced)).toBeNull();
@@ -158,7 +151,7 @@ describe('compaction', () => {
     const at = (store.head(makeKey(1001))?.recordAt as { position: number }).position;
     disk.flipBit(first, SEGMENT_HEADER_BYTES + at + 40, 1);
     for (let n = 10; n < 10 * KEYS; n++) await put(store, makeKey(n % KEYS), n + 1);
-    await ticks(20);
+    await waitTicks(20);
     // The keys are reported so that repair starts immediately instead of waiting for scrub.
     expect(new Set(corruptKeys)).toEqual(new Set([makeKey(1000), makeKey(1001)]));
     expect(corruptKeys).toHaveLength(2);

@@ -10,7 +10,7 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from './store-dump.ts';
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
-import { testRandom, testSimDisk } from './test-disk.ts';
+import { testRandom, testSimDisk, waitTicks } from './test-disk.ts';
 
 const SIZE = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
@@ -26,12 +26,6 @@ const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
 
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.from(`body ${n} `.repeat(SIZE)).subarray(0, SIZE);
-const ticks = async (count: number): Promise<void> => {
-  for (let i = 0; i < count; i++)
-    await new Promise((resolve) => {
-      setImmediate(resolve);
-    });
-};
 const listFiles = (disk: SimDisk, suffix: string): string[] =>
   [...disk.snapshot().keys()].filter((path) => path.endsWith(suffix)).sort();
 
@@ -115,8 +109,8 @@ async function fill(store: LocalStore, from: number, count: number): Promise<voi
 async function checkpoint(store: LocalStore): Promise<void> {
   const { checkpoints } = store.maintenanceStats();
   store.requestCheckpoint();
-  while (store.maintenanceStats().checkpoints === checkpoints) await ticks(1);
-  await ticks(20);
+  while (store.maintenanceStats().checkpoints === checkpoints) await waitTicks(1);
+  await waitTicks(20);
 }
 
 describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, recovery', (fault) => {
@@ -128,7 +122,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
       const store = await mustOpenStore(disk.boot(), OPTIONS);
       for (let n = 1; n <= 400; n++) {
         await applyRandomChange(disk, store, random, n);
-        await ticks(1);
+        await waitTicks(1);
         if (n % 40 !== 0) continue;
         const copy = await copyWithFault(disk, fault);
         if (copy === null) continue;
@@ -190,13 +184,13 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
         await checkpoint(store);
         await checkpoint(store);
         disk.flipBit(listFiles(disk, '.ckpt')[0] ?? '', 100, 3);
-        expect(await store.verifyCheckpoints(() => ticks(1))).toBe(false);
-        await ticks(50);
-        expect(await store.verifyCheckpoints(() => ticks(1))).toBe(true);
+        expect(await store.verifyCheckpoints(() => waitTicks(1))).toBe(false);
+        await waitTicks(50);
+        expect(await store.verifyCheckpoints(() => waitTicks(1))).toBe(true);
       },
     ],
     // The segments have no live data, so compaction writes nothing either.
-    ['due', OPTIONS, () => ticks(50)],
+    ['due', OPTIONS, () => waitTicks(50)],
   ])(
     'reproduces the state if nothing was written between checkpoints that were %s',
     async (_, options, runMaintenance) => {
@@ -210,7 +204,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
       await runMaintenance(idle, disk);
       const { checkpoints, removedSegments } = idle.maintenanceStats();
       expect(removedSegments).toBeGreaterThan(3);
-      await ticks(50);
+      await waitTicks(50);
       expect(idle.maintenanceStats().checkpoints).toBe(checkpoints);
       const copy = await copyWithFault(disk, fault);
       if (copy === null) throw new Error('there is no checkpoint');

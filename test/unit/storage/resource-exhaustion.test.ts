@@ -9,7 +9,7 @@ import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { DiskMonitor } from '../../../src/storage/volume/disk-monitor.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+import { testClock, testSimDisk, type TestClock, tick } from './test-disk.ts';
 
 const EXHAUSTION_CODE = 'DHT_ERR_OVERLOADED';
 const CHUNK = 1024;
@@ -32,11 +32,6 @@ const OPERATIONS: readonly SimDiskOperation[] = [
   'list',
   'space',
 ];
-
-const tick = (): Promise<void> =>
-  new Promise((resolve) => {
-    setImmediate(resolve);
-  });
 
 /** Advances the clock until `work` settles, so that the store's retries run. */
 async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {

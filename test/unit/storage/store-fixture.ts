@@ -2,7 +2,8 @@
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
-import type { BodyId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
+import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
 import {
   alignPosition,
   type ObjectKey,
@@ -101,4 +102,24 @@ export function liveRecord(version: Ballot, id: BodyId, size: number): LiveRecor
 
 export function tombstone(version: Ballot): TombstoneRecord {
   return { kind: 'tombstone', version, historyWatermark: ZERO_BALLOT, ops: [] };
+}
+
+/** Builds a stable layout with node 1 as its only member. `since` is the epoch from which that node holds its range. */
+export function makeSingleNodeLayout(epoch: number, since: number | null = epoch, zone = ''): Layout {
+  const [nodeId, end] = [node(1), 100 as Position];
+  return {
+    clusterId: nodeId as string as ClusterId,
+    epoch,
+    keyBits: 48,
+    replicas: 3,
+    tokensPerNode: 1,
+    candidatesPerToken: 1,
+    members: [
+      { nodeId, name: '127.0.0.1:7001', advertise: 'a.example:7001', tokens: [end], zone, weight: 1, state: 'member' },
+    ],
+    voters: [nodeId],
+    recoveries: [],
+    phase: 'stable',
+    ranges: [{ end, old: [], new: [nodeId], since: new Map(since === null ? [] : [[nodeId, since]]) }],
+  };
 }

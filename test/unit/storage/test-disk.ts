@@ -59,3 +59,14 @@ export function testSimDisk(seed: string, onOperation?: (operation: SimDiskOpera
     { capacityBytes: 2 ** 30, syncLatency: none, otherLatency: none },
   );
 }
+
+/** Waits for the next event-loop tick. */
+export function tick(): Promise<void> {
+  return new Promise((resolve) => {
+    setImmediate(resolve);
+  });
+}
+
+export async function waitTicks(count: number): Promise<void> {
+  for (let i = 0; i < count; i++) await tick();
+}
