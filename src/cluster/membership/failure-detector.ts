@@ -407,6 +407,6 @@ export class FailureDetector {
   }
 }
 
-function toNodeRef({ nodeId, name, advertise }: LayoutMember): NodeRef {
+export function toNodeRef({ nodeId, name, advertise }: LayoutMember): NodeRef {
   return { nodeId, name, advertise };
 }

@@ -21,7 +21,7 @@ import { nodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
 import { computePointers, findSuccessor } from '../ring/pointers.ts';
 import type { Exchange } from './exchange.ts';
-import type { FailureDetector } from './failure-detector.ts';
+import { type FailureDetector, toNodeRef } from './failure-detector.ts';
 import { findMemberWithSameName } from './join.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -207,8 +207,4 @@ export class Leave {
     failureDetector.announceShutdown('left');
     exchange.emit({ kind: 'left' });
   }
-}
-
-function toNodeRef({ nodeId, name, advertise }: LayoutMember): NodeRef {
-  return { nodeId, name, advertise };
 }

@@ -11,7 +11,6 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import * as tls from 'node:tls';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
@@ -26,6 +25,7 @@ import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.
 import { generateFuzzedRequest, PATHS, type Port } from '../../support/fuzz-requests.ts';
 import { until } from '../../support/real-ring.ts';
 import { silentLog } from '../../support/silent-log.ts';
+import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
 const CLIENT_COUNT = Number(process.env['HTTP_FUZZ_CLIENTS'] ?? 600);
 const CONCURRENCY = 12;
@@ -53,20 +53,12 @@ beforeAll(async () => {
       rules: ALL_RULES,
     },
     {
+      ...BASE_NODE_OPTIONS,
       address: { host: '127.0.0.1', port: 0 },
       advertise: null,
       listenHost: '127.0.0.1',
       dataDirectory: directory,
       join: [],
-      bootstrapExpect: 1,
-      isAutoJoinDisabled: false,
-      ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
-      zone: '',
-      weight: 1,
-      outAfterMs: null,
-      metricsPerPeer: false,
-      transport: 'plaintext',
-      versions: PROTOCOL_VERSIONS,
       tuning: NODE_TUNING,
     },
   );

@@ -2,7 +2,6 @@
  * Two processes run under the same node name on different machines, with separate or cloned disks. Exactly one must
  * remain in the cluster, and no write may be lost.
  */
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
@@ -12,6 +11,7 @@ import { SimLog } from '../harness/sim-log.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
+import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
 const PORTS = [7400, 7401, 7402, 7403];
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
@@ -58,20 +58,12 @@ class TestCluster {
         rules: ALL_RULES,
       },
       {
+        ...BASE_NODE_OPTIONS,
         address: { host: 'localhost', port },
         advertise: address,
         listenHost: host,
         dataDirectory: '/data',
         join,
-        bootstrapExpect: 1,
-        isAutoJoinDisabled: false,
-        ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
-        zone: '',
-        weight: 1,
-        outAfterMs: null,
-        metricsPerPeer: false,
-        transport: 'plaintext',
-        versions: PROTOCOL_VERSIONS,
         tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
       },
     );

@@ -2,7 +2,6 @@
  * R16: peers detect a node whose disk was restored from an old snapshot. The node serves nothing under its old ID,
  * rejoins as a new member and is repopulated.
  */
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
@@ -12,6 +11,7 @@ import { SimLog } from '../harness/sim-log.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
+import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
 const NODE_NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402'] as const;
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
@@ -46,20 +46,12 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
           rules: ALL_RULES,
         },
         {
+          ...BASE_NODE_OPTIONS,
           address: { host: 'localhost', port: Number(name.split(':')[1]) },
           advertise: null,
           listenHost: 'localhost',
           dataDirectory: '/data',
           join,
-          bootstrapExpect: 1,
-          isAutoJoinDisabled: false,
-          ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
-          zone: '',
-          weight: 1,
-          outAfterMs: null,
-          metricsPerPeer: false,
-          transport: 'plaintext',
-          versions: PROTOCOL_VERSIONS,
           tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
         },
       );

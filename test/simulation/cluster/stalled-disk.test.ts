@@ -4,7 +4,6 @@
  */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
@@ -12,6 +11,7 @@ import { SimLog } from '../harness/sim-log.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
+import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
 interface StartupResult {
   /** Null if startup succeeded. */
@@ -56,20 +56,12 @@ async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
         rules: ALL_RULES,
       },
       {
+        ...BASE_NODE_OPTIONS,
         address: { host: 'localhost', port: 7400 },
         advertise: null,
         listenHost: 'localhost',
         dataDirectory: '/data',
         join: [],
-        bootstrapExpect: 1,
-        isAutoJoinDisabled: false,
-        ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
-        zone: '',
-        weight: 1,
-        outAfterMs: null,
-        metricsPerPeer: false,
-        transport: 'plaintext',
-        versions: PROTOCOL_VERSIONS,
         tuning: NODE_TUNING,
       },
       (detail) => {

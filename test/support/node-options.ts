@@ -1,0 +1,14 @@
+import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
+
+/** Default options for tests that construct a `DhtNode` directly. */
+export const BASE_NODE_OPTIONS = {
+  bootstrapExpect: 1,
+  isAutoJoinDisabled: false,
+  ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
+  zone: '',
+  weight: 1,
+  outAfterMs: null,
+  metricsPerPeer: false,
+  transport: 'plaintext',
+  versions: PROTOCOL_VERSIONS,
+} as const;
