@@ -4,7 +4,9 @@ import { readCpuSeconds } from '../support/process-time.ts';
 import { RealRing } from '../support/real-ring.ts';
 import type { Report } from './report.ts';
 
-/** Long enough to exclude the ballast file, which a new node writes in its second minute. */
+/**
+ * Long enough for a new node to finish writing its ballast file (reserved disk space), about two minutes after startup.
+ */
 const SETTLE_MS = 150_000;
 const MINUTES = 2;
 

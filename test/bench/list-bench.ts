@@ -28,7 +28,7 @@ const GROUPS = 1000;
 const KEY_BITS = 48;
 const PAGES = 50;
 const PAGINATION_PAGES = 100;
-/** Preload writes per wait for fsync. */
+/** The preload waits for an fsync after this many writes. */
 const BATCH = 20_000;
 
 interface Page {

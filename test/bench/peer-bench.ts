@@ -25,7 +25,9 @@ const BODY_BYTES = 4096;
 const SECRET = 'benchmark-cluster-secret-0123456789abcdef0123456789';
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 2);
 const CONCURRENCIES = [1, 16, 64];
-/** Chunks in flight: the read-ahead window of four, and the 8 MiB by which a replica may lag. */
+/**
+ * Chunks in flight. 4 matches a download's read-ahead; 32 matches the 8 MiB by which a replica may lag in an upload.
+ */
 const BODY_CONCURRENCIES = [4, 32];
 const BODY_BUDGET_MB = { plain: 800, TLS: 400 } as const;
 

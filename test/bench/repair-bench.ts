@@ -55,7 +55,7 @@ export async function runRepairBench(report: Report, { gib }: { readonly gib: nu
     const streamingSeconds = secondsSince(startMs);
     const streamedBytes = (await sumStreamedBytes(survivors)) - streamedBefore;
     report({
-      label: `repair: seconds from kill to start of streaming (out-after ${OUT_AFTER_SECONDS} s)`,
+      label: `repair: seconds from kill to start of streaming (--out-after ${OUT_AFTER_SECONDS})`,
       perSecond: detectionSeconds,
     });
     report({ label: 'repair: seconds from kill to full redundancy', perSecond: secondsSince(killedAt) });
@@ -80,6 +80,7 @@ async function countUnderReplicated(nodes: readonly RealNode[], names: readonly 
   for (let i = 0; i < names.length; i += step) {
     const { preferenceList } = await (nodes[i % nodes.length] as RealNode).explain(names[i] ?? '');
     const versions = new Set(
+      // `holds` is the admin API's field name for the record that a replica stores.
       preferenceList.map(({ holds }) => (holds?.durable === true && holds.sha256 !== null ? holds.version : null)),
     );
     if (preferenceList.length < 3 || versions.size !== 1 || versions.has(null)) count += 1;
@@ -87,4 +88,4 @@ async function countUnderReplicated(nodes: readonly RealNode[], names: readonly 
   return count;
 }
 
-const secondsSince = (since: number): number => (performance.now() - since) / 1000;
+const secondsSince = (startedAt: number): number => (performance.now() - startedAt) / 1000;

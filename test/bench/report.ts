@@ -1,4 +1,3 @@
-/** Benchmark result rows and their formatting. */
 export interface Row {
   readonly label: string;
   readonly concurrency?: number;
@@ -15,7 +14,6 @@ export interface Row {
 
 export type Report = (row: Row) => void;
 
-/** Formats a row as one line of the results table. */
 export function formatRow(row: Row): string {
   const cells = [
     row.label.padEnd(52),

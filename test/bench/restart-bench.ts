@@ -32,7 +32,7 @@ const WRITE_BATCH_SIZE = 500;
 /** Roughly the peak write rate of a three-node cluster, in which every node stores every write. */
 const CLUSTER_WRITES_PER_SECOND = 5_000;
 const OVERWRITES = 20;
-/** Scaled down to match the benchmark's write volume, as the production sizes match a day of writes. */
+/** Smaller than in production, so that this short benchmark triggers many checkpoints and compactions. */
 const SMALL_TUNING = { segmentBytes: 1024 * 1024, checkpointBytes: 4 * 1024 * 1024 };
 const NODE_ID = 'a'.repeat(32) as NodeId;
 

@@ -28,6 +28,7 @@ describe('admin API', () => {
     expect(first.files).toEqual(['a', 'b']);
     const second = (await (await fixture.fetchAdmin(`/v1/node?files=true&limit=2&cursor=${first.cursor}`)).json()) as {
       files: string[];
+      // Chord's name for the objects that a node replicates for other owners; `files` are those it owns.
       backUpFiles: string[];
       cursor: null;
     };

@@ -51,6 +51,7 @@ beforeAll(async () => {
   await root.createBucket({ Bucket });
   await root.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
   await root.putObject({ Bucket, Key: 'private', Body: 'x' });
+  // `rights` is the API's field name for permissions.
   const grants = [{ resource: 'files/own/', rights: ['read', 'write', 'delete'] }];
   await send(ROOT, 'PUT', '/v1/users/anna', JSON.stringify({ grants }));
   await send(ROOT, 'POST', '/v1/users/anna/keys', JSON.stringify({ accessKey: ANNA.id, secretKey: ANNA.secret }));
@@ -152,7 +153,7 @@ describe('S3', () => {
     expect(takeEntries()).toMatchObject([{ ...common, error: 'SignatureDoesNotMatch' }, expired, common]);
   });
 
-  test('does not log a secret in place of the key ID of an expired or malformed signature', async () => {
+  test('does not log a secret that was sent as the access key ID of an expired or malformed signature', async () => {
     await send(null, 'GET', `/files/own/a?AWSAccessKeyId=${ANNA.secret}&Expires=1&Signature=x`);
     await send(null, 'GET', `/files/own/a?X-Amz-Credential=${ANNA.secret}&X-Amz-Signature=x`);
     await send(null, 'GET', '/files/own/a?AWSAccessKeyId=DHT0A1B2C3D4E5F60718&Expires=1&Signature=x');

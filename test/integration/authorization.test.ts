@@ -51,6 +51,7 @@ const getAnonymousStatus = async (target: string): Promise<number> =>
   (await gateway.sendWithToken('HEAD', target)).status;
 
 function grant(name: string, ...permissions: readonly UserPermission[]): Promise<void> {
+  // `rights` is the API's field name for permissions.
   const grants = permissions.length === 0 ? [] : [{ resource: 'files/', rights: permissions }];
   return gateway.identities.saveUser({ name, grants, mayCreateBuckets: false, roles: [] }, 'any');
 }
@@ -156,7 +157,7 @@ describe('object ownership', () => {
     }
   });
 
-  test('a canned ACL set by a user with administer does not name that user', async () => {
+  test('setting a canned ACL with the "administer" permission gives that user no lasting access', async () => {
     await grant('anna', 'administer');
     for (const target of ['/files?acl', '/files/a?acl'])
       await expectOk(anna('PUT', target, { 'x-amz-acl': 'private' }));
@@ -193,7 +194,7 @@ describe('object ownership', () => {
     expect(await Promise.all(['enforced', 'preferred', 'kept'].map(getOwner))).toEqual(['olga', 'olga', 'ben']);
   });
 
-  test('the writer of an object from release 0.2 keeps access only while it has write access', async () => {
+  test('the writer of an object stored by release 0.2 loses access along with write permission', async () => {
     await storeObject({ owner: 'ben', acl: '[{"grantee":{"user":"ben"},"permission":"FULL_CONTROL"}]' });
     await grant('ben', 'write');
     await expectDenied(ben('GET', '/files/a'));
@@ -362,7 +363,7 @@ describe('upload options', () => {
     await expectOk(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGING_HEADER, 'x-amz-server-side-encryption': 'AES256' }));
   });
 
-  test('a write grant does not allow sharing an object, even with the writer', async () => {
+  test('write permission does not allow granting access to an object, even to the writer', async () => {
     await grant('anna', 'write');
     await expectDenied(anna('PUT', '/files/b', { 'x-amz-grant-read': 'id=anna' }));
     expect(await postForm({ key: 'b', acl: 'public-read' }, 'anna')).toBe(403);
@@ -435,7 +436,7 @@ describe('policy conditions', () => {
   });
 
   test.each(['files/a', '/files/a', '%2Ffiles%2F%61', 'files/a?versionId=null'])(
-    'the copy source %s matches both spellings in a policy',
+    "a policy matches the copy source %s whether or not the policy's value has a leading slash",
     async (source) => {
       for (const value of ['files/a', '/files/a']) {
         await expectOk(putPolicy(deny('s3:PutObject', condition('StringEquals', 's3:x-amz-copy-source', value))));
@@ -471,7 +472,7 @@ describe('policy conditions', () => {
     await expectOk(ben('PUT', '/files/b', COPY));
   });
 
-  test('Object Lock keys apply to headers and bodies', async () => {
+  test('Object Lock condition keys apply to request headers and bodies', async () => {
     await enableObjectLock();
     const retain = ['s3:PutObject', 's3:PutObjectRetention'];
     await expectOk(
@@ -576,7 +577,7 @@ describe('reads', () => {
     await expectOk(ben('PUT', '/files/b', { ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
   });
 
-  test('a request authorized only to get NoSuchKey cannot read a concurrently created object', async () => {
+  test('a user with only list permission cannot read an object that is created during the request', async () => {
     await expectOk(olga('DELETE', '/files/a'));
     await grant('anna', 'list');
     injectBefore('get', 'files/a', () => storeObject({}), 2);

@@ -259,7 +259,7 @@ describe('cross-site request protection', () => {
       expect(await send(port, method, target, headers)).not.toMatch(/^HTTP\/1.1 40[13]/);
   });
 
-  test('"*" allows any Host but no cross-site Origin', async () => {
+  test('the allowed host "*" accepts any Host header but still rejects cross-site requests', async () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ allowedHosts: ['*'] });
     expect(await send('gateway', 'GET', '/v1/objects', { Host: 'any.example' })).toMatch(/^HTTP\/1.1 200/);

@@ -28,7 +28,7 @@ const registers = new MemoryObjects();
 const documents = new Documents(registers);
 let fixture: HttpFixture;
 
-/** Every node started here shares the same registers. */
+/** All nodes started here share one in-memory store. */
 function startNode(): Promise<HttpFixture> {
   const service = Object.assign(new FakeNode(), { objects: registers });
   return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens(`ci:${TOKEN}`), clock });
@@ -231,7 +231,7 @@ describe('sign-out', () => {
     await expect(stream.text()).rejects.toThrow('terminated');
   });
 
-  test('is implied by deleting the user, even if user and key are recreated', async () => {
+  test("deleting a user ends that user's sessions, even if the user and access key are re-created", async () => {
     const cookie = await createUserSession('gone');
     const headers = { ...CSRF_HEADER, cookie: await createSession(ROOT.id, ROOT.secret) };
     await call('/gateway/v1/users/gone', { method: 'DELETE', headers });

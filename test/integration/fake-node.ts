@@ -210,6 +210,7 @@ export class FakeNode implements NodeService {
       port: 7400,
       httpPort: 8080,
       adminPort: 9464,
+      // The admin API uses Chord's names: `M` is the number of key bits and `N` is 2^M.
       M: 16,
       N: 65536,
       key: 9,
@@ -271,6 +272,7 @@ export class FakeNode implements NodeService {
       disk: 'ok' as const,
       isVoter: true,
       ownedShare: 1,
+      // `heldShare` is the admin API's field name for the fraction of the ring that a node replicates.
       heldShare: 1,
     };
     return {
@@ -312,6 +314,7 @@ export class FakeNode implements NodeService {
       name,
       hash: 'f'.repeat(64),
       key: 7,
+      // `arc` is the admin API's field name for a token range.
       arc: { from: 9, to: 9 },
       epoch: 1,
       owner: 'localhost:7400',
@@ -321,6 +324,7 @@ export class FakeNode implements NodeService {
           nodeId: ID,
           reason: 'first token clockwise',
           liveness: 'alive',
+          // `holds` is the admin API's field name for the record that a replica stores.
           holds: { version: null, kind: 'none', size: 0, sha256: null, durable: false },
         },
       ],

@@ -62,7 +62,7 @@ const HOSTING: Hosting = {
   describeRemoval: (member) => (member === 'pod:7400' ? { command: 'scale' } : null),
 };
 
-/** Progress limits that no test is slow enough to hit. */
+/** Minimum transfer rates and timeouts that are too lenient for any test to trigger. */
 const LENIENT_PROGRESS: ProgressOptions = { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 };
 
 export class HttpFixture {

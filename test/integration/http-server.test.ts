@@ -290,7 +290,7 @@ test.each([
   5_000,
 );
 
-test('a pipelined request with large headers counts as several', async () => {
+test('a pipelined request with large headers counts as several requests toward the pipelining limit', async () => {
   await startManualServer({ pipelinedRequestsMax: 4 });
   const client = connect();
   client.socket.write(get('/a') + get('/b', formatHeaders(200)) + get('/c'));
@@ -298,7 +298,7 @@ test('a pipelined request with large headers counts as several', async () => {
   expect(client.received()).toBe('');
 });
 
-test('the oldest connection is closed when too many bodies are unfinished after their response', async () => {
+test('closes the oldest connection when too many clients are still sending a body after their response', async () => {
   server = await HttpServer.start((_req, res) => res.end('denied;'), { ...OPTIONS, discardedBodiesMax: 1 });
   const start = async (): Promise<Client> => {
     const client = connect();

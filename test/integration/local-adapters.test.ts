@@ -302,7 +302,7 @@ describe('NodeLocalFiles', () => {
   });
 
   const MIB = 1024 * 1024;
-  /** Exceeds the threshold below which a file is always read twice to detect changes. */
+  /** Large enough that the reader detects changes by timestamp. Smaller files are always read twice and compared. */
   const LARGE = 65 * MIB;
 
   /** Reads a whole file, calling `change` after the first chunk. */

@@ -22,7 +22,7 @@ let gateway: S3Gateway;
 let initialRegisters: S3Gateway['registers']['registers'] extends Map<infer K, infer V> ? [K, V][] : never;
 let uploadId = '';
 
-/** Snapshots all register versions except access keys, whose last-used time changes on any request. */
+/** Returns the version of every stored record except access keys, whose last-used time changes on any request. */
 const snapshotState = (): readonly string[] =>
   [...gateway.registers.registers]
     .filter(([name]) => !name.startsWith(KEY_PREFIX))
@@ -36,6 +36,7 @@ async function addUser(name: string, permissions: Partial<User>): Promise<void> 
 beforeAll(async () => {
   gateway = await S3Gateway.start();
   const grant = (permissions: readonly UserPermission[]): readonly Grant[] => [
+    // `rights` is the API's field name for permissions.
     { resource: 'photos/', rights: permissions },
   ];
   for (const permission of USER_PERMISSIONS) {

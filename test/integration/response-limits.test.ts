@@ -37,7 +37,7 @@ test('one client can reserve at most three quarters of the response memory', () 
   memory.reserve('a', 78 * MIB);
 });
 
-test('a response retains neither the rest of its object nor a slab of the buffer pool', async () => {
+test('a buffered response does not keep the rest of the object or a Buffer pool slab in memory', async () => {
   await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(100_000) });
   const end = jest.spyOn(ServerResponse.prototype, 'end');
   expect((await gateway.send('GET', '/files/medium', { headers: { range: 'bytes=1-1000' } })).status).toBe(206);

@@ -55,6 +55,7 @@ async function sendWithRevocation(
 ): Promise<boolean> {
   const saveUser = (permissions: readonly UserPermission[], roles: readonly Role[] = []): Promise<void> =>
     gateway.identities.saveUser(
+      // `rights` is the API's field name for permissions.
       { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles },
       'any',
     );

@@ -1,4 +1,4 @@
-/** The matrix of checksum algorithm, transport and operation, with correct and incorrect values. */
+/** Tests each combination of checksum algorithm, transport and operation, with correct and incorrect values. */
 import { createHmac, hash, randomBytes } from 'node:crypto';
 import { ChecksumAlgorithm as ModelAlgorithm } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';

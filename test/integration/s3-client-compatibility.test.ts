@@ -114,7 +114,7 @@ test('large objects written through /v1 to a versioned bucket have distinct, sta
   expect((await gateway.send('HEAD', `/data/a?versionId=${versionId}`)).headers.etag).toBe(first);
 });
 
-test('/v1 cannot create an object with an empty key, which S3 could neither address nor delete', async () => {
+test('/v1 cannot create an object with an empty key in an existing bucket', async () => {
   const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   expect((await gateway.sendWithToken('PUT', '/v1/objects/data/', { key, body: 'x' })).status).toBe(403);
   expect((await gateway.sendWithToken('PUT', '/v1/objects/adopted/', { key, body: 'x' })).status).toBe(201);

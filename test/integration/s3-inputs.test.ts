@@ -224,7 +224,7 @@ describe('lifecycle rules', () => {
     '<Filter><Prefix>tmp/</Prefix><And><Prefix>tmp</Prefix></And></Filter>',
     `<Filter>${TAG}<And>${SIZE}</And></Filter>`,
     '<Filter><ObjectSizeLessThan>5</ObjectSizeLessThan><And><ObjectSizeLessThan>99</ObjectSizeLessThan></And></Filter>',
-  ])('%s keeps every condition', async (filter) => {
+  ])('honors every condition of the filter %s', async (filter) => {
     const bucket = await createBucket();
     await expectOk('PUT', `${bucket}?lifecycle`, configuration(filter + EXPIRE));
     const expires = async (key: string, body: string, headers: Headers = {}): Promise<boolean> =>

@@ -73,7 +73,7 @@ describe('SSE-C', () => {
   });
   const key = customerKey('k'.repeat(32));
 
-  test('an upload without checksums completes without the key, but not with a wrong one', async () => {
+  test('an upload without checksums can be completed without the SSE-C key, but not with a wrong one', async () => {
     const target = await upload(key, key);
     expect((await complete(target, customerKey('x'.repeat(32)))).code).toBe('InvalidRequest');
     const { status, headers } = await complete(target);
@@ -81,7 +81,7 @@ describe('SSE-C', () => {
     expect((await gateway.send('GET', '/data/key', { headers: key })).text).toBe('abc');
   });
 
-  test('checksums are returned only to a client that has the key', async () => {
+  test('checksums are returned only to a client that sends the SSE-C key', async () => {
     const target = await upload({ ...key, 'x-amz-checksum-algorithm': 'SHA256' }, key);
     expect((await gateway.send('GET', target)).text).not.toContain('ChecksumSHA256');
     expect((await gateway.send('GET', target, { headers: key })).text).toContain('ChecksumSHA256');
@@ -98,7 +98,7 @@ describe('SSE-C', () => {
     expect((await complete(await upload(key, key), conditional)).code).toBe('PreconditionFailed');
   });
 
-  test('a part with a key is not stored in plaintext in an unencrypted upload', async () => {
+  test('an unencrypted upload does not store a part sent with an SSE-C key in plaintext', async () => {
     expect((await gateway.send('PUT', `${await upload()}&partNumber=2`, { headers: key })).code).toBe('InvalidRequest');
   });
 });

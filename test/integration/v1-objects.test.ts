@@ -114,7 +114,7 @@ test('the Content-Type limit is measured in stored bytes, not characters', async
 
 describe('client disconnect before the response', () => {
   test.each(['PUT', 'DELETE'])(
-    'marks the %s as no longer awaited',
+    'signals to the node that the client has abandoned the %s',
     async (method) => {
       let resolveWrite: (outcome: { readonly kind: 'precondition-failed'; readonly current: null }) => void = () =>
         undefined;
@@ -169,7 +169,7 @@ describe('client disconnect before the response', () => {
     }
   }, 10_000);
 
-  test('a half-closed request is treated as awaited for a few seconds', async () => {
+  test('a request counts as abandoned only a few seconds after the client half-closes', async () => {
     const clock = new NodeClock();
     let clockOffsetMs = 0;
     await fixture.stop();

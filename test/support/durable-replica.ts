@@ -33,7 +33,10 @@ export class DurableReplica {
     this.#start();
   }
 
-  /** Performs an unrelated write. Its sync raises the promise ceiling, so that subsequent promises need no sync. */
+  /**
+   * Performs an unrelated write. Its fsync also persists an upper bound on promised ballots, so the replica can then
+   * make Paxos promises below that bound without another fsync.
+   */
   async write(): Promise<void> {
     await this.#ring.clock.until(this.store.saveCaughtUpRanges(this.#node.views.view.layout.epoch, new Set()));
   }

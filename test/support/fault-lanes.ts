@@ -1,9 +1,10 @@
 /**
- * Base class of a nemesis. Runs concurrent lanes, each of which repeatedly injects a fault and then waits. The seed
- * determines the kinds, targets and durations of the faults, but not the cluster's timing.
+ * Base class of a random fault injector (a Jepsen-style nemesis). It runs several concurrent loops, called lanes, each
+ * of which repeatedly injects a fault and then waits. The seed determines the kinds, targets and durations of the
+ * faults, but not the cluster's timing.
  *
- * The loss of a disk is tolerated only while all data is fully replicated, so such faults first suspend the other
- * lanes.
+ * The cluster tolerates the loss of a disk only while all data is fully replicated, so such a fault first suspends the
+ * other lanes.
  */
 import { between, type SimRandom } from '../simulation/harness/sim-random.ts';
 

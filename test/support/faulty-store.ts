@@ -77,7 +77,7 @@ export class FaultyStore extends MemoryStore {
     return super.stage(key, bodyId, bytes);
   }
 
-  /** Without `accepted`, removes the key unconditionally. */
+  /** Drops the keys from this replica. An entry without an `accepted` ballot is dropped whatever its current ballot. */
   override release(entries: readonly { readonly key: ObjectKey; readonly accepted?: Ballot }[]): Promise<void> {
     return super.release(
       entries.map(({ key, accepted }) => ({ key, accepted: accepted ?? this.head(key)?.accepted ?? ZERO_BALLOT })),

@@ -87,7 +87,10 @@ export interface ListingNode {
   readonly source: ListSource;
 }
 
-/** Called before each `list` message. May mutate state, and may drop, stall or reply to the message. */
+/**
+ * Called before each `list` request to a peer. It may change the nodes' state, and may drop, stall or reply to the
+ * request.
+ */
 export type ListInterference = (to: NodeId, request: ListMessage) => 'lose' | 'hang' | PeerReply | undefined;
 
 /** Runs the real listing code on several nodes, connected by direct function calls. */

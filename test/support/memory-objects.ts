@@ -1,6 +1,6 @@
 /**
- * An in-memory `ObjectService` that behaves like a coordinator with all replicas available, including conditions,
- * versions, tombstones and listings. Failures occur only when a test injects them.
+ * An in-memory `ObjectService` that behaves like a fully available cluster, including preconditions, versions,
+ * tombstones and listings. Failures occur only when a test injects them.
  */
 import { createHash } from 'node:crypto';
 import { formatBallot, getBallotWallMs, ZERO_BALLOT } from '../../src/common/domain/ballot.ts';

@@ -1,4 +1,6 @@
-/** Builds the production object layer on in-memory registers, for tests that control the order of operations. */
+/**
+ * Builds the production object layer on an in-memory key-value store, for tests that control the order of operations.
+ */
 import { decide, type Authorization } from '../../src/model/access/decision.ts';
 import { adminUser } from '../../src/model/access/principal.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
@@ -14,8 +16,8 @@ import type { MemoryObjects } from './memory-objects.ts';
 /**
  * Creates one node's object store.
  *
- * @param clock - A clock shared with other nodes, whose cached bucket settings may then be stale. Without it, the node
- *   is alone and its clock never advances.
+ * @param clock - Pass a shared clock to test several nodes, whose cached bucket settings can be stale. The default is a
+ *   clock that never advances, for a single node.
  */
 export function createTestObjectStore(
   registers: MemoryObjects,

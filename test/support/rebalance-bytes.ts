@@ -18,6 +18,7 @@ export function findFinalReplicas(ring: RingView, name: string): NodeId[] {
       .filter((m) => m.state !== 'leaving')
       .map((m) => ({ nodeId: m.nodeId as NodeId, tokens: m.tokens as Position[], zone: m.zone })),
   );
+  // `M` is the admin API's (Chord) name for the number of key bits.
   return buildPreferenceList(tokens, hasher(name, ring.M), ring.replicationFactor);
 }
 
@@ -31,8 +32,9 @@ export function computeMinMovedBytes(before: RingView, after: RingView, objects:
 }
 
 /**
- * Returns the worst-case minimum when intermediate layouts were not observed. A range movement takes two epochs, so a
- * larger gap means several movements in an unknown order.
+ * Like `computeMinMovedBytes`, but allows for several membership changes between `before` and `after`. Each change
+ * takes two epochs. If more have passed, the order of the changes is unknown, so this returns the result for the most
+ * expensive order.
  */
 export function computeWorstCaseMovedBytes(before: RingView, after: RingView, objects: readonly SizedObject[]): number {
   const idsBefore = new Set(before.members.map(({ nodeId }) => nodeId));

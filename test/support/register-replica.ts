@@ -34,7 +34,7 @@ export const live = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord =
   createdMs: 0,
 });
 
-/** A single-key replica that applies the real acceptor rules and is assumed to store every body. */
+/** A single-key replica that applies the production Paxos acceptor rules and is assumed to store every object body. */
 export class RegisterReplica {
   promised = ZERO_BALLOT;
   accepted: AcceptedValue | null = null;

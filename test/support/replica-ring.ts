@@ -81,12 +81,12 @@ export function flushMicrotasks(): Promise<void> {
   });
 }
 
-/** Builds a layout with a single token range whose replica set moves from `old` to `next`. */
+/** Builds a layout with a single token range that moves from `oldReplicas` to `newReplicas`. */
 export function createSingleRangeLayout(
   epoch: number,
   members: readonly NodeId[],
-  old: readonly NodeId[],
-  next: readonly NodeId[] = old,
+  oldReplicas: readonly NodeId[],
+  newReplicas: readonly NodeId[] = oldReplicas,
 ): Layout {
   return {
     clusterId: 'f'.repeat(32) as ClusterId,
@@ -105,8 +105,9 @@ export function createSingleRangeLayout(
       state: 'member',
     })),
     voters: members.slice(0, 1),
-    phase: old === next ? 'stable' : 'moving',
-    ranges: [{ end: 0 as Position, old, new: next, since: new Map() }],
+    phase: oldReplicas === newReplicas ? 'stable' : 'moving',
+    // `old` and `new` are the range's replica sets; `since` maps a replica to the epoch in which it was added.
+    ranges: [{ end: 0 as Position, old: oldReplicas, new: newReplicas, since: new Map() }],
     recoveries: [],
   };
 }

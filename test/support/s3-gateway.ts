@@ -1,5 +1,6 @@
 /**
- * The real gateway on a real socket, backed by in-memory registers: S3 and /v1 with users and keys, without a cluster.
+ * Runs the real gateway (the S3 and /v1 APIs, with users and access keys) on a socket, backed by an in-memory key-value
+ * store instead of a cluster.
  */
 import { request, type IncomingHttpHeaders } from 'node:http';
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
@@ -50,7 +51,6 @@ export interface S3Response {
   readonly code: string | null;
 }
 
-/** An entry in the stack of an express router. */
 interface Layer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }

@@ -1,4 +1,7 @@
-/** Two nodes over shared in-memory registers and a virtual clock, for tests that control the order of operations. */
+/**
+ * Two nodes that share an in-memory key-value store (`registers`) and a virtual clock, for tests that control the order
+ * of operations.
+ */
 import type { Authorization } from '../../src/model/access/decision.ts';
 import { adminUser } from '../../src/model/access/principal.ts';
 import { must } from '../../src/common/domain/assert.ts';
@@ -31,7 +34,7 @@ export class StoreFixture {
   readonly clock = new SimClock(this.#events);
   /** The node under test. */
   readonly node = createTestObjectStore(this.registers, ALL_RULES, 'node', this.clock);
-  /** The node that the helper methods use. It has its own cache of bucket settings. */
+  /** A second node, through which the helper methods act. It has its own cache of bucket settings. */
   readonly peer = createTestObjectStore(this.registers, ALL_RULES, 'peer', this.clock);
 
   static async create(settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
@@ -67,7 +70,7 @@ export class StoreFixture {
     return this.peer.buckets.update(BUCKET, () => settings);
   }
 
-  /** Replaces the bucket, which must be empty, with one of another owner. */
+  /** Deletes the bucket, which must be empty, and re-creates it with a different owner. */
   async recreateBucket(settings: Partial<BucketSettings> = {}): Promise<void> {
     await this.peer.buckets.delete(BUCKET);
     await this.run(this.peer.buckets.create(BUCKET, { owner: 'bob', ...settings }, false));
@@ -140,7 +143,7 @@ export class StoreFixture {
     return store.uploads.complete(authorizeOwner(BUCKET, key), id, [{ number: 1, etag: null, checksum: null }], write);
   }
 
-  /** Runs `action` once, just before the first register operation that matches. */
+  /** Runs `action` once, just before the first matching storage operation. */
   before(matches: (operation: string, name: string) => boolean, action: () => Promise<unknown>): void {
     const none: Hook = () => Promise.resolve();
     this.registers.before = async (operation, name) => {
@@ -159,7 +162,7 @@ export class StoreFixture {
     return () => void Object.assign(registers, { get, list });
   }
 
-  /** Makes the first page of every listing empty, as when it reaches its deadline among tombstones. */
+  /** Makes the first page of every listing empty, as happens when a listing times out while skipping tombstones. */
   timeOutFirstPages(): void {
     const list = this.registers.list.bind(this.registers);
     const cursor = encodeCursor({ kind: 'name', text: '\0' });
@@ -173,12 +176,12 @@ export class StoreFixture {
 export interface Race {
   readonly fixture: StoreFixture;
   readonly work: () => Promise<unknown>;
-  /** Runs to completion between two register operations of `work`. */
+  /** Runs to completion between two storage operations of `work`. */
   readonly concurrent: () => Promise<unknown>;
   readonly check: () => Promise<void>;
 }
 
-/** Runs a race once for each register operation of `work`, with `concurrent` placed just before that operation. */
+/** Runs the race once for each storage operation that `work` makes, running `concurrent` just before that operation. */
 export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<void> {
   for (let step = 0; ; step++) {
     const { fixture, work, concurrent, check } = await setUp();

@@ -1,4 +1,7 @@
-/** A fake cluster for testing the oracle: the real gateway on in-memory registers, with at most one injected bug. */
+/**
+ * A fake cluster for testing that the chaos checks (oracle.ts) detect bugs. It runs the real HTTP gateway on an
+ * in-memory store, with at most one injected bug.
+ */
 import { VERSION_PREFIX } from '../../../src/model/documents/reserved-names.ts';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
@@ -30,7 +33,6 @@ export class BuggyRing implements ChaosRing {
   readonly unexpectedExits: readonly string[];
   readonly nodes: readonly ChaosNode[];
   readonly #bug: InjectedBug | null;
-  /** For OracleOptions. */
   readonly token = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   readonly #gateway: S3Gateway;
   #calls = 0;
@@ -120,6 +122,7 @@ export class BuggyRing implements ChaosRing {
         nodeId: '',
         reason: '',
         liveness: 'alive' as const,
+        // `holds` is the admin API's field name for the record that a replica stores.
         holds: isMissing
           ? { version: null, kind: 'none' as const, size: 0, sha256: null, durable: true }
           : {
@@ -135,6 +138,7 @@ export class BuggyRing implements ChaosRing {
       name: key,
       hash: '',
       key: 0,
+      // `arc` is the admin API's field name for a token range.
       arc: { from: 0, to: 0 },
       epoch: 1,
       owner: null,
@@ -155,9 +159,9 @@ export class BuggyRing implements ChaosRing {
     const previous: typeof stored = new Map();
     const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)\//.test(name);
     const undo = (name: string): void => {
-      const old = previous.get(name);
-      if (old === undefined) stored.delete(name);
-      else stored.set(name, old);
+      const previousEntry = previous.get(name);
+      if (previousEntry === undefined) stored.delete(name);
+      else stored.set(name, previousEntry);
     };
     const savePrevious = (name: string): void => {
       const current = stored.get(name);
@@ -185,9 +189,9 @@ export class BuggyRing implements ChaosRing {
         return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'injected' };
       const outcome = await get(request);
       if (outcome.kind !== 'found' || outcome.body === null || !isWorkloadKey(name)) return outcome;
-      const old = previous.get(name);
-      if (old?.record.kind === 'object' && this.#shouldTrigger('stale-read'))
-        return { ...outcome, record: old.record, body: old.body };
+      const previousEntry = previous.get(name);
+      if (previousEntry?.record.kind === 'object' && this.#shouldTrigger('stale-read'))
+        return { ...outcome, record: previousEntry.record, body: previousEntry.body };
       if (!this.#shouldTrigger('corrupt-byte')) return outcome;
       return { ...outcome, body: Buffer.from(outcome.body.map((byte, i) => (i === 0 ? byte ^ 1 : byte))) };
     };

@@ -47,7 +47,7 @@ export type CorruptionKind = 'bodies' | 'missing-body' | 'log-tail' | 'log';
 /** In step `certificate-only`, the certificate has been replaced but the private key has not. */
 export type CertificateStep = 'certificate-only' | 'renewed';
 
-/** The first secret is used for new connections; the second is also accepted. */
+/** The stages of a secret rotation. A node opens connections with the first secret named and accepts both. */
 export type SecretStep = 'old-and-new' | 'new-and-old' | 'new';
 
 export interface ChaosNode extends AuditedNode {

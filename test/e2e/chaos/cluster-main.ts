@@ -1,4 +1,4 @@
-/** `npm run chaos:cluster`: chaos scenarios on a Kubernetes cluster, checked by the same oracle as local ones. */
+/** Entry point of `npm run chaos:cluster`, which runs chaos scenarios on Kubernetes and checks them with oracle.ts. */
 import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import os from 'node:os';

@@ -84,7 +84,6 @@ export class ClusterRing implements ChaosRing {
   readonly client: KubeClient;
   readonly release: string;
   readonly capabilities = CLUSTER_CAPABILITIES;
-  /** The methods used so far, for the report. */
   readonly killMethods = new Set<KillMethod>();
   readonly #helmValues: readonly string[];
   readonly #networking: NetworkingV1Api;
@@ -97,7 +96,8 @@ export class ClusterRing implements ChaosRing {
   readonly #forwarded = new Map<string, PodUrls>();
   #watch: PodWatch | null = null;
   /**
-   * Killed processes, by pod name. The pod counts as not ready until a new process runs, even if its status is stale.
+   * The last killed process of each pod, by pod name. Kubernetes may still report such a pod as ready, so this class
+   * treats it as not ready until a new process runs.
    */
   readonly #killed = new Map<string, { readonly uid: string; readonly restarts: number }>();
   readonly #disconnectedNodes = new Set<string>();

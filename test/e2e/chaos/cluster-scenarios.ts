@@ -24,11 +24,11 @@ export interface ClusterScenario {
 const KILLS = 10;
 const HEALTHY_TIMEOUT_MS = 420_000;
 const MAX_DETECTION_MS = 3_000;
-/** Covers the drain delay, streaming and acknowledgments of a pod that is scaled in. */
+/** Time for a pod that is scaled in to drain its requests and hand its data over to the remaining nodes. */
 const SCALE_IN_TIMEOUT_MS = 420_000;
 const MIN_REPLICAS = 3;
 const MAX_REPLICAS = 5;
-/** Longer than the automatic removal of a node that was killed while leaving. */
+/** Longer than the cluster takes to remove a node that was killed while leaving. */
 const SELF_RECOVERY_TIMEOUT_MS = 180_000;
 
 function createKillScenario(count: number): ClusterScenario {

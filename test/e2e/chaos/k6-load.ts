@@ -1,6 +1,7 @@
 /**
- * Runs k6 through the Service during a scenario, independently of the oracle, and then re-reads every write that it
- * had acknowledged. Only its correctness thresholds count, because availability depends on the injected faults.
+ * Runs k6 against the Kubernetes Service during a chaos scenario, then re-reads every write that the cluster
+ * acknowledged to k6. Only k6's correctness thresholds can fail the run, because availability depends on the injected
+ * faults.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,7 +27,6 @@ export interface K6LoadOptions {
   readonly api: 's3' | 'v1';
   /** `name:token`, or empty if authentication is disabled. */
   readonly token: string;
-  /** For logs and reports. */
   readonly directory: string;
 }
 

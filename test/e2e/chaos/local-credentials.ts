@@ -72,8 +72,12 @@ export class LocalCredentials {
   }
 
   rotateSecret(step: SecretStep): void {
-    const [old, renewed] = (this.#rotation ??= [this.secret, randomBytes(32).toString('hex')]);
-    const lines = { 'old-and-new': [old, renewed], 'new-and-old': [renewed, old], new: [renewed] }[step];
+    const [oldSecret, newSecret] = (this.#rotation ??= [this.secret, randomBytes(32).toString('hex')]);
+    const lines = {
+      'old-and-new': [oldSecret, newSecret],
+      'new-and-old': [newSecret, oldSecret],
+      new: [newSecret],
+    }[step];
     this.#api.write({ secret: lines.join('\n') });
     if (step === 'new') this.#rotation = null;
   }

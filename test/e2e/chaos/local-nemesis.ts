@@ -1,6 +1,7 @@
 /**
- * Overlapping process, network and membership faults on a local cluster. A disk is wiped only while the cluster is
- * healthy. The other faults then resume, so re-replication runs on a faulty network.
+ * Injects overlapping process, network and membership faults into a local cluster. Each kind of fault runs in its own
+ * concurrent loop (a lane). A disk is wiped only while the cluster is healthy. The other faults then resume, so
+ * re-replication runs on a faulty network.
  */
 import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import { FaultLanes } from '../../support/fault-lanes.ts';

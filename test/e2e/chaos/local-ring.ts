@@ -53,7 +53,7 @@ export interface LocalRingOptions {
 const BOOTSTRAP_NODE_COUNT = 3;
 const GRACE_MS = 60_000;
 const READY_TIMEOUT_MS = 120_000;
-/** Generous, for a loaded machine. A stalled node blocks the monitor for this long. */
+/** Long enough for a loaded machine. A request to a stalled node blocks its caller for this long. */
 const ADMIN_TIMEOUT_MS = 15_000;
 const ENTRY_POINT = path.join(import.meta.dirname, 'local-node.ts');
 const FATAL_LOG_PATTERN = /unhandled|uncaughtException|assertion|internal error/i;

@@ -1,6 +1,6 @@
 /**
- * A scenario injects faults into a healthy cluster under load, and may add assertions to those of the oracle. It runs
- * on any driver that has the required capabilities.
+ * A scenario injects faults into a healthy cluster under load, and may add its own assertions to the standard checks in
+ * oracle.ts. It runs on any driver (local processes or Kubernetes) that has the required capabilities.
  */
 import type { Availability } from './probe.ts';
 import type { Api, Target } from '../histories/target.ts';
@@ -42,7 +42,6 @@ export interface Scenario {
   /** The number in the README's table. */
   readonly number: number;
   readonly name: string;
-  /** A one-line description. */
   readonly description: string;
   readonly replicas: number;
   readonly needs: readonly Capability[];

@@ -87,7 +87,7 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
       const detectionTimes = await detection.end();
       context.report(formatDetection(detectionTimes));
       if (detectionTimes.suspectMs.length === 0) context.reportLimitExceeded('no peer detected the failure');
-      // The limit assumes an idle machine. Three times the limit indicates a bug on any machine.
+      // MAX_DETECTION_MS assumes an idle machine, so this scenario allows three times as long.
       for (const ms of detectionTimes.suspectMs)
         if (ms > 3 * MAX_DETECTION_MS) context.reportLimitExceeded(`failure detection took ${ms.toFixed(0)} ms`);
       const after = await ring.nodes[victim]?.view();

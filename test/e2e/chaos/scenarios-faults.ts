@@ -6,7 +6,7 @@ const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
 const BLOCKED = { kind: 'blocked' } as const;
 const FIXTURE_BYTES = 300_000;
-/** Minimum time for which the foreign node runs. It then keeps running until a peer has rejected it. */
+/** Minimum time for which the node of another cluster runs. It then keeps running until a peer has rejected it. */
 const FOREIGN_MS = 6_000;
 const REJECTION_TIMEOUT_MS = 60_000;
 const RETRY_TIMEOUT_MS = 60_000;

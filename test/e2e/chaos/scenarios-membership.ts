@@ -8,11 +8,11 @@ const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
 /** Load time before a membership change, so that there is data to rebalance. */
 const LOAD_MS = 3_000;
-/** Automatic removal takes a one-minute delay plus two API reads a minute apart. */
+/** The cluster removes a dead, scaled-in node after a one-minute delay and two Kubernetes API reads a minute apart. */
 const REMOVAL_TIMEOUT_MS = 300_000;
 /** Time for a scaled-in pod to request its leave: the drain delay plus an API call. */
 const LEAVE_REQUEST_TIMEOUT_MS = 60_000;
-/** Shorter than the drain delay, so the node has not requested its leave yet. */
+/** Shorter than the delay between SIGTERM and the node's request to leave the cluster. */
 const EARLY_KILL_MS = 500;
 /** Time for killed nodes to be marked down. */
 const DETECTION_MS = 10_000;
@@ -31,6 +31,7 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
       await scaleTo(ring, context, 5);
       const moved = (await sumTransferredBytes(ring)) - before;
       const view = await fetchRingView(ring);
+      // `heldShare` is the admin API's field name for the fraction of the ring that a node replicates.
       const shares = view.members.map(({ heldShare }) => heldShare);
       const ratio = Math.max(...shares) / (shares.reduce((sum, share) => sum + share, 0) / shares.length);
       const stored = (
@@ -60,8 +61,8 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     number: 8,
     name: 'kill-leaving-node',
     description:
-      'kills a scaled-in node during its leave, then before its leave; both times the cluster becomes healthy ' +
-      'with three nodes',
+      'kills a scaled-in node, once while it is leaving and once before it starts to leave; both times the ' +
+      'cluster becomes healthy with three nodes',
     replicas: 4,
     needs: ['delayed-restart'],
     allowedExitCodes: [0],
@@ -169,7 +170,7 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
         await ring.restart(ordinal);
         const ms = performance.now() - startedAt;
         context.report(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
-        // The leave decision takes up to ten seconds, and draining in-flight requests up to another ten.
+        // The node takes up to ten seconds to decide whether to leave, and up to ten more to drain its requests.
         if (ms > 25_000)
           context.reportLimitExceeded(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
         // A starting node queries the API for its cluster ID, but must become ready even if that fails.
@@ -255,7 +256,10 @@ async function scaleTo(ring: ChaosRing, context: ScenarioContext, replicas: numb
   });
 }
 
-/** Scales in and kills the surplus nodes, either after the layout marks them as leaving or before they request it. */
+/**
+ * Scales in and kills the surplus nodes. With `waitsForLeave`, the kill comes after the cluster has marked them as
+ * leaving; otherwise it comes before they request to leave.
+ */
 async function killLeavingNodes(
   ring: ChaosRing,
   context: ScenarioContext,

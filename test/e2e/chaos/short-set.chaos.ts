@@ -1,6 +1,6 @@
 /**
- * Runs the short set of scenarios concurrently. Each cluster has its own driver process, so that its proxies do not
- * share an event loop with another cluster's. Timing limits are not enforced, because the machine may be loaded.
+ * Runs the chaos scenarios marked `isShort` concurrently. Each runs in its own process, so that the network proxies of
+ * different clusters do not share an event loop. Timing limits are not enforced, because the machine may be loaded.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,6 +1,7 @@
 /**
- * The cluster interface for the acceptance cases of the original Chord exercise, implemented both in the simulator and
- * with real processes.
+ * The cluster interface for the Chord acceptance tests, implemented both in the simulator and with real processes.
+ * Names follow the Chord API: `M` is the number of key bits, `N` is 2^M, `key` is a ring position, `files` are the
+ * objects that a node owns, and `backUpFiles` are those that it replicates for other owners.
  *
  * The expected ring is computed independently of `src`: a node's key is SHA-256(host + port) mod 2^M, and a file's
  * owner is the first node clockwise from SHA-256(name) mod 2^M.

@@ -1,6 +1,7 @@
 /**
- * The acceptance cases of the Chord exercise, as sequential steps: initialization, joins, put and get, rebalancing, a
- * leave, and the failure of an owner.
+ * The Chord acceptance tests, as sequential steps: initialization, joins, put and get, rebalancing, a leave, and the
+ * failure of an owner. Names follow the Chord API: `M` is the number of key bits, `N` is 2^M, `files` are the objects
+ * that a node owns, and `backUpFiles` are those that it replicates for other owners.
  */
 import type { ExerciseRing, ChordNodeState } from './exercise-ring.ts';
 import {
@@ -22,7 +23,7 @@ export const STEP_TITLES = [
   'after one node joins, both point to each other within 2 s',
   'after each of two more joins through different seeds, all pointers are correct within 2 s',
   'after each of five more joins through different seeds, all pointers are correct within 2 s',
-  'eight files written through different nodes are stored on the owners that hasher selects',
+  'eight files written through different nodes are each stored on the successor of their hash',
   'every stored file is readable through every node',
   'a file that was never stored is not found',
   'after three more joins, each file has moved from its previous owner to its new owner',

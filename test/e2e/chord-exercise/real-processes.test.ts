@@ -5,7 +5,7 @@ import { ExerciseSteps, STEP_TITLES } from './exercise-steps.ts';
 
 const STEP_TIMEOUT_MS = 60_000;
 
-describe('Chord exercise on real processes (M = 16, one token per node)', () => {
+describe('Chord acceptance tests on real processes (16 key bits, one token per node)', () => {
   let ring: ProcessRing;
   let exercise: ExerciseSteps;
   let failedStep: string | null = null;

@@ -1,4 +1,7 @@
-/** Implements `ExerciseRing` in the simulator, on virtual time. */
+/**
+ * Runs the Chord acceptance tests' cluster in the simulator, on virtual time. `files` and `backUpFiles` are the Chord
+ * API's names for the objects that a node owns and those that it replicates for other owners.
+ */
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';

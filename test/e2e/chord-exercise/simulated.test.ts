@@ -4,7 +4,7 @@ import { Simulation } from '../../simulation/harness/simulation.ts';
 import { SimulatedRing } from './simulated-ring.ts';
 import { ExerciseSteps } from './exercise-steps.ts';
 
-describe('Chord exercise in the simulator (M = 16, one token per node)', () => {
+describe('Chord acceptance tests in the simulator (16 key bits, one token per node)', () => {
   const sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000_000, linesMax: 10_000 });
   const { steps } = new ExerciseSteps(new SimulatedRing(sim));
   const done: string[] = [];

@@ -57,7 +57,10 @@ function toPattern(output: string): RegExp {
   return new RegExp(`^${literals.map((text) => text.replaceAll(/\W/g, '\\$&')).join('.*')}$`);
 }
 
-/** Runs the examples and checks their results. `node` replaces ports 8080 and 9464, and `otherNode` port 8084. */
+/**
+ * Runs the examples and checks their output. The documented ports 8080 and 9464 are redirected to `node`, and port 8084
+ * to `otherNode`.
+ */
 async function checkExamples(examples: readonly Example[], node: RealNode, otherNode = node): Promise<void> {
   // After each example, the shell prints its status between two NUL bytes.
   const script = [

@@ -115,7 +115,8 @@ test('migrates from MinIO with rclone', async () => {
   await runShell(copy);
   expect(await target.headObject({ Bucket, Key: 'style' })).toMatchObject(HEADERS);
 
-  // Same content with a new modification time: by default rclone would rewrite the copy without its headers.
+  // Upload the same content with a new modification time. By default, rclone would then rewrite the target object and
+  // drop its headers.
   await fillSource(Bucket);
   await runShell(copy);
   expect(await target.headObject({ Bucket, Key: 'style' })).toMatchObject(HEADERS);

@@ -84,7 +84,7 @@ describeWithBrowser('console bucket settings', () => {
     expect(remainingRules).not.toContain('a&amp;b');
   });
 
-  test('DeleteBucket failure links to the deleted objects, which can be restored or permanently deleted', async () => {
+  test('a failed DeleteBucket links to deleted objects, which can be restored or permanently deleted', async () => {
     await goHome();
     await createBucket(page, 'archive');
     await request('/archive/a.txt', { method: 'PUT', body: 'a' });
@@ -215,6 +215,7 @@ describeWithBrowser('console bucket settings', () => {
       request(`/v1/users/reader${path}`, { method, body: JSON.stringify(value) });
     await call('PUT', '', {
       grants: [
+        // `rights` is the API's field name for permissions.
         { resource: 'papers/', rights: ['list', 'read'] },
         { resource: 'small/in/', rights: ['list', 'write'] },
       ],

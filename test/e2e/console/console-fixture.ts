@@ -8,7 +8,6 @@ const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.mi
 export const ROOT = { id: 'rootkey', secret: 'root-secret' };
 const ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT.id, DHT_ROOT_SECRET_KEY: ROOT.secret };
 const BROWSERS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
-/** Generous, to tolerate a loaded machine. */
 const START_TIMEOUT_MS = 90_000;
 const UI_TIMEOUT_MS = 30_000;
 

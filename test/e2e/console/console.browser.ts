@@ -325,7 +325,7 @@ describeWithBrowser('console', () => {
     await page.context().close();
   });
 
-  test('previews the impact, adds a node with the displayed command, and removes it', async () => {
+  test('previews a membership change, adds a node with the displayed command, and removes that node', async () => {
     const page = await fixture.openSignedIn();
     await page.getByRole('link', { name: 'Cluster' }).click();
     await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();

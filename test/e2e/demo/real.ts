@@ -16,14 +16,16 @@ import { generateHugeBody, selectLocalFiles, hashStream, type Source } from './s
 import { getDigest, putSource } from './transfer.ts';
 
 const CONCURRENCY = 16;
-/** Lower, because each check makes three replicas read the entire body. */
+/** Kept low, because each check makes three replicas read the entire body. */
 const REPLICA_CHECK_CONCURRENCY = 4;
 const MAX_UNAVAILABLE_MS = 5_000;
 const MAX_MOVED_RATIO = 1.25;
 const MAX_RESIDENT_MIB = 300;
 const REBALANCE_TIMEOUT_MS = 600_000;
 const REPAIR_TIMEOUT_MS = 300_000;
-/** A replica may omit the digest of a larger body, because it cannot hash it within the request timeout. */
+/**
+ * Above this size, a replica may omit the body's digest, because it cannot hash the body within the request timeout.
+ */
 const MAX_INSPECTED_BYTES = 2 ** 30;
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 
@@ -104,6 +106,7 @@ async function checkReplicas(source: Source, index: number): Promise<void> {
     const isComplete =
       preferenceList.length === 3 &&
       preferenceList.every(
+        // `holds` is the admin API's field name for the record that a replica stores.
         ({ holds }) =>
           holds?.durable === true &&
           holds.version === expected?.version &&

@@ -7,7 +7,7 @@ import { readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 
-/** The server stores larger bodies in separate files. */
+/** The server stores bodies up to this size inline in its log, and larger ones in separate files. */
 const MAX_INLINE_BYTES = 131_072;
 const MAX_LARGE_BYTES = 100 * 2 ** 20;
 const MAX_LARGE_FILES = 400;

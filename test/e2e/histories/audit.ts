@@ -86,7 +86,10 @@ async function listKeys(node: AuditedNode, target: Target, prefix: string): Prom
   return names;
 }
 
-/** Checks that every node lists each acknowledged `set/` key, and no key whose write definitely failed. */
+/**
+ * The workload writes each key under `set/` exactly once. Checks that every node lists each such key whose write was
+ * acknowledged, and none whose write definitely failed.
+ */
 export async function auditListings(
   nodes: readonly AuditedNode[],
   { target, history: { lines } }: ClientDeps,
@@ -145,6 +148,7 @@ export async function auditReplicas(
       if (holders.length === 0) changed.push(key);
       if (isLast && 2 * holders.length <= preferenceList.length) {
         lost.push(
+          // `holds` is the admin API's field name for the record that a replica stores.
           `"${key}" should be ${value ?? 'absent'}, but its replicas store: ` +
             `${preferenceList.map(({ node, holds }) => `${node} ${JSON.stringify(holds)}`).join('; ')}`,
         );
@@ -171,7 +175,8 @@ function findHolders(
     digest === null ? holds !== null && holds.kind !== 'object' : holds?.sha256 === digest && holds.durable,
   );
   if (api === 'v1' || exact.length > 0) return exact;
-  // The record of a delete marker, or of an object stored in parts, has an empty body. Compare record versions.
+  // Digests cannot identify a delete marker or a multipart object, whose records have empty bodies, so compare the
+  // record versions instead.
   const empty = replicas.filter(({ holds }) => holds?.kind === 'object' && holds.size === 0 && holds.durable);
   const groups = [...Map.groupBy(empty, ({ holds }) => holds?.version).values()];
   return groups.toSorted((a, b) => b.length - a.length)[0] ?? [];

@@ -1,7 +1,9 @@
 /**
- * Checks a history key by key with the simulator's linearizability search. S3 histories use the model and the extra
- * checks in version-check.ts. /v1 histories use a register model, plus a check that needs no search: all audit reads
- * return the same value, and no acknowledged write came strictly after the put that wrote it.
+ * Checks each key's history for linearizability. S3 histories use the model and the extra checks in version-check.ts.
+ * Histories of the native /v1 API use a read/write register model.
+ *
+ * For /v1, the reads made after the workload has stopped (the audit) get an extra check: they must all return the same
+ * value, and no acknowledged write may have started after the put of that value completed.
  */
 import {
   checkLinearizability,
@@ -103,7 +105,7 @@ function describeViolations(result: LinearizabilityResult<HistoryOp, HistoryResu
   }
 }
 
-/** A body is its value repeated, so a missing last part is detectable only by its length. */
+/** The workload builds a body by repeating its value, so only the length reveals that the end is missing. */
 function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
   const written = collectWrittenLengths(lines);
   return entries.flatMap((entry) => {

@@ -84,7 +84,7 @@ describe('checkHistory', () => {
     ['a resurrected value', new HistoryBuilder().put('a', true).remove().get(null).get('a')],
     ['a value from a failed write', new HistoryBuilder().put('a', true).failedPut('b').get('b')],
     [
-      'an unknown write that applies twice',
+      'a write with an unknown outcome that is applied twice',
       new HistoryBuilder().put('a', true).unknownPut('b').get('b').put('c', false).get('c').get('b'),
     ],
     ['a value that was never written', new HistoryBuilder().put('a', true).get('z')],

@@ -66,6 +66,7 @@ export type HistoryLine =
   | { readonly type: 'fail'; readonly op: number; readonly ms: number; readonly why: string }
   /** The operation may have been applied, may be applied later, or may never be. */
   | { readonly type: 'unknown'; readonly op: number; readonly ms: number; readonly why: string }
+  // `what` is the file format's field name for the description of the fault.
   | { readonly type: 'fault'; readonly ms: number; readonly what: string };
 
 export type FileEntry = HistoryEntry<HistoryOp, HistoryResult>;

@@ -26,7 +26,7 @@ export interface HistoryRunResult extends OracleResult {
 }
 
 const HEALTHY_TIMEOUT_MS = 120_000;
-/** Versioned operations take several round trips. With the default, clients would be blocked through most faults. */
+/** Shorter than the default timeout, with which clients would spend most of each fault blocked on one request. */
 const S3_IDLE_TIMEOUT_MS = 5_000;
 
 export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {

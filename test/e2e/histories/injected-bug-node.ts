@@ -1,6 +1,7 @@
 /**
- * Runs the server with the bug named by HISTORIES_BUG, to verify that the checks detect it: `localReads` (reads skip
- * the quorum), `lostDeletes` (deletes are acknowledged but not applied), or the name of a rule flag to disable.
+ * Runs the server with the bug named by HISTORIES_BUG, to verify that the history checker detects it: `localReads`
+ * (reads skip the quorum), `lostDeletes` (deletes are acknowledged but not applied), or the name of a protocol safety
+ * rule in ALL_RULES, which is then disabled.
  *
  * The bug is patched in before the server loads, so that production code needs no setting for it.
  */

@@ -4,7 +4,6 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { runHistory, type HistoryRunResult } from './history-run.ts';
 
-/** Covers bootstrap, recovery and the audit on a loaded machine. */
 const TEST_TIMEOUT_MS = 300_000;
 
 let directory = '';

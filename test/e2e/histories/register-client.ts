@@ -80,14 +80,16 @@ export function decodeWorkloadBody(body: Buffer): string | null {
   return value !== null && body.equals(encodeWorkloadBody(value, body.length)) ? value : null;
 }
 
-/** Returns a body length in bytes: mostly tiny, sometimes around or above the inline limit. */
+/**
+ * Returns a body length in bytes: mostly tiny, sometimes near or above the size at which the server starts streaming.
+ */
 export function drawBodySize(random: SimRandom): number {
   return chance(random, LARGE_SHARE)
     ? Math.floor(between(random, MAX_INLINE_BYTES - 500, MAX_LARGE_BYTES))
     : random.below(300);
 }
 
-/** Returns an idle timeout. One request in ten times out before the server does. */
+/** Returns a client timeout. For one request in ten, it is shorter than the server's deadline. */
 export function drawTimeoutMs(random: SimRandom, { idleTimeoutMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
   return chance(random, 0.1) ? SHORT_TIMEOUT_MS : idleTimeoutMs;
 }

@@ -3,7 +3,10 @@ import type { ModelCondition } from '../../simulation/harness/checkers/object-mo
 import { checkHistory } from './history-check.ts';
 import { AUDITOR, HISTORY_FORMAT, type HistoryLine, type HistoryOp, type HistoryResult } from './history-file.ts';
 
-/** One operation; a null result is an unknown outcome. Values are letters, the version ID of "a" is "A". */
+/**
+ * One operation. A null result means that its outcome is unknown. Values are lower-case letters, and the version ID of
+ * the value "a" is "A".
+ */
 type Step = readonly [call: HistoryOp, result: HistoryResult | null, client?: string];
 
 const NONE: ModelCondition = { kind: 'none' };
@@ -74,7 +77,7 @@ describe('the version checker accepts', () => {
     ['an unknown put that applies late', [unknown(put('a')), put('b'), get('B'), get('A'), asAudit(list('A', 'B'))]],
     ['an unknown delete that applies', [put('a'), unknown(addDeleteMarker('M')), get('M'), asAudit(list('M', 'A'))]],
     [
-      'an unknown version delete that applies late',
+      'a version delete with an unknown outcome that is applied late',
       [put('a'), unknown(deleteVersion('A')), get('A'), get(null), list()],
     ],
     ['an unknown version delete that never applies', [put('a'), unknown(deleteVersion('A')), asAudit(list('A'))]],
@@ -136,7 +139,7 @@ describe('the version checker reports', () => {
     expect(check([put('a'), put('b')], [list('A', 'B')], [get('B')])).toMatch(linearizability);
   });
 
-  test('a lost write among many unknown writes, without exhausting the search', () => {
+  test('a lost write among many writes with unknown outcomes, within the search budget', () => {
     const unknowns = Array.from({ length: 60 }, (_, i) => unknown(i % 2 === 0 ? put(`u${i}`) : addDeleteMarker('M')));
     expect(checkSequence([put('a'), ...unknowns, get(null), asAudit(list('A'))])).toMatch(linearizability);
   });

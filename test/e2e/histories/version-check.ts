@@ -17,7 +17,7 @@ import { AUDITOR, formatHistoryEntry, type FileEntry, type HistoryOp, type Histo
 type Stack = readonly string[];
 /** The value of each version ID; null for a delete marker. */
 type Contents = ReadonlyMap<string, string | null>;
-/** `creates`: the version that a put or delete adds if it applies. */
+/** `creates` is the ID of the version that a put or delete adds if it takes effect. */
 export type ResolvedOp = HistoryOp & { readonly creates?: string };
 
 export interface VersionAnalysis {
@@ -110,8 +110,9 @@ function checkListings(entries: readonly FileEntry[], report: Report): void {
 }
 
 /**
- * Names the version that each write creates, and drops unknown operations that the final listing rules out. Clients
- * only delete versions that they have observed, so a version that not even the audit observed was never created.
+ * Determines the version ID that each write creates, and drops the operations with unknown outcomes that the final
+ * listing proves had no effect. Clients delete only versions that they have observed, so a version that neither a
+ * client nor the final audit observed was never created.
  */
 function resolveUnknowns(
   entries: readonly FileEntry[],
@@ -125,7 +126,8 @@ function resolveUnknowns(
       op.f === 'get-version' && result?.kind === 'value' && result.versionId === undefined ? [op.versionId] : [],
     ),
   );
-  // A delete that outlived its client can apply during the audit, so the reads after the listing count too.
+  // A delete whose client timed out can still take effect during the final audit, so the reads after the listing count
+  // too.
   const survivors = new Set(finalListing && extractVersionIds(finalListing)).difference(absentIds);
   const pendingDeletes = new Set<string>();
   const resolved = entries.flatMap((entry): VersionAnalysis['entries'] => {
@@ -139,7 +141,8 @@ function resolveUnknowns(
         : [{ ...entry, op: { ...op, creates: id ?? op.value } }];
     }
     if (op.f === 'delete') return finalListing === undefined ? [{ ...entry, op: { ...op, creates: '?' } }] : [];
-    // The earliest unknown delete of a version subsumes all later ones.
+    // If several deletes of one version have unknown outcomes, keep only the earliest, which can take effect whenever
+    // the later ones can.
     if (op.f !== 'delete-version' || survivors.has(op.versionId) || pendingDeletes.has(op.versionId)) return [];
     pendingDeletes.add(op.versionId);
     return [entry];
@@ -148,8 +151,8 @@ function resolveUnknowns(
 }
 
 /**
- * Returns one unknown delete for each delete marker that no response reported. The delete that created it cannot be
- * identified, so the earliest one is used, without its condition.
+ * For each delete marker that no delete response reported, returns a delete with an unknown outcome that could have
+ * created it. The actual delete cannot be identified, so this uses the earliest one and drops its precondition.
  */
 function attributeMarkers(
   entries: readonly FileEntry[],
@@ -175,7 +178,7 @@ function createStackModel(contents: Contents, entries: readonly FileEntry[]): Ve
       newerThan.set(id, new Set([...(newerThan.get(id) ?? []), ...extractVersionIds(entry).slice(0, i)]));
   const getValue = (id: string | undefined): string | null => {
     if (id === undefined || id === '?') return null;
-    // A version that was never seen is named after its value.
+    // If no response reported a version's ID, the model uses the version's value as its ID.
     return contents.has(id) ? (contents.get(id) ?? null) : id;
   };
   return {

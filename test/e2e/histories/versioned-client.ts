@@ -153,8 +153,8 @@ export class VersionedClient implements WorkloadClient {
 
   #recordWriteFailure(op: number, key: string, failure: Exclude<S3WriteResult, { kind: 'ok' }>): void {
     if (failure.kind === 'conflict') return this.#recordOk(op, key, { kind: 'precondition-failed' });
-    // No fault justifies a 4xx such as NoSuchBucket, InvalidAccessKeyId or InvalidPart: it contradicts acknowledged
-    // state.
+    // Injected faults never justify a 4xx such as NoSuchBucket, InvalidAccessKeyId or InvalidPart, which would mean
+    // that an acknowledged write was lost.
     if (failure.kind === 'rejected' && failure.code !== 'RequestTimeout')
       this.#deps.onViolation(`operation ${op} of ${this.#name} on "${key}" was rejected: ${failure.reason}`);
     const outcome = failure.kind === 'unknown' ? 'unknown' : 'fail';

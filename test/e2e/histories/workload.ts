@@ -36,10 +36,10 @@ export class OutcomeStats {
       if (!this.#failingSince.has(key)) this.#failingSince.set(key, performance.now());
       return;
     }
-    const since = this.#failingSince.get(key);
-    if (since === undefined) return;
+    const failingSinceMs = this.#failingSince.get(key);
+    if (failingSinceMs === undefined) return;
     this.#failingSince.delete(key);
-    this.longestMs = Math.max(this.longestMs, performance.now() - since);
+    this.longestMs = Math.max(this.longestMs, performance.now() - failingSinceMs);
   }
 }
 

@@ -89,7 +89,9 @@ const makeKey = (k: number): ObjectKey => keyAt(k * 2 ** 45 + 1000, k);
 const isLarge = (n: number): boolean => n % 4 === 3;
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 const FULL_RING = tokenRange(0, 0);
-/** The token range that a new layout discards. It covers the last two keys. */
+/**
+ * The token range whose keys the store drops when the workload changes the cluster layout. It covers the last two keys.
+ */
 const DISCARDED_RANGE = tokenRange(6 * 2 ** 45, 2 ** 48 - 1);
 const isDiscarded = (k: number): boolean => k >= 6;
 
@@ -158,7 +160,7 @@ function applyToModel(model: Model, change: Change): Model {
       for (const [k, { accepted, isTombstone }] of model.registers) {
         if (!isDiscarded(k)) continue;
         registers.delete(k);
-        // The body stays staged as a cache, under a key number outside the workload.
+        // The store keeps the dropped key's body as a cache. The model records it under an otherwise unused key number.
         if (accepted !== 0 && !isTombstone) staged.set(accepted % 1000, KEYS + k);
       }
       return { ...model, registers, staged, epoch: change.n };
@@ -210,7 +212,8 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
 async function findDifference(store: LocalStore, model: Model): Promise<string | null> {
   if ((store.layout()?.epoch ?? 0) !== model.epoch)
     return `epoch ${store.layout()?.epoch ?? 0}, expected ${model.epoch}`;
-  // This bucket is outside the discarded range, so layout changes do not clear its watermark.
+  // This hash bucket is outside DISCARDED_RANGE, so layout changes do not clear its tombstone GC watermark.
+  // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
   if (store.watermark(keyAt(5)).hlc !== model.watermark)
     return `watermark ${store.watermark(keyAt(5)).hlc}, expected ${model.watermark}`;
   const actual = store.scan(FULL_RING, null, 1000).entries.map(({ key }) => key);

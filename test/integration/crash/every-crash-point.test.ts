@@ -1,7 +1,7 @@
 /**
- * Crashes at every disk operation of short workloads that cover promises, puts, deletes, staged and large bodies,
- * watermarks, cleanup, layout changes, segment rollover, checkpoints and compaction. After each crash, and a second one
- * during recovery, the store must match its state from just before or just after the interrupted change.
+ * Crashes the local store at every disk operation of short workloads that cover every kind of write, as well as segment
+ * rollover, checkpoints and compaction. After each crash, and a second one during recovery, the store must match its
+ * state from just before or just after the interrupted change.
  *
  * The same is checked with disk errors instead of crashes. The harness itself must detect a disk that skips fsyncs.
  */

@@ -47,6 +47,7 @@ test(
       if (store.maintenanceStats().checkpointBytes > 0) checkpoints++;
       for (const [k, n] of acknowledged) {
         const head = store.head(keyAt(k));
+        // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
         expect(head?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(n);
         if (head?.bodyId === undefined || head.bodyId === null) throw new Error('no body');
         const body = await store.readBody(keyAt(k), head.bodyId, 0, 1e6);

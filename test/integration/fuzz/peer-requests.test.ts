@@ -100,7 +100,7 @@ function expectRunning(): void {
 
 async function expectAlive(): Promise<void> {
   expectRunning();
-  // Fuzzed join requests admit nonexistent nodes. Writes may lack a quorum until those joins time out.
+  // Fuzzed join requests add nonexistent nodes to the cluster, so writes may lack a quorum until those joins time out.
   await until(
     async () => {
       const response = await fetch(node.objectUrl('alive'), { method: 'PUT', body: 'yes' });

@@ -133,7 +133,9 @@ const XML_BODIES = [
   ],
 ] as const;
 
-/** Each function runs just before its probes are sent, so that their signatures are fresh. */
+/**
+ * Request generators by target. Each runs just before its requests are sent, so that their signatures have not expired.
+ */
 const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
   signatures: () => {
     const presigned = signedQuery(NODE_KEY, { method: 'GET', host: 'localhost', path: '/files/a' }, { 'x-amz-a': 'b' });

@@ -103,7 +103,7 @@ test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
       baselines.push({ prepare, observed, paths: listPaths((await prepare(s3, versionId)).input) });
     }
     const hasEffect = async (path: string): Promise<boolean> => {
-      // Without its required siblings, a nested member would be rejected for the wrong reason.
+      // Also set the required sibling members. Otherwise the request would be rejected because they are missing.
       const withParent = baselines.filter(({ paths }) => paths.includes(path.replace(/\.?\w+$/, '')));
       for (const { prepare, observed } of withParent.length > 0 ? withParent : baselines)
         for (const value of getSampleValues(path, versionId))

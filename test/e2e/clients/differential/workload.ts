@@ -99,7 +99,10 @@ export class Workload {
     if (versionId !== undefined) this.#versions.push({ key, id: versionId });
   }
 
-  /** For a missing key, MinIO adds no delete marker and ignores If-Match on PutObject. AWS does the opposite. */
+  /**
+   * For a missing key, MinIO adds no delete marker and ignores If-Match on PutObject, whereas AWS adds the marker and
+   * honors If-Match.
+   */
   *#hasRequiredKeys({ requiredKeys = [] }: Request): Generator<Request, boolean> {
     for (const key of requiredKeys) {
       yield { operation: 'HeadObject', method: 'HEAD', key };
