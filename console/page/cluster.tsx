@@ -103,6 +103,7 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
 }
 
 function Health({ ring }: { readonly ring: RingView }): JSX.Element {
+  // `arcs` is the API's field name for token ranges.
   const isUnavailable = ring.arcs.unavailable > 0 || ring.members.length === 0;
   return (
     <section class={`card health ${ring.isSafe ? 'up' : isUnavailable ? 'bad' : 'warn'}`} aria-live="polite">
@@ -141,6 +142,7 @@ function NodeTable({
         </th>
         <td>
           <span class={`state ${name}`}>{text}</span>
+          {/* `trouble` is the API's field name for the description of a down member. */}
           {member.trouble !== null && <small>{member.trouble}</small>}
         </td>
         <td class="number">{formatPercent(member.ownedShare)}</td>
@@ -191,6 +193,7 @@ function NodeTable({
   );
 }
 
+// `moves` is the API's field name for rebalance progress.
 function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }): JSX.Element {
   const rows: readonly (readonly [string, string])[] = [
     ['Token ranges in catch-up', String(moves.arcs)],

@@ -90,6 +90,7 @@ export function RemoveNode({
 function Impact({ preview }: { readonly preview: Preview }): JSX.Element {
   const {
     refusal: rejectionReason,
+    // `arcs` is the API's field name for token ranges.
     arcs: rangeCount,
     bytes,
     receivers,
@@ -193,6 +194,7 @@ interface RemainingWork {
 const NO_REMAINING_WORK: RemainingWork = { ranges: 0, bytes: 0, totalRanges: 0 };
 
 function sumRemainingWork(members: CapacityView['members'], { totalRanges }: RemainingWork): RemainingWork {
+  // `arcsLeft` is the API's field name for the token ranges still to be received.
   const sum = (field: 'arcsLeft' | 'bytesLeft'): number =>
     members.reduce((total, { capacity }) => total + (capacity?.[field] ?? 0), 0);
   const ranges = sum('arcsLeft');

@@ -65,6 +65,7 @@ const SCHEMAS = {
         name: z.string(),
         capacity: z
           .record(
+            // `arcsLeft` is the API's field name for the token ranges still to be received.
             z.enum(['totalBytes', 'freeBytes', 'bodyBytes', 'arcsLeft', 'bytesLeft', 'copyBytesPerSecond']),
             z.number(),
           )

@@ -52,6 +52,7 @@ export async function findPendingWork(nodes: readonly RealNode[], members: numbe
   const rings = await Promise.all(nodes.map((node) => node.ring()));
   const views = await Promise.all(nodes.map((node) => node.view()));
   const ring = rings.find(
+    // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
     (status) =>
       status.phase !== 'stable' || status.members.length !== members || !status.isSafe || status.moves.arcs > 0,
   );

@@ -56,6 +56,7 @@ export async function runListBench(report: Report): Promise<void> {
     // Wait for the anti-entropy pass that follows startup.
     await until(
       async () =>
+        // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
         (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
           (r) => r.phase === 'stable' && r.moves.arcs === 0,
         ),

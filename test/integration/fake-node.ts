@@ -237,6 +237,7 @@ export class FakeNode implements NodeService {
         level: 'ample',
         isReadOnly: false,
         isSlow: false,
+        // `unhealed` is the API's field name for corrupt objects not yet repaired.
         scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
         detail: 'ok',
       },
@@ -268,6 +269,7 @@ export class FakeNode implements NodeService {
       state: 'member' as const,
       liveness: 'alive' as const,
       downForMs: 0,
+      // `trouble` is the API's field name for the description of a down member.
       trouble: null,
       disk: 'ok' as const,
       isVoter: true,
@@ -284,6 +286,7 @@ export class FakeNode implements NodeService {
       replicationFactor: 1,
       members: [member],
       voters: [ID],
+      // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
       arcs: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
       moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
       repair: {

@@ -102,6 +102,7 @@ describe('permanent node loss', () => {
       await putObjects(first);
       await destroyNode(lost);
       await until(
+        // `trouble` is the API's field name for the description of a down member.
         async () =>
           (await first.ring()).members.some((member) => member.trouble?.includes('will be removed in') === true),
         30_000,

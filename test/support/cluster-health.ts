@@ -22,6 +22,7 @@ export async function findClusterProblem(
       const name = nodes[i]?.name ?? '';
       if (ring.phase !== 'stable' || ring.members.length !== memberCount)
         return `${name} reports ${ring.members.length} members in phase ${ring.phase}`;
+      // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
       if (!ring.isSafe || ring.moves.arcs > 0 || ring.epoch !== rings[0]?.epoch)
         return `${name} is in epoch ${ring.epoch} and reports: ${ring.safety}`;
       if (ring.clusterId !== rings[0].clusterId)

@@ -45,6 +45,7 @@ export class GracefulShutdown {
 
   #decide(): Promise<ReturnType<typeof decideShutdown>> {
     const { node, installation } = this.#deps;
+    // `arcs` is the API's field name for token ranges.
     const { arcs: ranges, members } = node.ring();
     const ring = { isEveryRangeAvailable: ranges.total > 0 && ranges.unavailable === 0, memberCount: members.length };
     if (installation !== null) return installation.decide(ring);

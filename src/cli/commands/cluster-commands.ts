@@ -11,10 +11,12 @@ import { formatBytes, formatTable, printResult } from './output.ts';
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });
 const neighborsSchema = nodeSchema.pick({ host: true, port: true, successor: true, predecessor: true });
 const removalPreviewSchema = previewSchema.omit({ command: true, bytesPerSecond: true, isPaceMeasured: true });
+// `trouble` is the API's field name for the description of a down member, and `arcs` for token ranges.
 const memberSchema = ringSchema.shape.members.element
   .pick({ name: true, state: true, liveness: true, key: true, zone: true, trouble: true })
   .partial({ trouble: true })
   .extend({ isVoter: z.boolean(), ownedShare: z.number(), heldShare: z.number() });
+// `moves` is the API's field name for rebalance progress.
 const statusSchema = ringSchema
   .pick({ epoch: true, phase: true, M: true, replicationFactor: true, arcs: true, moves: true })
   .extend({

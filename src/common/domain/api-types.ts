@@ -1,10 +1,12 @@
 /**
  * Response bodies of the JSON APIs, shared by the server, the CLI and the console. The OpenAPI document is generated
- * from these schemas. All field names are public. The console page must use `import type`, to keep zod out of its
- * bundle.
+ * from these schemas. The console page must use `import type`, to keep zod out of its bundle.
  *
- * Public names for standard terms: `arc` is a token range, `moves` a rebalance, `rights` and `may` are permissions,
- * `refusal` is a rejection reason, `trouble` describes a down member, and `damaged` means corrupt or failed.
+ * All field names are public API and cannot be renamed. `arc`/`arcs` are token ranges, `moves` is rebalance progress,
+ * `rights` and `may` are permissions, `refusal` is a rejection reason, `trouble` describes a down member, `unhealed`
+ * counts corrupt objects not yet repaired, and `damaged` means failed. As in Chord, `key` is a position on the hash
+ * ring, `M` is the number of key bits, `N` is 2^M, and `files` and `backUpFiles` are a node's primary and secondary
+ * replicas.
  */
 import { z } from 'zod';
 import { SPACE_LEVELS } from './space-level.ts';

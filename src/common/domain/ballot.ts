@@ -1,7 +1,8 @@
 /**
- * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch comes first so that a round from an older layout never
- * outranks one from a newer layout, regardless of clock skew. The ballot of the write that created a value is also its
- * version and ETag. A write-back changes the accepted ballot but not the version.
+ * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch is the version of the cluster layout. It comes first so
+ * that a round from an older layout never outranks one from a newer layout, regardless of clock skew. The ballot of the
+ * write that created a value is also the value's version and ETag. Re-proposing a value changes its accepted ballot but
+ * not its version.
  *
  * `hlc` is a hybrid logical clock packed into a safe integer: milliseconds * 1024 + counter, valid until the year 2248.
  * Source: [CASPaxos] "Ballot numbers"; [HLC] "Hybrid Logical Clocks"; protocol R2.
@@ -18,7 +19,7 @@ export interface Ballot {
 /** Counter steps within one millisecond of the hybrid clock. */
 export const HLC_STEPS_PER_MS = 1024;
 
-/** Below every real ballot. */
+/** Sorts below every real ballot. */
 export const ZERO_BALLOT: Ballot = { epoch: 0, hlc: 0, nodeId: '0'.repeat(32) as NodeId };
 
 /** A reserved ID that sorts above every real node ID. */

@@ -12,17 +12,17 @@ import {
 } from './limits.ts';
 
 export interface BodyLimits {
-  /** Largest body that is sent in one frame and stored in the log. At most one chunk. */
+  /** Largest body that is sent in one frame and stored in the log. Must not exceed `chunkBytes`. */
   readonly inlineBytesMax: number;
   /** The unit of checksums, range reads and failover between replicas. */
   readonly chunkBytes: number;
-  /** How far a replica may lag the sender before it is dropped and left to repair. At least two chunks. */
+  /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
   readonly lagBytesMax: number;
   /** A transfer is aborted after this long without progress. */
   readonly progressMs: number;
   /** How long a replaced body remains readable after its last read. */
   readonly lingerMs: number;
-  /** How long a staged body without a record is kept. */
+  /** How long an uploaded body is kept if no object record references it. */
   readonly stagingTtlMs: number;
 }
 

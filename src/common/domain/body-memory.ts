@@ -24,7 +24,7 @@ declare const WebAssembly: {
   };
 };
 
-/** A received or read body of at least this size has its own backing buffer. */
+/** Bodies of at least this size never share their backing buffer, so they can be freed explicitly. */
 export const MIN_UNSHARED_BUFFER_BYTES = 32 * 1024;
 /** Alignment of addresses, offsets and lengths for direct I/O. */
 export const PAGE_BYTES = 4096;
@@ -61,14 +61,13 @@ export function countLiveChunks(): number {
   return POOL_CHUNKS - freeChunks.length;
 }
 
-/** Whether the bytes are page-aligned in both address and length. */
 export function isPageAligned(bytes: Uint8Array): boolean {
   return bytes.buffer === pool && bytes.byteOffset % PAGE_BYTES === 0 && bytes.length % PAGE_BYTES === 0;
 }
 
 /**
- * Frees a received or read body. It must no longer be in use, including by pending I/O. Small bodies may share a
- * backing buffer and are left to the garbage collector.
+ * Frees a body that was received from a peer or read from disk. It must no longer be in use, including by pending I/O.
+ * Small bodies may share a backing buffer and are left to the garbage collector.
  */
 export function freeBody(body: Uint8Array): void {
   const chunk = chunkIndexes.get(body);

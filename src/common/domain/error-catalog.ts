@@ -5,7 +5,7 @@
 export interface ErrorCatalogEntry {
   readonly status: number;
   readonly retryable: boolean;
-  /** The title of the problem document. */
+  /** The `title` field of the RFC 9457 error response. */
   readonly title: string;
   /** What the client or operator should do. */
   readonly remedy: string;
@@ -157,10 +157,11 @@ export const ERRORS = {
   DHT_ERR_EARLIER_TRY_UNKNOWN: {
     status: 409,
     retryable: false,
-    title: 'This attempt was not applied, but an earlier attempt may have been',
+    title: 'The node cannot determine whether an earlier request with this Idempotency-Key was applied',
     remedy:
-      'If this was the first attempt, retry with a new key generated from the Date response header. Otherwise, ' +
-      'read the object to check.',
+      'The current request was not applied. If you never sent this key before, retry with a new key generated ' +
+      'from the Date response header. Otherwise, read the object to check whether the earlier request was ' +
+      'applied.',
   },
   DHT_ERR_OUTCOME_UNKNOWN: {
     status: 503,
@@ -275,7 +276,7 @@ export const ERRORS = {
 
 export type ErrorCode = keyof typeof ERRORS;
 
-/** An error with a catalog code. Thrown only where the failure cannot be returned as an outcome. */
+/** An error with a catalog code. Thrown only where the failure cannot be reported through a return value. */
 export class DhtError extends Error {
   override readonly name = 'DhtError';
   readonly code: ErrorCode;

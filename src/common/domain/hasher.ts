@@ -1,9 +1,10 @@
 /**
- * Hashes strings to ring positions. `hasher` is SHA-256 as a big-endian integer mod N = 2^M, so positions can be
- * checked with `sha256sum`. A position is not unique, so an ObjectKey adds 112 more bits of the same hash.
+ * Hashes strings to positions on the ring. A position is the SHA-256 as a big-endian integer mod 2^keyBits, so it can
+ * be checked with `sha256sum`. Two object names can share a position, so the index key (ObjectKey) adds 112 more bits
+ * of the same hash. `hasher` is the name that the Chord API uses for the hash function.
  *
  * Cost: one SHA-256 of a short string, about 1 microsecond.
- * Source: [Chord] "Consistent Hashing"; `hasher` and `key = hasher(host + port)` in the original Chord exercise.
+ * Source: [Chord] "Consistent Hashing".
  */
 import { hash } from 'node:crypto';
 import type { NodeAddress } from './node-address.ts';
@@ -24,7 +25,7 @@ export function getNamePosition(name: string, keyBits: number): Position {
   return getCacheEntry(name, keyBits).position;
 }
 
-/** Returns the node's key, which is also its token 0: `hasher(host + port)`. */
+/** Returns the ring position of the node's first token, which Chord calls the node's key. */
 export function nodeKey(address: NodeAddress, keyBits: number): Position {
   return hasher(`${address.host}${address.port}`, keyBits);
 }
@@ -37,7 +38,7 @@ interface CacheEntry {
 }
 
 const SLOT_BITS = 10;
-/** Direct-mapped cache of recent names, because one operation needs its key several times. */
+/** Direct-mapped cache of recent names, because one operation hashes the same name several times. */
 const cache: (CacheEntry | undefined)[] = Array.from({ length: 2 ** SLOT_BITS }, () => undefined);
 
 function getCacheEntry(name: string, keyBits: number): CacheEntry {
@@ -50,7 +51,7 @@ function getCacheEntry(name: string, keyBits: number): CacheEntry {
   return (cache[slot] = { name, keyBits, key, position: getKeyPosition(key, keyBits) });
 }
 
-/** Returns the key under which replicas store the object. */
+/** Returns the index key under which replicas store the object. */
 export function objectKey(name: string, keyBits: number): ObjectKey {
   return getCacheEntry(name, keyBits).key;
 }
@@ -65,7 +66,7 @@ export function computeObjectKey(name: string, keyBits: number): ObjectKey {
   return (prefix + digest.slice(0, IDENTITY_DIGITS)) as ObjectKey;
 }
 
-/** 2^M divides 2^48, so the last 48 bits, a safe integer, give the same remainder as the full hash. */
+/** 2^keyBits divides 2^48, so the last 48 bits of the hash give the same remainder as the full hash. */
 function digestToPosition(digest: string, keyBits: number): Position {
   return (parseInt(digest.slice(-POSITION_DIGITS), 16) % 2 ** keyBits) as Position;
 }

@@ -15,7 +15,7 @@ export type ClusterId = Brand<string, 'ClusterId'>;
 export type BodyId = Brand<string, 'BodyId'>;
 export type OpId = Brand<string, 'OpId'>;
 
-/** Layout version, incremented by each decision. 0 means no layout. */
+/** Version of the cluster layout, incremented by each layout change. 0 means no layout. */
 export type Epoch = number;
 
 export const ID_HEX_LENGTH = 32;

@@ -1,9 +1,9 @@
 /**
- * A layout is the versioned, consensus-decided assignment of token ranges to nodes. The voters of epoch e decide epoch
- * e + 1 (see cluster/layout). Gossip never changes a layout.
+ * A layout is the versioned assignment of token ranges to nodes. Its version is called the epoch. A subset of the
+ * members, the voters, chooses the next layout by Paxos (see cluster/layout). Gossip never changes a layout.
  *
  * `ranges` covers the whole ring, sorted by `end`. Range i is (ranges[i-1].end, ranges[i].end], and the first range
- * wraps around 0. `old` and `new` are preference lists and are equal in a stable layout.
+ * wraps around 0. Each range has two replica sets, `old` and `new`, which differ only during a rebalance.
  * Source: protocol#layouts.
  */
 import type { ClusterId, Epoch, NodeId } from './ids.ts';
@@ -13,11 +13,11 @@ export type MemberState = 'joining' | 'member' | 'leaving' | 'lost';
 
 export interface LayoutMember {
   readonly nodeId: NodeId;
-  /** `host:port`, which determines the node's key and token 0. */
+  /** `host:port`, which determines the position of the node's first token. */
   readonly name: string;
   /** `host:port` that peers dial. */
   readonly advertise: string;
-  /** Positions of the member's tokens; tokens[0] is its key (`hasher(host + port)`). */
+  /** Ring positions of the member's tokens. tokens[0] is the hash of its host and port. */
   readonly tokens: readonly Position[];
   readonly zone: string;
   /** Relative capacity (default 1). Token allocation targets a proportional share of the data. */
@@ -37,14 +37,15 @@ export interface LayoutRange {
   /** The replica set after the rebalance. Equal to `old` if the range is not moving. */
   readonly new: readonly NodeId[];
   /**
-   * The epoch since which each member has continuously replicated this range. Omitted once it has persisted that epoch.
+   * For each replica, the epoch in which it last gained this range. A replica's entry is removed after the replica has
+   * persisted that epoch.
    */
   readonly since: ReadonlyMap<NodeId, Epoch>;
 }
 
 /**
- * A forced recovery, which removed lost members without a quorum (layout/recovery.ts). A layout descends from another
- * only if it extends that layout's list of recoveries.
+ * A forced recovery, in which an operator removed lost members without a quorum (layout/recovery.ts). Layout B is a
+ * descendant of layout A only if A's list of recoveries is a prefix of B's.
  */
 export interface RecoveryRecord {
   /** Epoch of the layout that the recovery created. */
@@ -62,9 +63,9 @@ export interface RecoveryRecord {
 export interface Layout {
   readonly clusterId: ClusterId;
   readonly epoch: Epoch;
-  /** M: the ring has 2^M positions. */
+  /** The ring has 2^keyBits positions. */
   readonly keyBits: number;
-  /** The replication factor n. The effective value is min(n, members). */
+  /** The configured replication factor. The effective value is capped at the number of members. */
   readonly replicas: number;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;

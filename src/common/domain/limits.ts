@@ -16,7 +16,7 @@ export const MAX_INLINE_BODY_BYTES = 128 * 1024;
 export const CHUNK_BYTES = 256 * 1024;
 /** 5 TiB, as in S3. An object must also fit on the disk of each replica. */
 export const MAX_OBJECT_BYTES = 5 * 2 ** 40;
-/** How far a replica may lag an upload before it is dropped and left to repair (protocol#large-bodies). */
+/** A replica that lags an upload by more than this is dropped and repaired later (protocol#large-bodies). */
 export const MAX_BODY_LAG_BYTES = 8 * 1024 * 1024;
 /** How long a replaced large body remains readable after its last read. Must exceed the stalls of a slow reader. */
 export const BODY_LINGER_MS = 60_000;
@@ -33,10 +33,9 @@ export const MAX_META_BYTES = 2048;
 /** Maximum user metadata entries on a new object, which bounds the cost of a listing. Stored objects may have more. */
 export const MAX_META_ENTRIES = 200;
 export const MAX_CONTENT_TYPE_BYTES = 256;
-/** The 0.5 s interval of the original Chord exercise. */
 export const PING_INTERVAL_MS = 500;
 export const PING_TIMEOUT_MS = 500;
-/** Consecutive missed pings after which a neighbor is unreachable, as in the original Chord exercise. */
+/** Consecutive missed pings after which a neighbor is considered unreachable. */
 export const MAX_PING_MISSES = 3;
 /** Length of the successor list. */
 export const MAX_SUCCESSORS = 4;
@@ -44,21 +43,21 @@ export const MAX_SUCCESSORS = 4;
 export const OPERATION_DEADLINE_MS = 30_000;
 /** How long an unreferenced staged body is kept. Must far exceed every operation deadline (R7). */
 export const STAGING_TTL_MS = 24 * 3600 * 1000;
-/** How far ahead a ballot in a rejection may be and still advance the local clock (R2). */
+/** A ballot in a peer's rejection advances the local hybrid clock only if it is at most this far ahead (R2). */
 export const MAX_HLC_SKEW_MS = 60_000;
 /** How far the timestamp in an idempotency key may be ahead of the node's clock. */
 export const MAX_CLIENT_CLOCK_SKEW_MS = 5_000;
-/** Maximum names per page of `files` and `backUpFiles`. */
+/** Maximum names per page when listing the objects stored on one node. */
 export const MAX_FILES_PAGE_SIZE = 10_000;
 /** The index stores epochs in four bytes, enough for one layout change per second for 136 years. */
 export const MAX_EPOCH = 2 ** 32 - 1;
-/** The largest cluster that the flat layout is designed for (protocol#layouts). */
+/** The largest supported cluster. Every node stores the full token assignment (protocol#layouts). */
 export const MAX_MEMBERS = 1000;
 /** A cluster that reaches this many forced recoveries must be rebuilt. */
 export const MAX_RECOVERIES = 64;
 export const MIN_CLUSTER_SECRET_BYTES = 32;
 
-/** Throws if the limits are inconsistent. Called once by each composition root. */
+/** Throws if the limits are inconsistent. Called once at startup. */
 export function assertLimits(): void {
   assert(MAX_INLINE_BODY_BYTES <= CHUNK_BYTES, 'an inline body must fit in one chunk');
   assert(CHUNK_BYTES <= MAX_FRAME_BODY_BYTES, 'a chunk must fit in one frame');

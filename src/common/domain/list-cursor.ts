@@ -1,7 +1,7 @@
 /**
  * Opaque listing cursor: the base64url encoding of a version, a kind, and the last name or common prefix returned. The
- * next page starts after that name or prefix regardless of concurrent writes, so no name is repeated and no
- * continuously existing name is skipped.
+ * next page starts after that name or prefix regardless of concurrent writes. A listing therefore never repeats a name,
+ * and never skips one that exists for its whole duration.
  */
 import { getPrefixUpperBound } from './name-order.ts';
 import { MAX_NAME_BYTES } from './limits.ts';

@@ -1,7 +1,6 @@
 /**
- * The address that identifies a node. It determines the node's key (`hasher(host + port)`), data directory
- * (`host_port`) and layout name (`host:port`). Peers connect to `advertise`, which differs only if this address is not
- * routable.
+ * The address that identifies a node. It determines the node's first token, its data directory (`host_port`) and its
+ * member name (`host:port`). If this address is not routable, peers connect to a separately advertised address.
  */
 export interface NodeAddress {
   readonly host: string;

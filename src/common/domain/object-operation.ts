@@ -20,7 +20,7 @@ export type WriteCondition =
   | { readonly kind: 'unused' }
   /**
    * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
-   * be equivalent. The name `judged` is part of the stored write fingerprint and must not change.
+   * be equivalent. The tag `judged` means "custom predicate"; it is hashed into stored data and cannot be renamed.
    */
   | { readonly kind: 'judged'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
 
@@ -28,26 +28,28 @@ export type WriteCondition =
 export type Meta = readonly (readonly [string, string])[];
 
 /**
- * Whether the client is still waiting for the write. A disconnected client may have retried elsewhere, so a write that
- * has not been proposed yet is dropped. It could otherwise be applied after the retry and after later writes.
+ * Returns whether the client is still waiting for the write. If the client has disconnected, a write that has not been
+ * proposed yet is dropped. The client may have retried on another node, and the original write could otherwise
+ * overwrite newer data.
  */
 export type IsAwaited = () => boolean;
 
 export const ALWAYS_AWAITED: IsAwaited = () => true;
 
 /**
- * Called before each proposal with the record about to be replaced, or null. Returning false fails the write like an
- * unmet precondition. The replaced record is not available for a retry of a write that was already applied.
+ * Called before each Paxos proposal with the record about to be replaced, or null. Returning false fails the write like
+ * an unmet precondition. A retry of a write that was already applied cannot see the replaced record.
  */
 export type OnReplace = (replaced: LiveRecord | null) => boolean;
 
 /** Identifies a write across client retries. */
 export interface WriteIdentity {
-  /**
-   * Supplied by clients that may retry. If null, the coordinator generates one. The coordinator adds the fingerprint.
-   */
+  /** The operation ID, supplied by clients that may retry. If null, the coordinator generates one. */
   readonly opId: OpId | null;
-  /** A hex fingerprint for writes whose content changes between retries. Defaults to a hash of the content. */
+  /**
+   * A hex digest that distinguishes a retry from a different write with the same ID. Defaults to a hash of the content;
+   * set it if the content changes between retries.
+   */
   readonly fingerprint?: string;
   /** The ID that release 0.1 nodes use for the same write. */
   readonly opIdInVersion1?: OpId;
@@ -69,7 +71,7 @@ export interface PutRequest extends WriteIdentity {
   readonly onReplace?: OnReplace;
 }
 
-/** Replaces an object's metadata and keeps its body. Has no effect if the record is no longer `current`. */
+/** Replaces an object's metadata and keeps its body. Has no effect if the object changed after it was read. */
 export interface UpdateMetadataRequest
   extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isAwaited'> {
   /** The record that the caller read. */
@@ -213,7 +215,6 @@ export interface ObjectService {
   put(request: PutRequest): Promise<PutOutcome>;
   /** Stores a body of any size. Delegates to `put` if the body turns out to be small. */
   putStream(request: PutStreamRequest): Promise<PutOutcome>;
-  /** Replaces the metadata and keeps the body. */
   updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome>;
   /** Lists names across the whole cluster. */
   list(request: ListRequest): Promise<ListOutcome>;

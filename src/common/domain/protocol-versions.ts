@@ -3,16 +3,13 @@
  * upgrades and rollbacks. A version only adds message kinds. A request that the negotiated version lacks fails as
  * `not-sent`, so the caller must fall back or treat the peer as unreachable.
  *
- *   3  baseline (release 0.2)
- *   4  `describe`: object records for a listing
- *   5  `capacity`: disk usage and history
- *   6  `ballots`: accepted ballots for a batch of keys
+ * Version 3 is the baseline (release 0.2). Version 4 adds the `describe` request (object records for a listing),
+ * version 5 adds `capacity` (disk usage), and version 6 adds `ballots` (accepted ballots for a batch of keys). Versions
+ * 1 and 2 (release 0.1) are no longer supported, so such a cluster must upgrade to release 0.2 first.
  *
- * Versions 1 and 2 (release 0.1) are no longer supported. Such a cluster must upgrade to release 0.2 first.
- *
- * There is no cluster-wide version, because every supported version can read every layout. The first incompatible
- * layout change will need one (docs/internals/decisions.md). A rollback can still fail if the newer build has upgraded
- * the format of the data directory.
+ * There is no cluster-wide version, because all supported versions encode the cluster layout in the same way
+ * (docs/internals/decisions.md). A rollback can still fail if the newer build has upgraded the format of the data
+ * directory.
  */
 
 /** An inclusive range of versions. */

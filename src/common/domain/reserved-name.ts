@@ -1,6 +1,6 @@
 /**
- * Prefix of internal names. Clients cannot send NUL, so these never collide with objects. They are stored in ordinary
- * registers.
+ * Prefix of the names under which internal metadata is stored in the object namespace. Clients cannot send NUL, so
+ * these names never collide with theirs.
  */
 export const RESERVED_PREFIX = '\0';
 

@@ -1,6 +1,6 @@
 /**
- * A position on the ring: an integer in [0, N), where N = 2^M and M is 8 to 48. Positions determine placement only. An
- * object is identified by its full name, and by its 160-bit ObjectKey in the index.
+ * A position on the hash ring: an integer in [0, 2^keyBits). Positions determine placement only. An object is
+ * identified by its full name, and by its 160-bit ObjectKey in the index.
  * Source: [Chord] "The Base Chord Protocol".
  */
 import type { Brand } from './ids.ts';
@@ -13,7 +13,6 @@ export const MAX_KEY_BITS = 48;
 /** Precomputed because `**` calls into the C library and these are on the request path. */
 const POWERS_OF_TWO = Array.from({ length: MAX_KEY_BITS + 1 }, (_, bits) => 2 ** bits);
 
-/** N = 2^M. */
 export function ringSize(keyBits: number): number {
   return POWERS_OF_TWO[keyBits] ?? 2 ** keyBits;
 }
@@ -37,8 +36,8 @@ export function clockwiseDistance(from: number, to: number, keyBits: number): nu
 }
 
 /**
- * 20 bytes as 40 lowercase hex digits: the position (big-endian, left-aligned in 48 bits), then the first 14 bytes of
- * the name's SHA-256. Hex sorts like the bytes and works as a Map key.
+ * An object's index key, 20 bytes as 40 lowercase hex digits: the position (big-endian, left-aligned in 48 bits), then
+ * the first 14 bytes of the name's SHA-256. The hex string sorts like the bytes and can be used in a Map.
  */
 export type ObjectKey = Brand<string, 'ObjectKey'>;
 

@@ -1,7 +1,10 @@
 /**
- * One flag per protocol rule. Production always uses ALL_RULES, and no setting changes them. Tests disable one rule at
- * a time to prove that the simulator detects the resulting bug.
- * The flag names are the identifiers used in docs/internals/protocol.md.
+ * One flag per protocol rule. Production always uses ALL_RULES. Tests disable one rule at a time to prove that the
+ * simulator detects the resulting bug.
+ *
+ * The L (layout) and R (register) numbers refer to docs/internals/protocol.md. A layout assigns token ranges to nodes,
+ * is versioned by an epoch, and is chosen by Paxos among the voters. A register is the Paxos state of one key. A
+ * watermark is the highest ballot of a purged tombstone.
  * Source: protocol#layouts, protocol#registers, protocol#tests.
  */
 export interface Rules {
@@ -19,7 +22,7 @@ export interface Rules {
   readonly leavingNodeAwaitsQuorum: boolean;
   /** R1: a reply is sent only after the state it reports is fsynced. */
   readonly replyAfterFsync: boolean;
-  /** R1: after a restart, a replica rejects ballots up to its promise ceiling, because promises may have been lost. */
+  /** R1: after a restart, a replica rejects ballots up to a persisted upper bound on the promises it may have lost. */
   readonly enforcesPromiseCeiling: boolean;
   /** R8: a read that sees different accepted ballots writes back the highest value before returning. */
   readonly readWriteBack: boolean;
@@ -31,15 +34,15 @@ export interface Rules {
   readonly watermarkStopsAccept: boolean;
   /** R9: once an ACCEPT has been sent, a retry checks the operation history first. */
   readonly idempotentRetry: boolean;
-  /** R9: a retry returns `unknown` if tombstone GC may have purged its history. */
+  /** R9: a retry returns `unknown` if tombstone GC may have purged the key's operation history. */
   readonly retryChecksPurgedHistory: boolean;
-  /** R9: a possible client retry is applied only if the history reaches back to its first attempt. */
+  /** R9: a client retry is applied only if the key's operation history covers the time since the first attempt. */
   readonly retryChecksHistoryCoverage: boolean;
-  /** R11: retained replicas of a moving range also catch up, not only the new ones. */
+  /** R11: during a rebalance, the replicas that keep a range also catch up, not only those that gain it. */
   readonly retainedCatchUp: boolean;
-  /** L10, R14: a node discards a range's registers if `since` shows a gap in its replication of that range. */
+  /** L10, R14: a node that lost a range and later regains it discards its stale registers for that range. */
   readonly discardsStaleRanges: boolean;
-  /** L10, R14: that discard is atomic with the adoption of the layout. */
+  /** L10, R14: stale registers are discarded atomically with the adoption of the layout. */
   readonly discardWithLayout: boolean;
   /** R6: a replica accepts a record only if it has durably stored the body. */
   readonly acceptNeedsBody: boolean;
@@ -49,9 +52,9 @@ export interface Rules {
   readonly jointQuorum: boolean;
   /** R4, L7: a quorum in the old replica set alone is not enough. */
   readonly requiresNewSetQuorum: boolean;
-  /** R10: a record is replicated only with its body, within one epoch, and subject to promises. */
+  /** R10: repair transfers a record only with its body, within one epoch, and never below a promised ballot. */
   readonly repairRespectsPromise: boolean;
-  /** R11: catch-up transfers promises as well as records. A record below a promise is re-proposed first. */
+  /** R11: catch-up transfers promises as well as records, and re-proposes a record whose ballot is below a promise. */
   readonly catchUpKeepsPromises: boolean;
   /** R12: anti-entropy skips records at or below the watermark of an absent key. */
   readonly watermarkStopsRepair: boolean;
@@ -59,7 +62,7 @@ export interface Rules {
   readonly unlinkAfterAccept: boolean;
   /** R15: a previous replica deletes a record only after all new replicas have acknowledged it. */
   readonly cleanupRequiresAllAcks: boolean;
-  /** R16: after a restart, register messages are blocked until a majority confirms the log position. */
+  /** R16: a restarted node serves no register requests until a majority confirms that its log has lost no writes. */
   readonly amnesiaCheck: boolean;
   /** R16: an empty disk gets a new node ID, so the node cannot violate promises that it lost. */
   readonly emptyDiskGetsNewId: boolean;
@@ -73,7 +76,7 @@ export interface Rules {
   readonly purgeRechecksTombstone: boolean;
   /** R13: a write-back reconciles replicas that disagree about a tombstone. */
   readonly purgeReconcilesReplicas: boolean;
-  /** L12: a recovery is a rebalance, so the survivors' data is read until the new replicas have it. */
+  /** L12: a forced recovery runs as a rebalance, so reads use the surviving replicas until the new ones catch up. */
   readonly recoveryReadsSurvivors: boolean;
   /** R17: after writing an object, the writer verifies that the bucket still exists. */
   readonly writeConfirmsBucket: boolean;

@@ -3,8 +3,7 @@
  * and delete take constant time and do not allocate.
  *
  * Prefer it to Map or Set under high churn. When V8 rehashes a Map, the old table points to the new one. Once one table
- * is promoted to the old generation, it keeps all later tables and their entries alive through minor GCs. With requests
- * in a Set, a seventh of their memory survived until the next full GC.
+ * is promoted to the old generation, it keeps all later tables and their entries alive through minor GCs.
  */
 const MIN_SLOTS = 16;
 

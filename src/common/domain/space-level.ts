@@ -35,7 +35,7 @@ const WATERMARKS = [
   { level: 'full', freeFraction: 0.08, freeMax: { bytes: 100 * GIB, inodes: 100_000 } },
   { level: 'read-only', freeFraction: 0.03, freeMax: { bytes: 40 * GIB, inodes: 10_000 } },
 ] as const satisfies readonly Watermark[];
-/** Multiple of a level's threshold that must be free to leave the level. */
+/** To drop below a level, the free space must reach this multiple of the level's threshold. */
 const HYSTERESIS_FACTOR = 8 / 7;
 
 /** Returns the free bytes below which a volume of this size rejects client uploads. */

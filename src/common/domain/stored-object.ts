@@ -1,6 +1,6 @@
 /**
- * The value of a register: the metadata record of an object or a tombstone. Bodies are immutable and have random IDs,
- * so two writers never share one. The record holds the body's size, digest and location.
+ * The value that Paxos replicates for each key: the metadata record of an object, or a tombstone. Bodies are immutable
+ * and have random IDs, so two writers never share one. The record holds the body's size, digest and location.
  * Source: protocol#registers.
  */
 import type { Ballot } from './ballot.ts';
@@ -33,7 +33,10 @@ interface RecordBase {
   readonly version: Ballot;
   /** The latest MAX_OP_HISTORY operations on this key, oldest first. */
   readonly ops: readonly OpResult[];
-  /** The highest watermark reported when the key was created. Later values inherit it (R9). */
+  /**
+   * The highest ballot of any purged tombstone that the replicas reported when the key was created. Operations up to
+   * this ballot may be missing from `ops`. Overwrites keep the value (R9).
+   */
   readonly historyWatermark: Ballot;
 }
 

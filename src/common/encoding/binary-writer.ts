@@ -49,7 +49,6 @@ export class BinaryWriter {
     setU32(this.#buffer, offset, value);
   }
 
-  /** A safe non-negative integer in 8 bytes. */
   u64(value: number): void {
     if (value < 0 || value >= 2 ** 64) throw new RangeError(`${value} does not fit in 8 bytes`);
     const offset = this.#reserve(8);

@@ -1,6 +1,6 @@
 /**
- * CRC32 (IEEE) with caching. A large chunk goes into one frame per replica and into a file, each with its own checksum.
- * The chunk's CRC is computed once and combined with the CRC of each header.
+ * CRC32 (IEEE) with caching. A large chunk is sent to each replica and written to a file, each time with a different
+ * header. The chunk's CRC is computed once and then combined with the CRC of each header.
  */
 import { crc32 } from './crc32.ts';
 
@@ -10,7 +10,6 @@ const POLYNOMIAL = 0xedb88320;
 /** x^(2^i) modulo the polynomial, for i from 0 to 31; x^0 is the highest bit. */
 const POWERS = computePowers();
 
-/** Cached checksums of large buffers. */
 const cache = new WeakMap<Uint8Array, number>();
 /** Caches the factor for the most recent length, because most chunks have the same size. */
 let lastLength = 0;

@@ -1,6 +1,9 @@
 /**
- * Binary encoding of a layout, used on the wire and in the log. Ranges refer to members by index, so 30 nodes with 16
- * tokens each take about 20 KB.
+ * Binary encoding of a layout (the assignment of token ranges to nodes), used on the wire and in the log. Ranges refer
+ * to members by index, so 30 nodes with 16 tokens each take about 20 KB.
+ *
+ * In a range, `old` and `new` are the replica sets before and after a rebalance, and `since` maps a replica to the
+ * epoch in which it gained the range.
  */
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
@@ -71,7 +74,7 @@ export function readLayout(reader: BinaryReader): Layout {
   const clusterId = reader.hex(16) as ClusterId;
   const epoch = reader.epoch();
   const keyBits = reader.u8();
-  if (keyBits < MIN_KEY_BITS || keyBits > MAX_KEY_BITS) throw new DecodeError(`invalid M = ${keyBits}`);
+  if (keyBits < MIN_KEY_BITS || keyBits > MAX_KEY_BITS) throw new DecodeError(`invalid keyBits ${keyBits}`);
   const replicas = reader.u16();
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
@@ -79,7 +82,7 @@ export function readLayout(reader: BinaryReader): Layout {
   if (phase > (PHASE_MOVING | HAS_RECOVERIES)) throw new DecodeError(`invalid layout phase ${phase}`);
   const readPosition = (r: BinaryReader): Position => {
     const position = r.u64();
-    if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} is out of range for M = ${keyBits}`);
+    if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} does not fit in ${keyBits} bits`);
     return position as Position;
   };
   const members = reader.list(MAX_MEMBERS, 40, (r): LayoutMember => {

@@ -1,5 +1,5 @@
 /**
- * Binary encoding of an object record. The wire and the log use the same format, so catch-up transfers exactly what was
+ * Binary encoding of an object record. The wire and the log use the same format, so replicas transfer exactly what was
  * stored. The first byte is the format version.
  */
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_OBJECT_BYTES } from '../domain/limits.ts';
@@ -54,7 +54,7 @@ export function readRecord(reader: BinaryReader): ObjectRecord {
   if (location > 1) throw new DecodeError(`invalid body location ${location}`);
   const chunkCrcs = reader.list(MAX_CHUNK_CRCS, 4, (r) => r.u32());
   const body: RecordBody = { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
-  // Allow twice the limit: older versions counted characters of up to two bytes, and such records remain in logs.
+  // Allow twice the limit, because older releases measured it in characters, which could take two bytes each.
   const contentType = reader.text(2 * MAX_CONTENT_TYPE_BYTES);
   const meta = reader.list(MAX_META_BYTES, 4, (r) => [r.text(MAX_META_BYTES), r.text(MAX_META_BYTES)] as const);
   const createdMs = reader.u64();

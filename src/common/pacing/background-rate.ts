@@ -1,7 +1,8 @@
 /**
- * Throttles background transfers in each direction. They run at full speed while client latency is at its baseline, and
- * otherwise slow down to keep it below twice the baseline. A joining node has no clients yet but streams from nodes
- * that do, so the receive rate also responds to its neighbors' slowdown.
+ * Throttles incoming and outgoing background transfers. They run at full speed while client latency is at its baseline,
+ * and otherwise slow down to keep the latency below twice the baseline. "Slowdown" is the relative increase in latency
+ * over the baseline. A joining node has no clients yet but streams from nodes that do, so the receive rate also
+ * responds to the slowdown on neighboring nodes.
  * Source: protocol#repair.
  */
 import { BytePacer, type BytePacerOptions } from './byte-pacer.ts';
@@ -46,7 +47,6 @@ export class BackgroundRate {
   /** Call before sending a chunk. Resolves when it may be sent. */
   readonly throttleSend = (bytes: number): Promise<void> => this.#sending.spend(bytes);
 
-  /** Records the latency of a client operation. */
   recordClientLatency(operation: ClientOperation, durationMs: number): void {
     this.#latencyMonitors[operation].add(durationMs);
   }

@@ -1,11 +1,11 @@
 /**
- * An adaptive token bucket for background transfers. The rate is adjusted to hold the client slowdown
- * (latency-monitor.ts) at TARGET_SLOWDOWN. Above the target, it drops in proportion to the excess, starting from the
- * measured throughput. Below the target, it grows more slowly as it gets closer. With no slowdown it doubles every
- * second. It never falls below `rateMin`, because stalled repair risks data loss on the next failure.
+ * An adaptive token bucket for background transfers. The rate is adjusted to hold the slowdown (the relative increase
+ * in client latency, see latency-monitor.ts) at TARGET_SLOWDOWN. Above the target, the rate is set below the measured
+ * throughput, in proportion to the excess. Below the target, the rate grows, and doubles every second if there is no
+ * slowdown. It never falls below `rateMin`, because stalled repair risks data loss on the next failure.
  *
- * Bytes are charged after the work is done and the caller then waits off the debt, so a chunk may exceed the burst
- * size. Use one instance per direction and per kind of work that must not starve another.
+ * Bytes are charged after the transfer and the caller then waits until the balance recovers, so a chunk may exceed the
+ * burst size. Use a separate instance for each direction and kind of work.
  * Source: protocol#repair.
  */
 import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
@@ -21,7 +21,7 @@ export interface BytePacerOptions {
 
 /** Targets 1.6 times the baseline latency, which leaves a margin below 2 times. */
 const TARGET_SLOWDOWN = 0.6;
-/** Maximum relative growth per step, after a recent slowdown and without one. */
+/** Maximum relative rate increase per adjustment. FAST_GROWTH applies if there has been no recent slowdown. */
 const GROWTH = 0.4;
 const FAST_GROWTH = 1;
 /** Steps without a slowdown before fast growth resumes. */
@@ -38,7 +38,6 @@ export class BytePacer {
   /** Bytes transferred since the last rate change. */
   #transferredBytes = 0;
   #rateSetAt: MonotonicMs;
-  /** Steps since the last slowdown. */
   #stepsWithoutSlowdown = FAST_GROWTH_AFTER_STEPS;
 
   constructor(options: BytePacerOptions, now: MonotonicMs) {

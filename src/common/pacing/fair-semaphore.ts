@@ -11,11 +11,11 @@ export class FairSemaphore {
   readonly #capacity: number;
   readonly #clientCapacity: number;
   readonly #usedByClient = new Map<string, number>();
-  /** By client, in the order in which they are served. */
+  /** One queue per client. The map's order is the round-robin order. */
   readonly #waiters = new Map<string, Waiter[]>();
   #used = 0;
 
-  /** @param clientCapacity - The most that one client holds, so that its slow work does not block the others. */
+  /** @param clientCapacity - Maximum weight per client, so that one slow client cannot block the others. */
   constructor(clock: Clock, capacity: number, clientCapacity = Infinity) {
     this.#clientCapacity = clientCapacity;
     this.#clock = clock;
@@ -63,7 +63,7 @@ export class FairSemaphore {
       if (!this.#fits(next.weight)) return;
       queue.shift();
       this.#add(client, next.weight);
-      // Work that needs no I/O would otherwise run the whole queue without yielding to the event loop.
+      // Start on a timer, so that a queue of CPU-bound tasks still yields to the event loop.
       this.#clock.after(0, next.start);
       this.#waiters.delete(client);
       if (queue.length > 0) this.#waiters.set(client, queue);

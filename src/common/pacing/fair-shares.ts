@@ -19,7 +19,6 @@ export class FairShares {
     return this.#used;
   }
 
-  /** Whether the client may acquire a free slot. */
   canAcquire(client: string): boolean {
     return (this.#held.get(client) ?? 0) < SHARE_FACTOR * (this.#capacity - this.#used);
   }

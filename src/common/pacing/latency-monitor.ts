@@ -2,13 +2,13 @@
  * Measures client latency against a baseline so that background work can back off. The slowdown is 0 at the baseline
  * and 1 at twice the baseline.
  *
- * Latency is the per-second median, exponentially smoothed. The baseline tracks it only while the two are close, so a
- * slowdown caused by background work is not absorbed. If latency stays above twice the baseline for 30 seconds, the
- * baseline is reset. Background work has backed off by then, so the cause is client load, which must not throttle
- * repair forever.
+ * Latency is the per-second median, exponentially smoothed. The baseline follows the latency only while the two are
+ * close, so background work cannot gradually raise the baseline. If latency stays above twice the baseline for 30
+ * seconds, the baseline is reset. Background work has backed off by then, so the cause is client load, which must not
+ * throttle repair forever.
  *
- * Latency below `noiseMs` is ignored. Under light load, samples are collected for longer and the slowdown is unknown
- * until there are enough. Isolated requests on an idle node count for only a few seconds.
+ * Latency below `noiseMs` is ignored. Under light load, samples are collected for longer, and the slowdown is unknown
+ * until there are enough. After an isolated request on an idle node, the slowdown returns to 0 within seconds.
  * Source: protocol#repair.
  */
 
@@ -40,7 +40,7 @@ export class LatencyMonitor {
   #currentMs: number | null = null;
   #slowSeconds = 0;
   #idleSeconds = 0;
-  /** Whether the last window had enough samples. If so, a gap is a break between bursts, not an idle node. */
+  /** Whether the last window had enough samples. If so, a few seconds without samples do not count as idle. */
   #hasClients = false;
   /** Age of the current collection window. */
   #windowSeconds = MAX_WINDOW_SECONDS;
@@ -49,7 +49,6 @@ export class LatencyMonitor {
     this.#options = options;
   }
 
-  /** Records one latency sample. */
   add(durationMs: number): void {
     this.#idleSeconds = 0;
     if (this.#samples.length < this.#options.samplesMax) this.#samples.push(durationMs);

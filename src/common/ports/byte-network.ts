@@ -1,5 +1,5 @@
 /**
- * Network port for authenticated byte streams. TLS is handled by the implementation. The simulator substitutes it at
+ * Interface for authenticated byte streams. TLS is handled by the implementation. The simulator substitutes it at
  * the byte level, so framing, pooling, timeouts and backpressure are all exercised.
  */
 import type { DhtError } from '../domain/error-catalog.ts';
@@ -38,7 +38,7 @@ export interface ByteStream {
 }
 
 export interface Listener {
-  /** The port actually bound, which matters if 0 was requested. */
+  /** The port actually bound, which differs from the requested port if that was 0. */
   readonly port: number;
   close(): Promise<void>;
 }

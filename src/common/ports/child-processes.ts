@@ -1,4 +1,4 @@
-/** Port for spawning child processes. */
+/** Interface for spawning child processes. */
 export interface ChildProcessOptions {
   readonly command: string;
   readonly args: readonly string[];

@@ -1,4 +1,4 @@
-/** Port for time. Use monotonic time for timeouts and wall time only for version timestamps. */
+/** Clock interface. Use monotonic time for timeouts and wall time only for version timestamps. */
 import type { MonotonicMs, WallMs } from '../domain/instant.ts';
 
 export interface Timer {

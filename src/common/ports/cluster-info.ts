@@ -1,7 +1,7 @@
 /**
- * Port to the orchestrator (Kubernetes), which provides the desired node count and a record shared by the installation.
- * It is never authoritative for ownership or liveness. Only bootstrap waits for it, so an `unknown` result is always
- * safe.
+ * Interface to Kubernetes, which provides the desired node count and a record shared by all nodes of the installation.
+ * It never determines data ownership or node liveness. Only cluster bootstrap depends on it, so an `unknown` result is
+ * always safe.
  * Source: protocol#bootstrap; [K8s StatefulSet] "Deployment and Scaling Guarantees".
  */
 

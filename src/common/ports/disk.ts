@@ -1,5 +1,5 @@
 /**
- * Port for storage, with POSIX durability guarantees and no more. File contents survive a crash only after `sync`.
+ * File system interface, with only the durability guarantees of POSIX. File contents survive a crash only after `sync`.
  * Creations, renames and removals survive only after `syncDirectory`. Paths are absolute and use `/`.
  *
  * Errors carry Node's `code` values (ENOENT, EIO, ENOSPC, EEXIST). DHT_ERR_OVERLOADED is not a disk failure: the

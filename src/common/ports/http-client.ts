@@ -1,4 +1,4 @@
-/** The HTTP client port used by the CLI and the canary. Uploads and downloads are streamed with backpressure. */
+/** The HTTP client interface of the CLI and the canary. Uploads and downloads are streamed with backpressure. */
 import type { BodyReader, BodySource } from '../domain/object-operation.ts';
 
 export interface HttpRequest {

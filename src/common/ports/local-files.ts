@@ -1,4 +1,4 @@
-/** Port for the CLI user's files. Node data goes through Disk instead. All errors have user-facing messages. */
+/** Interface to the CLI user's files. All errors have user-facing messages. */
 import type { BodySource } from '../domain/object-operation.ts';
 
 /** The file was modified while being read, so the data is inconsistent. */
@@ -26,14 +26,14 @@ export interface FoundFile {
 export interface SkippedFile {
   readonly path: string;
   readonly skipped: string;
-  /** Whether skipping it leaves a copy of the directory incomplete. */
+  /** True if a copy of the directory is incomplete without this entry. */
   readonly isMissing: boolean;
 }
 
 /** The target of a download. */
 export interface FileTarget {
   readonly path: string;
-  /** Returns the tag of a partial file from an earlier attempt, if any. */
+  /** Returns the tag (the object version identifier) of a partial file from an earlier download, if any. */
   findPartialTag(): Promise<string | null>;
   /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
   begin(tag: string): Promise<PartFile>;

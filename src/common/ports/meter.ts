@@ -1,4 +1,4 @@
-/** Port for Prometheus metrics. Each metric is registered once at startup with all of its label sets. */
+/** Interface for Prometheus metrics. Each metric is registered once at startup with all of its label sets. */
 export type Labels = Readonly<Record<string, string>>;
 
 export interface Counter {

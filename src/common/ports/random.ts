@@ -1,4 +1,4 @@
-/** Port for randomness. Each component forks its own stream, so an extra draw in one does not affect another. */
+/** Source of randomness. Each component forks its own stream, so an extra draw in one does not affect another. */
 export interface Random {
   /** Uniform in [0, 1). */
   float(): number;

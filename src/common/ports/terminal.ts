@@ -1,4 +1,4 @@
-/** Port for CLI output and termination signals. */
+/** Interface for CLI output and termination signals. */
 export interface Terminal {
   /** Writes to stdout. */
   print(content: string): void;

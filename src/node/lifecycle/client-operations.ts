@@ -9,8 +9,8 @@ import type { StatusReporter } from './status-reporter.ts';
 type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: string }>;
 
 /**
- * Wraps the coordinator for client requests. Operations fail with `DHT_ERR_NOT_READY` while the node has no layout or
- * after it has terminated. Their latency feeds the rate limiter, which throttles background work under client load.
+ * Wraps the coordinator for client requests. Operations fail with `DHT_ERR_NOT_READY` before the node has joined a
+ * cluster and after it has terminated. Their latency is reported to the rate limiter for background work.
  */
 export function createClientOperations(node: NodeContext, status: StatusReporter): ObjectService {
   const { parts } = node;

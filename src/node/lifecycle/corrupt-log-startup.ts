@@ -1,14 +1,14 @@
 /**
- * Decides how a node starts when its log is corrupt. It must never vote under its old ID again, because it may have
- * lost a promise. It also must not discard data that no other node has. It therefore fetches the newest layout from the
- * other members.
+ * Decides how a node starts when its log is corrupt. The node must never vote under its old ID again, because it may
+ * have lost a Paxos promise. It also must not discard data that no other node has. It therefore fetches the newest
+ * layout (the membership and token assignment) from the other members.
  *
- * The node renews its identity if it is no longer in that layout, or if the voters and all of its replica sets have a
- * live majority without it (that majority holds every acknowledged write). Otherwise it retries until a timeout and
- * then fails to start, leaving the disk unchanged.
+ * The node takes a new identity (`renew`) if it is no longer in that layout, or if the layout voters and all of its
+ * replica sets have a live majority without it. Such a majority holds every acknowledged write. Otherwise the node
+ * retries until a timeout and then fails to start, leaving the disk unchanged.
  *
- * Renewal creates a new node ID with an empty log, which replaces the lost member through a normal join. The old log
- * and the body files are kept. A cluster of one or two nodes needs every member, so it never renews automatically.
+ * With the new ID and an empty log, the node replaces its old membership through a normal join. The old log and the
+ * body files are kept. A cluster of one or two nodes needs every member, so this never happens automatically there.
  *
  * Source: protocol#log-recovery, R11, R16; [ProtocolAware18] "Safety"; [Amnesia17].
  */
@@ -29,7 +29,6 @@ export interface CorruptLogStartupDeps {
 export interface CorruptLogStartupOptions {
   /** Total time to keep retrying. */
   readonly waitMs: number;
-  /** Delay between attempts. */
   readonly retryMs: number;
   readonly callTimeoutMs: number;
 }

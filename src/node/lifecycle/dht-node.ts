@@ -334,7 +334,7 @@ export class DhtNode implements NodeService {
     }));
   }
 
-  /** Reports members that are down and that the orchestrator will not restart. */
+  /** Reports orphans: members that are down and that the orchestrator will not restart. */
   reportOrphans(names: readonly string[]): void {
     this.#parts.member.driver.dispatch({ kind: 'orphans', names });
   }

@@ -1,4 +1,4 @@
-/** Metrics for joining the cluster (attempts and duration) and for the current layout (checksum, age and tokens). */
+/** Metrics for joining the cluster and for the current layout (the assignment of token ranges to nodes). */
 import { crc32 } from 'node:zlib';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { writeLayout } from '../../common/encoding/layout-encoding.ts';

@@ -6,7 +6,7 @@ import type { NodeParts } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
-/** Fallback that fails a join request if the membership state machine does not report its own timeout. */
+/** Extra time after which a join fails even if the membership state machine has not reported a timeout. */
 const JOIN_GRACE_MS = 2_000;
 
 /**
@@ -113,7 +113,7 @@ export class MembershipCommands {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is still joining' };
     this.#isLeaving = true;
     this.#node.deps.log.info('Leaving the cluster', { epoch: layout.epoch });
-    // Check the latest stored layout: it may not be durable yet, but may already include a joining node.
+    // Use the store's layout, which may be newer than the adopted one and already include a joining node.
     if (isSoleMember(store.layout() ?? layout, store.nodeId)) this.#onLeft();
     else driver.dispatch({ kind: 'leave' });
     return { kind: 'leaving' };

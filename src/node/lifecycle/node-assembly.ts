@@ -1,6 +1,7 @@
 /**
- * Connects the node core to on-disk storage and peer connections. The peer client also handles calls to the local node,
- * so it depends on the core and the core depends on it. The reference to the core is therefore resolved lazily.
+ * Connects the node core (the protocol components) to on-disk storage and peer connections. The core sends requests
+ * through the peer client, which passes requests for the local node back to the core. To break this cycle, the
+ * reference to the core is resolved lazily.
  */
 import { must } from '../../common/domain/assert.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';

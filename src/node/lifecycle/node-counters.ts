@@ -7,7 +7,7 @@ import { TimeAtRisk } from '../status/time-at-risk.ts';
 export interface NodeCounters {
   /** Detected corruptions, labeled by `stage`. */
   readonly corruptions: Counter;
-  /** Records the result of scrubbing one register. */
+  /** Records the result of scrubbing one object. */
   readonly onScrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
   /** Records the membership changes in a newly adopted layout. */
   readonly onLayout: (layout: Layout) => void;

@@ -1,10 +1,12 @@
-/** Gauges for cluster state, ownership, storage and rebalancing, computed on each scrape. */
+/**
+ * Gauges for cluster state, ownership, storage and rebalancing, computed on each scrape. A register is the Paxos state
+ * of one key, and the ballast is a file that reserves disk space.
+ */
 import type { Meter } from '../../common/ports/meter.ts';
 import { majoritySize } from '../../kv/register/joint-quorum.ts';
 import type { NodeState, NodeView, RingView, StorageView } from '../status/node-service.ts';
 import type { StoreTotals } from '../../storage/register-store.ts';
 
-/** The node state at one scrape. */
 export interface NodeGaugeSnapshot {
   readonly node: NodeView;
   readonly ring: RingView;
@@ -58,6 +60,7 @@ const RING: readonly Gauge[] = [
   {
     name: 'dht_rebalance_pending_objects',
     help: 'Registers on this node awaiting catch-up or acknowledgment by their new replicas.',
+    // `moves` is the API's field name for rebalance progress.
     value: ({ ring }) => ring.moves.keysLeft,
   },
 ];
@@ -166,6 +169,7 @@ const RANGES: LabeledGauge<'healthy' | 'degraded' | 'unavailable'> = {
   help: 'Token ranges by availability, as seen by this node.',
   label: 'status',
   values: ['healthy', 'degraded', 'unavailable'],
+  // `arcs` is the API's field name for token ranges.
   value: ({ ring }, status) => ring.arcs[status],
 };
 

@@ -13,8 +13,8 @@ import type { StatusReporter } from './status-reporter.ts';
 const TICK_INTERVAL_MS = 1_000;
 
 /**
- * Runs the node's periodic tasks: adjusts the background rate limit, resends pending removals, samples capacity,
- * detects missed writes, publishes cluster events, and reports local health for gossip.
+ * Runs the node's periodic tasks: adjusts the background rate limit, resends member removal requests, samples disk
+ * usage, starts anti-entropy after an outage, publishes cluster events, and reports local health for gossip.
  */
 export class NodeMonitor {
   readonly #node: NodeContext;

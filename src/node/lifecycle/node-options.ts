@@ -32,7 +32,7 @@ export interface NodeDeps {
 }
 
 export interface RingOptions {
-  /** M: the ring has 2^M positions. */
+  /** The hash ring has 2^keyBits positions. */
   readonly keyBits: number;
   /** Replication factor. */
   readonly replicas: number;
@@ -51,7 +51,7 @@ export interface NodeOptions {
   readonly dataDirectory: string;
   /** Seed addresses as `host:port`. Without seeds, an empty node bootstraps its own cluster. */
   readonly join: readonly string[];
-  /** Number of leading `join` entries that bootstrap the cluster together. */
+  /** The first `bootstrapExpect` nodes in `join` bootstrap the cluster together. */
   readonly bootstrapExpect: number;
   /** Wait for an explicit join command instead of bootstrapping a cluster. */
   readonly isAutoJoinDisabled: boolean;
@@ -75,8 +75,8 @@ export type NodeTermination =
   /** The node left the cluster after handing off all data. */
   | { readonly kind: 'left' }
   /**
-   * The log lost acknowledged state (R16), or another process is running with the same identity. `stop` archives the
-   * log, and the next start joins as a new node.
+   * The log lost acknowledged writes (R16), or another process is running with the same node ID. On shutdown the log is
+   * archived, and on the next start the node joins under a new ID.
    */
   | { readonly kind: 'identity-lost'; readonly detail: string }
   /** The disk failed a write or returned corrupt data. */

@@ -15,7 +15,7 @@ export interface NodeStorageDeps {
   readonly counters: NodeCounters;
   readonly events: NodeEvents;
   readonly meters: PeerMeters;
-  /** Called when a register's stored data is corrupt. */
+  /** Called when an object's stored data is corrupt. */
   readonly onCorrupt: (key: ObjectKey) => void;
 }
 

@@ -51,14 +51,14 @@ export interface NodeTuning extends BackgroundRateOptions {
   /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
   readonly tickMs: number;
   readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
-  /** Entries per catch-up page, at 92 bytes each. */
+  /** Index entries per page when streaming a token range. Each takes 92 bytes. */
   readonly pageEntriesMax: number;
   /** Keys per `records` request. */
   readonly recordKeysMax: number;
   readonly listing: ListSourceOptions;
   /**
-   * Write-back rounds per cleanup pass, for records that only a previous replica holds. These are normally rare; the
-   * limit prevents a burst of consensus rounds.
+   * After a rebalance, a previous replica re-proposes the records that the new replicas lack. This limits the number
+   * per cleanup pass, to prevent a burst of Paxos rounds.
    */
   readonly minorityRecordsMax: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
@@ -69,9 +69,9 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly copyTimeoutMs: number;
   /** Delay before retrying failed token ranges or missing acknowledgments. */
   readonly repairRetryMs: number;
-  /** Delay between attempts to confirm the log position after a restart (R16). */
+  /** Delay between attempts to have peers confirm that this node's log lost no writes in a restart (R16). */
   readonly confirmRetryMs: number;
-  /** Minimum interval between durable records of a peer's log position (R16). Bounds the log growth caused by pings. */
+  /** How often, at most, a peer's reported log position is persisted (R16). Limits the log growth caused by pings. */
   readonly peerPositionSaveIntervalMs: number;
   /** Timeout of POST /v1/node/join. */
   readonly joinTimeoutMs: number;
@@ -138,8 +138,8 @@ export const NODE_TUNING: NodeTuning = {
     callTimeoutMs: 2_000,
     backOffMinMs: 4,
     backOffMaxMs: 500,
-    // Retries may add 10% to successful operations. The burst covers five seconds, because one node failure makes all
-    // operations in flight retry at once.
+    // Retries are limited to 10% of the successful operations. The burst allows five seconds' worth of retries, because
+    // one node failure makes all operations in flight retry at once.
     retries: { share: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
     readGraceMs: 20,
     operationsMax: 4_096,
@@ -156,9 +156,9 @@ export const NODE_TUNING: NodeTuning = {
   staging: { sessionsMax: 1_024, awaitedIdleMs: 2_000 },
   downloads: { downloadsMax: 8, waitingMax: 10_000 },
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
-  // The maximum backoff equals the anti-entropy interval, after which anti-entropy finds the same differences.
+  // The maximum backoff equals the anti-entropy interval, because anti-entropy would retry the repair by then.
   keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
-  // At most 50 MiB. Beyond this many keys or one hour, anti-entropy is cheaper than hinted handoff.
+  // Hints use at most 50 MiB. Beyond these limits, anti-entropy is cheaper than hinted handoff.
   hints: { entriesMax: 200_000, ageMaxMs: 3_600_000, intervalMs: 500 },
   tickMs: 100,
   membership: MEMBERSHIP_TIMES,

@@ -34,7 +34,7 @@ export interface OpenStoreContext {
   readonly meters: PeerMeters;
   readonly counters: NodeCounters;
   readonly onFailure: (error: unknown) => void;
-  /** Called when a register's stored data is corrupt. */
+  /** Called when an object's stored data is corrupt. */
   readonly onCorrupt: (key: ObjectKey) => void;
   /** Called with the reason when startup is blocked, and with null when it resumes. */
   readonly onStartupBlocked: (detail: string | null) => void;
@@ -85,8 +85,9 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
 }
 
 /**
- * After a crash, the promise ceiling may be slightly ahead of the clock (R1). Waits until the clock passes it, so that
- * proposers need not use ballots with future timestamps. The wait is capped in case the clock was set back.
+ * After a crash, the store rejects ballots up to a persisted upper bound on its Paxos promises, and that bound may be
+ * slightly ahead of the clock (R1). This function waits until the clock passes the bound, so that proposers need not
+ * use future timestamps. The wait is capped in case the clock was set back.
  */
 async function waitForPromiseCeiling(store: LocalStore, clock: Clock): Promise<LocalStore> {
   const aheadMs = Math.min(getBallotWallMs(store.promiseFloor) + 1 - clock.wallNow(), CEILING_LEAD_MS);
@@ -147,7 +148,7 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
     case 'foreign':
       throw new DhtError(
         'DHT_ERR_DATA_DIR_FOREIGN',
-        `${directory} belongs to ${outcome.name} with M = ${outcome.keyBits}`,
+        `${directory} belongs to ${outcome.name} with ${outcome.keyBits} key bits`,
       );
     case 'newer':
       throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);

@@ -1,6 +1,7 @@
 /**
- * Tracks member removals that an operator requested on this node. Voters drop a removal request unless it is repeated,
- * so it is resent until the layout marks the member as leaving or the request times out.
+ * Tracks member removals that an operator requested on this node. The nodes that vote on membership changes drop a
+ * removal request unless it is repeated, so it is resent until the member is marked as leaving or the request times
+ * out.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -19,7 +20,7 @@ export class PendingRemovals {
   }
 
   /**
-   * Starts a removal. Returns false if another removal is pending, because that invalidates the caller's safety checks.
+   * Starts a removal. Returns false if another removal is pending, since the caller's safety checks assume only one.
    */
   begin(nodeId: NodeId, now: MonotonicMs): boolean {
     if ([...this.#requestedAt.keys()].some((other) => other !== nodeId)) return false;

@@ -1,4 +1,7 @@
-/** Routes each peer request to the component that handles it. The exhaustive switch catches unhandled message kinds. */
+/**
+ * Routes each peer request to the component that handles it. The request kinds are the wire protocol's names: for
+ * example, `caught` reports catch-up progress, `receipts` requests acknowledgments, and `erase` purges tombstones.
+ */
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';

@@ -35,7 +35,11 @@ import type { NodeParts } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { formatLogSummary } from './maintenance-metrics.ts';
 
-/** Builds the read-only status views of a running node. `NodeService` documents their contracts. */
+/**
+ * Builds the read-only status views of a running node. `NodeService` documents their contracts. The field names are
+ * public API. Those from Chord are `M` (key bits), `N` (ring size), `key` (ring position), and `files` and
+ * `backUpFiles` (primary and secondary replicas).
+ */
 export class StatusReporter {
   readonly #node: NodeContext;
   readonly #isLeaving: () => boolean;
@@ -100,6 +104,7 @@ export class StatusReporter {
       fork: this.#parts.member.membership.fork,
       overload: this.#parts.member.driver.current()?.overload ?? NO_OVERLOAD,
       storageProblem: detail === 'ok' ? null : detail,
+      // `moves` is the API's field name for rebalance progress, and `arcs` for token ranges.
       moves: {
         arcs: catchUp?.rangesLeft ?? 0,
         keysLeft: cleanup?.keysLeft ?? 0,
@@ -199,7 +204,7 @@ export class StatusReporter {
     }
     const view = driver.current();
     const member = view === null ? undefined : findMember(view.layout, view.self);
-    // The membership state covers a removal that another node initiated.
+    // If another node initiated the removal, only the membership state shows that this node is leaving.
     if (this.#isLeaving() || membership.state.kind === 'leaving') {
       const remaining = this.#parts.repair.cleanup.progress();
       return {
@@ -215,6 +220,7 @@ export class StatusReporter {
         state: view === null && this.#isAwaitingJoinCommand() ? 'starting' : 'joining',
         detail: membership.state.detail,
       };
+    // After a restart, the gate blocks replica requests until peers confirm that the log has lost no writes (R16).
     if (driver.gate() !== null && !confirmation.isConfirmed)
       return { state: 'starting', detail: confirmation.waitReason };
     return { state: 'serving', detail: `serving in epoch ${view.layout.epoch}` };
@@ -224,6 +230,7 @@ export class StatusReporter {
     const { store, diskMonitor, scrub, repair } = this.#parts;
     return buildStorageView(store.spaceView(), store.indexMemory(), diskMonitor.isSlow, {
       ...scrub.view(),
+      // `unhealed` is the API's field name for corrupt objects not yet repaired.
       unhealed: repair.corruptions.pendingCount,
     });
   }

@@ -1,4 +1,4 @@
-/** Returns a member's host and port, parsed from its name, and its first token as the Chord `key`. */
+/** Returns a member's host, port and `key`, which is Chord's term for the ring position of its first token. */
 import { must } from '../../common/domain/assert.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';

@@ -20,7 +20,6 @@ interface TransferProgress {
   readonly cleanup: { progress(): { readonly bytesLeft: number } | null };
 }
 
-/** Builds this node's reply to a `capacity` request. */
 export async function buildCapacityReply(
   store: LocalStore,
   { catchUp, cleanup }: TransferProgress,
@@ -33,6 +32,7 @@ export async function buildCapacityReply(
     totalBytes,
     freeBytes,
     bodyBytes: store.totals().bodyBytes,
+    // `arcsLeft` is the API's field name for the token ranges still to be received.
     arcsLeft: incoming?.rangesLeft ?? 0,
     bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),
     copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),

@@ -1,10 +1,9 @@
 /**
- * Dry run of adding or removing a node. Reports which data would move, for how long, and the effect of one more
- * failure, or why the change would be rejected. Range movements come from `planNextLayout`, which also computes the
- * real layout.
+ * Dry run of adding or removing a node. Reports how much data would move, how long that would take, and the effect of
+ * one more node failure, or else why the change would be rejected. It uses the same planner as a real change.
  *
- * Byte counts are estimates that assume keys are uniformly distributed over the ring.
- * In the public field names, `arcs` counts token ranges and `refusal` is the reason for a rejection.
+ * Byte counts are estimates that assume keys are uniformly distributed over the ring. In the public field names, `arcs`
+ * counts token ranges, `refusal` is the reason for a rejection, and `isPaceMeasured` refers to the streaming rate.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -115,7 +114,7 @@ function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePre
     : null;
 }
 
-/** Returns the transitional layout that the change would produce now, or null if it cannot proceed. */
+/** Returns the layout that would apply during the rebalance, or null if the change cannot proceed. */
 function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangePreviewInput): Layout | null {
   const live = new Set(layout.members.map(({ nodeId }) => nodeId).filter(isUp));
   if (change.kind === 'add') live.add(change.joiningNode.nodeId);

@@ -41,6 +41,7 @@ export function registerClusterHealthMetrics(meter: Meter, source: () => Cluster
     const { nodeId, ring } = status;
     safe.set(ring.isSafe ? 1 : 0);
     removable.set(ring.isRemovable ? 1 : 0);
+    // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
     pendingRanges.set(ring.moves.arcs);
     bytes.set(ring.moves.bytesLeft);
     seconds.set(ring.moves.arcs === 0 ? 0 : (ring.moves.estimatedSeconds ?? Number.NaN));

@@ -1,4 +1,7 @@
-/** Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. */
+/**
+ * Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. In the public field
+ * names, `key` is the object's ring position, `arc` is its token range, and `holds` is a replica's stored state.
+ */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { formatBallot } from '../../common/domain/ballot.ts';
 import type { Position } from '../../common/domain/ring-position.ts';

@@ -1,7 +1,7 @@
 /**
- * Lists the live objects on this node. `files` are those that it owns (it is the first live node in their preference
- * list); `backUpFiles` are those that it holds as another replica. Pages follow index order. Object keys are read from
- * the log, because the index stores only their hashes.
+ * Lists the live objects on this node, under the field names of the Chord API. `files` are the objects for which this
+ * node is the first live replica, and `backUpFiles` are the others. Pages follow index order. Object names are read
+ * from the log, because the index stores only their hashes.
  *
  * Source: protocol#liveness.
  */

@@ -20,7 +20,7 @@ export function sumUsageHistory(members: readonly Pick<Member, 'samples'>[]): Ca
     bytesByMember.set(member, bodyBytes);
     return { atMs, bodyBytes: sum };
   });
-  // Members sample within seconds of each other. Keep the last point of each group, which includes them all.
+  // Members sample within seconds of each other. Keep only the last running total of each such group.
   return points.filter(({ atMs }, i) => (points[i + 1]?.atMs ?? Infinity) - atMs >= MERGE_WINDOW_MS);
 }
 

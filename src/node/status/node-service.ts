@@ -1,8 +1,10 @@
 /**
  * The interface that a node exposes to the gateway, metrics and CLI: object operations, status views and membership
- * commands. The views are serialized as the JSON API responses, so their field names are public. In these names, `arc`
- * means token range and `move` means rebalance. The state `damaged` means that the disk failed or the node identity was
- * lost.
+ * commands.
+ *
+ * The views are serialized as the JSON API responses, so their field names are public. `arc`/`arcs` are token ranges
+ * and `moves` is rebalance progress. As in Chord, `key` is a position on the hash ring, `M` is the number of key bits,
+ * and `N` is 2^M. The state `damaged` means that the disk failed or the node identity was lost.
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
@@ -14,13 +16,13 @@ export interface AddressView {
   readonly key: number;
 }
 
-/** `starting` means that the node has no cluster yet, or that its log position has not been confirmed (R16). */
+/** `starting`: the node has no cluster yet, or peers have not yet confirmed that its log is intact (R16). */
 export type NodeState = 'starting' | 'joining' | 'serving' | 'leaving' | 'left' | 'damaged' | 'stopped';
 
 /** Status of this node's data volume. */
 export interface StorageView {
   readonly totalBytes: number;
-  /** Space available to this process, excluding the ballast. */
+  /** Space available to this process, excluding `ballastBytes`. */
   readonly freeBytes: number;
   /** 0 if unlimited or unknown. */
   readonly totalInodes: number;
@@ -101,7 +103,10 @@ export interface MemberView {
   readonly liveness: Liveness;
   /** 0 unless the member is down. */
   readonly downForMs: number;
-  /** For a down member, describes its downtime and whether it will be removed automatically. */
+  /**
+   * For a down member, describes its downtime and whether it will be removed automatically.
+   * `trouble` is the API's field name.
+   */
   readonly trouble: string | null;
   /** Last reported disk status. */
   readonly disk: 'ok' | 'nearly full' | 'slow';
@@ -118,7 +123,7 @@ export interface RepairView {
   readonly hintsQueued: number;
   /** Unix time of the oldest hint, or the current time if there is none. */
   readonly oldestHintMs: number;
-  /** Registers and bodies waiting to be replicated to this node. */
+  /** Object records and bodies waiting to be replicated to this node. */
   readonly keysPending: number;
   /** Peers with which this node must still run anti-entropy after an outage. */
   readonly comparisonsLeft: number;
@@ -224,7 +229,7 @@ export interface ChangePreview {
   readonly bytes: number;
   readonly receivers: readonly { readonly name: string; readonly arcs: number; readonly bytes: number }[];
   readonly seconds: number;
-  /** Streaming rate used for `seconds`. A default value unless `isPaceMeasured`. */
+  /** Streaming rate used to estimate `seconds`. If `isPaceMeasured` is false, this is an assumed default. */
   readonly bytesPerSecond: number;
   readonly isPaceMeasured: boolean;
   /** Human-readable risks during and after the change. */
@@ -238,7 +243,10 @@ export interface MemberCapacity {
   readonly freeBytes: number;
   /** Total size of the stored objects. */
   readonly bodyBytes: number;
-  /** Token ranges still to be received. `bytesLeft` covers both incoming and outgoing data. */
+  /**
+   * Token ranges still to be received. `bytesLeft` covers both incoming and outgoing data.
+   * `arcsLeft` is the API's field name.
+   */
   readonly arcsLeft: number;
   readonly bytesLeft: number;
   /** Measured streaming rate, or 0 if unknown. */
@@ -311,7 +319,6 @@ export interface NodeService {
   owns(name: string): boolean;
   /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;
-  /** Collects the capacity of all members. */
   capacity(): Promise<CapacityView>;
   preview(change: ChangeRequest): Promise<ChangePreview>;
   /** Starts the permanent removal of a member. A live member hands off its data first. */
@@ -325,7 +332,7 @@ export interface NodeService {
    * fails with a description of what would be lost.
    */
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome>;
-  /** OK once the node is a member and its log position is confirmed, including while it is leaving. */
+  /** OK once the node is a member and peers have confirmed that its log is intact. Stays OK while it is leaving. */
   readiness(): HealthView;
   startup(): HealthView;
   /** OK if every token range has a quorum, as seen by this node. */

@@ -1,6 +1,7 @@
 /**
  * Builds the cluster status as seen by one node: members, ownership, token range availability, rebalance progress and a
- * health summary. In the public field names, `arcs` means token ranges.
+ * health summary. In the public field names, `arcs` counts token ranges, `moves` is rebalance progress, `trouble`
+ * describes a down member, `M` is the number of key bits, and `key` is a ring position.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';

@@ -51,6 +51,7 @@ export function buildStorageView(
     ...(lastRejection === null ? [] : [`A recent write ran out of space: ${lastRejection}.`]),
     ...(index.isFull ? [INDEX_FULL_MESSAGE] : []),
     ...(isSlow ? [SLOW_MESSAGE] : []),
+    // `unhealed` is the API's field name for corrupt objects not yet repaired.
     ...(scrub.unhealed > 0
       ? [`${scrub.unhealed} corrupt objects are being repaired from other replicas. Check the volume.`]
       : []),

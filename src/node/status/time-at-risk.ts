@@ -1,6 +1,6 @@
 /**
- * Measures how long this node's data has been under-replicated: either a node that shares a token range with it was
- * down, or some objects were awaiting repair. The set of such nodes is cached per layout.
+ * Measures how long this node's data has been under-replicated, either because another replica was down or because some
+ * objects were awaiting repair.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -28,7 +28,7 @@ export class TimeAtRisk {
     });
   }
 
-  /** Call periodically. The time since the previous sample is attributed to the state at that sample. */
+  /** Call periodically. Counts the time since the previous call if the data was under-replicated at that call. */
   sample({ self, layout, isUp, underReplicatedObjects }: RiskSample, now: MonotonicMs): void {
     if (this.#wasUnderReplicated && this.#sampledAt !== null) this.#seconds.add(elapsedMs(this.#sampledAt, now) / 1000);
     this.#sampledAt = now;

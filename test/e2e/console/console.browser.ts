@@ -314,6 +314,7 @@ describeWithBrowser('console', () => {
     await page.getByRole('heading', { name: 'Reduced redundancy' }).waitFor();
     await page.getByRole('row', { name: node.name }).getByText('down', { exact: true }).waitFor();
     await page.route('**/admin/v1/ring/preview?remove=*', async (route) => {
+      // `arcs` is the API's field name for token ranges.
       const json = { refusal: null, command: null, arcs: 1, bytes: 1, receivers: [], seconds: 1, risks: [] };
       await route.fulfill({ json: { ...json, bytesPerSecond: 1 } });
     });

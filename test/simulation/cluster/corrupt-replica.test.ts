@@ -22,6 +22,7 @@ function injectCorruption(node: SimNode, text: string): number {
   return count;
 }
 
+// `unhealed` is the API's field name for corrupt objects not yet repaired.
 const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
   scenario.program(node).service.view().storage.scrub;
 

@@ -345,6 +345,7 @@ export class FakeCluster {
         level: 'ample',
         isReadOnly: false,
         isSlow: false,
+        // `unhealed` is the API's field name for corrupt objects not yet repaired.
         scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
         detail: 'ok',
       },

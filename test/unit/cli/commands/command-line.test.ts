@@ -300,6 +300,7 @@ describe('cluster commands', () => {
     const preview = {
       name: 'b:2',
       refusal: null,
+      // `arcs` is the API's field name for token ranges.
       arcs: 3,
       bytes: 2048,
       receivers: [{ name: 'a:1', arcs: 3, bytes: 2048 }],
@@ -375,6 +376,7 @@ describe('cluster commands', () => {
           { ...member, name: 'a:1', key: 3, isVoter: false, liveness: 'down' },
         ],
         arcs: { total: 8, healthy: 7, degraded: 1, unavailable: 0 },
+        // `moves` is the API's field name for rebalance progress.
         moves: { arcs: 2, keysLeft: 10, bytesLeft: 2048, estimatedSeconds: 1.5 },
         safety: 'Degraded: 1 of 2 nodes is down.',
         warnings: ['A two-node cluster cannot tolerate a failure.'],

@@ -3,7 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { getKeyPosition } from '../../../../src/common/domain/ring-position.ts';
 import { hasher, nodeKey, objectKey } from '../../../../src/common/domain/hasher.ts';
 
-/** Reference implementation: SHA-256 as a big-endian integer, mod 2^M. */
+/** Reference implementation: SHA-256 as a big-endian integer, mod 2^keyBits. */
 function referenceHash(text: string, keyBits: number): number {
   return Number(BigInt(`0x${createHash('sha256').update(text, 'utf8').digest('hex')}`) % 2n ** BigInt(keyBits));
 }
@@ -22,14 +22,14 @@ describe('hasher', () => {
     for (const text of TEXTS) expect(hasher(text, keyBits)).toBe(referenceHash(text, keyBits));
   });
 
-  test('a node key is the hash of the concatenated host and port', () => {
+  test("a node's ring position is the hash of its concatenated host and port", () => {
     expect(nodeKey({ host: 'localhost', port: 7400 }, 16)).toBe(referenceHash('localhost7400', 16));
     expect(nodeKey({ host: '::1', port: 80 }, 48)).toBe(referenceHash('::180', 48));
   });
 });
 
 describe('objectKey', () => {
-  test.each([8, 16, 45, 48])('contains the position and 14 more bytes of the hash (M = %i)', (keyBits) => {
+  test.each([8, 16, 45, 48])('contains the ring position and 14 more bytes of the hash (%i key bits)', (keyBits) => {
     for (const text of TEXTS) {
       const key = objectKey(text, keyBits);
       expect(key).toMatch(/^[0-9a-f]{40}$/);

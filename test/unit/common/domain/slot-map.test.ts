@@ -23,7 +23,7 @@ test('stores items under increasing IDs until they are deleted', () => {
   expect(map.size).toBe(1);
 });
 
-test('never confuses items under churn with long-lived entries', () => {
+test('matches a Map when short-lived and long-lived entries are mixed', () => {
   const map = new SlotMap<Item>();
   const expected = new Map<number, Item>();
   for (let i = 1; i <= 5_000; i++) {

@@ -38,7 +38,7 @@ describe('disk space level', () => {
     expect(levelAt(0.1, 'read-only')).toBe('ample');
   });
 
-  test('is ample on a large volume with hundreds of gigabytes free', () => {
+  test('stays `ample` at 98% usage if a large volume still has hundreds of gigabytes free', () => {
     expect(levelAt(0.98, 'ample', 100_000 * GIB)).toBe('ample');
     expect(computeSpaceLevel('bytes', { total: 100_000 * GIB, free: 39 * GIB }, 'ample')).toBe('read-only');
   });

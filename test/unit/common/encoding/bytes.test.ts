@@ -21,9 +21,12 @@ test('decodes uppercase and lowercase hex', () => {
   expect(bytes.toString('hex')).toBe('000123456789abcdefabcdef');
 });
 
-test.each(['', 'abc', 'abcde', 'abcg', 'g000', '00 0', '00\u01300'])('rejects "%s" as two bytes of hex', (text) => {
-  expect(() => setHex(Buffer.alloc(2), 0, text, 2)).toThrow('expected 2 bytes of hex');
-});
+test.each(['', 'abc', 'abcde', 'abcg', 'g000', '00 0', '00\u01300'])(
+  'throws if "%s" is passed where two bytes of hex are expected',
+  (text) => {
+    expect(() => setHex(Buffer.alloc(2), 0, text, 2)).toThrow('expected 2 bytes of hex');
+  },
+);
 
 test('round-trips ASCII and non-ASCII text as UTF-8', () => {
   fc.assert(

@@ -30,7 +30,7 @@ describe('background streaming rate', () => {
     expect(rateAfter([[10, 0], [40, 0], [40, 0]])).toBeLessThan(2 * RATE_START); // prettier-ignore
   });
 
-  test('falls when a neighbor reports a slowdown, since a joining node has no clients', () => {
+  test('falls when a neighboring node reports increased client latency', () => {
     expect(rateAfter([[4, 0], [4, 3], [4, 3]])).toBe(RATE_START / 2); // prettier-ignore
   });
 });

@@ -33,14 +33,14 @@ describe('byte rate limiter', () => {
     expect(pacer.rate).toBe(OPTIONS.rateMax);
   });
 
-  test('backs off from the measured throughput, not from an unreached limit', () => {
+  test('lowers the rate relative to the measured throughput if that is below the current limit', () => {
     const pacer = new BytePacer(OPTIONS, at(0));
     pacer.spend(6_000, at(1_000));
     pacer.adjust(2.2, at(1_000));
     expect(pacer.rate).toBe(3_000);
   });
 
-  test('does not back off at negligible throughput, which cannot be causing the slowdown', () => {
+  test('keeps the rate if throughput is too low to be the cause of the client slowdown', () => {
     const pacer = new BytePacer(OPTIONS, at(0));
     pacer.spend(900, at(1_000));
     pacer.adjust(5, at(1_000));
@@ -79,7 +79,7 @@ function simulateStreaming(
 
 describe('byte rate limiter under client load', () => {
   test.each([60e6, 200e6, 1e9])(
-    'converges within seconds on a rate that less than doubles client latency (%d bytes/s)',
+    'converges within seconds on a rate that keeps client latency below twice its baseline (%d bytes/s)',
     (capacity) => {
       const { rates, slowdowns } = simulateStreaming(capacity, 300);
       expect(Math.max(...slowdowns.slice(10))).toBeLessThan(1);

@@ -17,7 +17,7 @@ describe('fair shares', () => {
     expect(shares.used).toBeLessThan(1000);
   });
 
-  test('are equal among greedy clients', () => {
+  test('are equal among clients that all request as many slots as possible', () => {
     const shares = new FairShares(1000);
     const held = new Map<string, number>();
     const clients = ['a', 'b', 'c'];

@@ -23,7 +23,7 @@ describe('client slowdown', () => {
     ]);
   });
 
-  test('uses typical latency as the baseline, not the best second', () => {
+  test('is measured against typical latency, not against the lowest latency seen', () => {
     const monitor = createMonitor();
     recordSeconds(monitor, Array(5).fill([18, 20, 22, 21, 12]).flat() as number[]);
     expect(Math.max(...recordSeconds(monitor, [20, 22, 20]))).toBeLessThan(0.3);
@@ -38,12 +38,12 @@ describe('client slowdown', () => {
     expect([last[0], last.at(-1)]).toEqual([null, 0]);
   });
 
-  test('returns to 0 soon after a single request, so the streaming rate is not frozen', () => {
+  test('returns to 0 within seconds after an isolated request', () => {
     const monitor = createMonitor();
     expect([1, 0, 0, 0, 0].map((count) => recordSecond(monitor, 20, count))).toEqual([null, null, null, 0, 0]);
   });
 
-  test('stays unknown between client bursts, so streaming does not speed up', () => {
+  test('stays unknown during a short gap between bursts of requests', () => {
     const monitor = createMonitor();
     recordSeconds(monitor, [20, 60]);
     expect(Array.from({ length: 15 }, () => recordSecond(monitor, 0, 0))).toEqual(Array(15).fill(null));
@@ -54,7 +54,7 @@ describe('client slowdown', () => {
     expect([recordSecond(fast, 1), recordSecond(fast, 4)]).toEqual([0, 0]);
   });
 
-  test('decays under sustained client load, but not while streaming keeps latency below twice the baseline', () => {
+  test('decays to 0 if latency stays above twice the baseline, but persists if the increase is smaller', () => {
     const monitor = createMonitor();
     recordSecond(monitor, 20);
     expect(recordSeconds(monitor, Array<number>(60).fill(50)).at(-1)).toBeLessThan(0.1);

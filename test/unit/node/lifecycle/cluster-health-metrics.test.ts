@@ -6,6 +6,7 @@ import {
   type ClusterHealthSnapshot,
 } from '../../../../src/node/status/cluster-health-metrics.ts';
 
+// `arcs` is the API's field name for token ranges.
 const NO_REBALANCE = { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null };
 const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSnapshot => ({
   nodeId,
@@ -13,6 +14,7 @@ const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSna
     clusterId: 'c1',
     isSafe: true,
     isRemovable: false,
+    // `moves` is the API's field name for rebalance progress.
     moves: NO_REBALANCE,
     members: [{ nodeId, zone: 'a' }],
     ...ring,

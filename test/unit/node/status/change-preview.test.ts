@@ -1,4 +1,7 @@
-/** Tests the dry run of adding or removing a node. */
+/**
+ * Tests the dry run of adding or removing a node. In the public field names, `arcs` and `arcsLeft` count token ranges,
+ * `refusal` is the reason for a rejection, and `isPaceMeasured` refers to the streaming rate.
+ */
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';

@@ -36,7 +36,7 @@ describe('disk-full forecast', () => {
     samples,
   });
 
-  test('selects the fastest-growing member and the time until it rejects writes', () => {
+  test('reports the fastest-growing member and the time until it rejects writes', () => {
     const forecast = predictFirstFull([
       member('slow:1', hourly([0, 1 * GIB, 2 * GIB])),
       member('fast:1', hourly([0, 2 * GIB, 4 * GIB])),

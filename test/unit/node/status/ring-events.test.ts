@@ -9,7 +9,7 @@ import { Scenario } from '../../../support/scenario.ts';
 const NAMES = ['a:1', 'b:1', 'c:1'];
 const buildChange = (message: string) => ({ kind: 'down', member: 'a:1', epoch: 1, count: null, message }) as const;
 
-/** Returns the events of a run in which d joins, and b is killed and restarted. */
+/** Returns the events of a simulation in which node d joins and then node b is killed and restarted. */
 async function collectEvents(): Promise<readonly RingEvent[]> {
   const scenario = new Scenario(ALL_RULES);
   let events: readonly RingEvent[] = [];
@@ -46,7 +46,7 @@ describe('cluster events', () => {
     expect(await collectEvents()).toEqual(events);
   });
 
-  test('are not emitted without a change or for a partial repair', () => {
+  test('are not emitted if nothing changed or while repairs are still pending', () => {
     expect(diffSnapshots(EMPTY_CLUSTER_SNAPSHOT, EMPTY_CLUSTER_SNAPSHOT)).toEqual([]);
     expect(
       diffSnapshots({ ...EMPTY_CLUSTER_SNAPSHOT, unrepaired: 3 }, { ...EMPTY_CLUSTER_SNAPSHOT, unrepaired: 1 }),
