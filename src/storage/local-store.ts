@@ -77,11 +77,10 @@ export interface LocalStoreOptions {
   readonly stagedBodiesMax: number;
   /** Memory budget of the index. Bounds the number of objects. */
   readonly indexBytesMax: number;
-  /** Chunk size, staging TTL and linger time of bodies. */
+  /** Chunk size and retention times for object bodies. */
   readonly bodies: BodyLimits;
-  /** Checkpoint and compaction settings. */
   readonly maintenance: LogMaintenanceTuning;
-  /** Free space monitoring and ballast settings. */
+  /** Settings for free space monitoring and for the ballast file, which reserves disk space for emergencies. */
   readonly space: SpaceTuning;
   /** Test only: acknowledges changes before the fsync, violating R1. */
   readonly resolveBeforeSync: boolean;
@@ -122,7 +121,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #budget: IndexBudget;
   readonly #ceiling: PromiseCeiling;
   #identityUpdate: Promise<void> | null = null;
-  /** Peers whose position was updated since the last batch. */
+  /** Peers whose last known log position has changed since the previous batch. */
   readonly #dirtyPeers = new Set<NodeId>();
   readonly recoveredPosition: number;
 
@@ -243,7 +242,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (recovered.isNewestCheckpointCorrupt) this.#maintenance.requestCheckpoint();
   }
 
-  /** Cluster members to rejoin after an identity renewal. Empty otherwise. */
+  /** Addresses of the members to contact after this node has discarded its data and taken a new ID. Otherwise empty. */
   get rejoin(): readonly string[] {
     return this.#identity.rejoin;
   }
@@ -284,8 +283,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#ownership.stop();
     await this.#lock.release();
   }
-
-  // ------------------------------------------------------------------------------------------------- registers: reads
 
   head(key: ObjectKey): RegisterHead | null {
     return this.#state.head(key);
@@ -408,12 +405,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#budget.checkCapacity(key, source) ?? this.#space.checkCapacity(source);
   }
 
-  /** Returns the memory usage and budget of the index. */
   indexMemory(): IndexMemory {
     return this.#budget.view();
   }
 
-  /** Returns the free space status of the volume. */
   spaceView(): SpaceView {
     return this.#space.view();
   }
@@ -451,12 +446,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#maintenance.verify(throttle);
   }
 
-  /** Returns checkpoint and compaction statistics. */
   maintenanceStats(): MaintenanceStats {
     return this.#maintenance.report();
   }
-
-  // ----------------------------------------------------------------------------------------------- registers: changes
 
   promise(
     key: ObjectKey,
@@ -503,8 +495,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (purged.length > 0) await this.#commitChange({ kind: 'purge', entries: purged }, null, 'all');
     return purged.length;
   }
-
-  // ------------------------------------------------------------------------------------------------------- node state
 
   get nodeId(): NodeId {
     return this.#identity.nodeId;
@@ -553,8 +543,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (this.#state.node.recordPeerPosition(peer, boot, position)) this.#dirtyPeers.add(peer);
   }
 
-  // ---------------------------------------------------------------------------------------------------------- private
-
   /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */
   #commitChange(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): Promise<void> {
     try {
@@ -579,7 +567,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (body !== null) this.#bodies.cacheBody(at.bodyAt, body);
   }
 
-  /** Returns the current location of the head's record, or its original location if it has since been replaced. */
+  /**
+   * Returns where the record that `head` describes is now stored. If it has been overwritten, returns its old location.
+   */
   #locateRecord(key: ObjectKey, head: RegisterHead): RecordLocation {
     const entry = this.#state.index.find(key);
     if (entry === null || !equalBallots(entry.accepted, head.accepted)) return head.recordAt as RecordLocation;

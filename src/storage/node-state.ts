@@ -1,6 +1,7 @@
 /**
- * Durable node state other than registers: the layout, the layout acceptor slot, caught-up token ranges, the promised
- * bootstrap node, and the last known log position of each peer. Mutated by log records.
+ * Durable per-node state, changed only by log records. It consists of the layout (cluster membership and token
+ * assignment), this node's Paxos acceptor state for the next layout (`slot`), the token ranges that it has finished
+ * streaming, the node that it has agreed may bootstrap the cluster, and each peer's last known log position.
  *
  * Source: protocol#layouts, protocol#bootstrap, R16.
  */
@@ -38,7 +39,7 @@ export class NodeState {
     this.caughtUpRanges = new Set();
   }
 
-  /** Records the caught-up token ranges. Ignored unless `epoch` is the current one. */
+  /** Records the end tokens of the ranges that this node has finished streaming. Ignored unless `epoch` is current. */
   setCaughtUpRanges(epoch: Epoch, rangeEnds: readonly Position[]): void {
     if (epoch === this.layout?.epoch) this.caughtUpRanges = new Set(rangeEnds);
   }
@@ -72,7 +73,9 @@ export class NodeState {
     return this.#peers.get(peer) ?? null;
   }
 
-  /** Records a peer's boot number and log position if they are higher. Returns whether they were. */
+  /**
+   * Records a peer's restart count (`boot`) and log position. Returns false if they are not newer than the stored ones.
+   */
   recordPeerPosition(peer: NodeId, boot: number, position: number): boolean {
     const existing = this.#peers.get(peer);
     const isHigher =

@@ -1,12 +1,12 @@
 /**
- * Tracks the promise ceiling: the highest ballot for which this node may reply to PREPARE before the promise is
- * durable. The ceiling is logged first, so after a crash the node treats every ballot up to it as promised (the store's
- * `promiseFloor`).
+ * Lets a Paxos acceptor reply to PREPARE without waiting for an fsync. The node logs a "ceiling" ballot in advance, and
+ * may acknowledge any promise up to the ceiling before that promise is durable. After a crash, the node treats every
+ * ballot up to the logged ceiling as promised. That recovered ceiling is called the floor.
  *
- * The ceiling is raised as part of regular log batches and leads the clock by at most CEILING_LEAD_MS. Under load, no
- * PREPARE waits for an fsync; after an idle period, the first one does. If the clock is set back, the ceiling is
- * lowered, by which time earlier promises are durable. A promise must therefore be covered by both the durable ceiling
- * and the one being written.
+ * Ballots contain a timestamp, and regular log batches keep the ceiling up to CEILING_LEAD_MS ahead of the clock. Under
+ * load, no PREPARE waits for an fsync; after an idle period, the first one does. If the clock is set back, the next
+ * batch lowers the ceiling. A promise therefore skips the fsync only if its ballot exceeds neither the durable ceiling
+ * nor the one being written.
  *
  * The ceiling record is the last in its batch, and only one batch is in flight at a time.
  *
@@ -62,8 +62,8 @@ export class PromiseCeiling {
   }
 
   /**
-   * On clean shutdown all promises are logged, so the ceiling can drop to the floor. Returns null if it is already
-   * there.
+   * Returns the ceiling to log at a clean shutdown, or null if it is unchanged. All promises are durable by then, so
+   * the ceiling drops to the floor.
    */
   close(): Ballot | null {
     this.#isClosed = true;

@@ -1,7 +1,11 @@
 /**
- * Interfaces of the local store. Every change is applied to the in-memory index *immediately*, so a handler can check
- * and update in one synchronous step, and resolves once it is fsynced. A handler must reply only after that (R1). This
- * also applies to reads, which use `settled` to wait for earlier changes to the key.
+ * Interfaces of the local store. It holds one Paxos register (promised ballot, accepted ballot and value) per key. A
+ * key is the hash of an object name, and keys are grouped into hash buckets. Each bucket has a watermark: a ballot that
+ * counts as promised for all of its keys.
+ *
+ * Every change is applied to the in-memory index *immediately*, so a handler can check and update in one synchronous
+ * step. The method resolves once the change is fsynced, and a handler must reply only after that (R1). Reads use
+ * `settled` to wait for earlier changes to the key.
  *
  * A change rejected with DHT_ERR_DISK_FULL, DHT_ERR_INDEX_FULL or DHT_ERR_OVERLOADED had no effect. Any other rejection
  * is a disk failure and the process exits, because the on-disk state is unknown after a failed fsync.
@@ -42,8 +46,8 @@ export interface LoadedRecord {
 }
 
 /**
- * How `finish` validates a body. `size` suffices for checksummed chunks from the node that hashed the body. `sha256` is
- * for data read from another node's disk.
+ * How `finish` validates a body. Checking the size is enough if the sender has just hashed the body, because each chunk
+ * has a checksum. Data read from another node's disk needs the full SHA-256 check.
  */
 export type BodyCheck = 'size' | 'sha256';
 
@@ -108,17 +112,16 @@ export interface RegisterStore {
    * @throws DHT_ERR_DATA_DAMAGED if the record is corrupt. Reporting it as absent would lose an acknowledged write.
    */
   load(key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null>;
-  /** Resolves when all changes to the key so far are durable, except promises covered by the promise ceiling. */
+  /** Resolves when all changes to the key so far are durable, except the promises that `promise` may log later. */
   settled(key: ObjectKey): Promise<void>;
-  /** Returns whether `settled` would resolve immediately. */
   isSettled(key: ObjectKey): boolean;
   /** Resolves when all changes so far are durable. For replies that cover many registers. */
   flushed(): Promise<void>;
 
   /**
-   * Raises `promised`. Resolves once the promise is crash-safe and the key's accepted record is durable. Under the
-   * promise ceiling (promise-ceiling.ts), the promise and its body may be logged later, but always before any later
-   * change to the key.
+   * Raises `promised`. Resolves once the promise would survive a crash and the key's accepted record is durable. If a
+   * higher ballot was logged in advance (promise-ceiling.ts), this resolves before the promise and its body are logged.
+   * They are still logged before any later change to the key.
    *
    * @param staged - A body to log in the same batch. The store takes ownership of its buffer.
    */
@@ -143,7 +146,7 @@ export interface RegisterStore {
   hasBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if the body is not stored or is corrupt.
-   * A large body that is replaced during a download stays readable for the linger time.
+   * A large body that is replaced during a download stays readable as long as the download keeps reading it.
    */
   readBody(
     key: ObjectKey,
@@ -185,7 +188,9 @@ export interface RegisterStore {
 
   /** Returns the highest watermark among the buckets that overlap the token range. */
   getRangeWatermark(range: TokenRange): Ballot;
-  /** Raises the watermark of the buckets that overlap the token range. Used by catch-up (R11). */
+  /**
+   * Raises the watermark of the buckets that overlap the token range. Used when streaming a range to this node (R11).
+   */
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void>;
   /** Drops registers that this node no longer replicates (R15), skipping any whose `accepted` has changed. */
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
@@ -195,12 +200,11 @@ export interface RegisterStore {
    * per bucket of that page. Each is DIGEST_WORDS words. Equal digests imply equal accepted ballots.
    */
   digests(ranges: readonly TokenRange[], page: number | null): Uint32Array;
-  /** Counts the live objects in the token ranges. */
   countObjects(ranges: readonly TokenRange[]): number;
 
   /**
-   * Returns the error with which a write of this key from `source` must be rejected for lack of disk space or index
-   * memory, or null if there is capacity. Promises, deletes and records with stored bodies need no check.
+   * Returns an error if there is too little disk space or index memory for a write of this key from `source`, otherwise
+   * null. Callers need not check before a promise, a delete, or an accept whose body is already stored.
    *
    * The store also enforces the `replica` limits itself, rejecting without side effects. `openBody`, `stage` and
    * `promise` with a body are rejected when the volume is nearly full. `promise` and `accept` are rejected when the log
@@ -211,7 +215,7 @@ export interface RegisterStore {
   totals(): StoreTotals;
 }
 
-/** Paxos acceptor state for the next layout, instance `layout.epoch + 1`. */
+/** Paxos acceptor state for choosing the next layout (cluster membership and token assignment). */
 export interface LayoutSlot {
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly value: Layout } | null;
@@ -224,7 +228,7 @@ export interface NodeStateStore {
   readonly incarnation: number;
   layout(): Layout | null;
   slot(): LayoutSlot;
-  /** Returns the end tokens of the ranges that are caught up in the current epoch. */
+  /** Returns the end tokens of the ranges that this node has finished streaming in the current epoch. */
   caughtUpRanges(): ReadonlySet<Position>;
   promisedBootstrapNode(): NodeId | null;
   /** Returns the highest boot number and durable log position recorded for a peer (R16). */
@@ -232,7 +236,7 @@ export interface NodeStateStore {
 
   /**
    * Adopts a newer layout and atomically drops the registers in `discards` (L10; R14). A bucket's watermark is cleared
-   * only if the discarded ranges cover the entire bucket. Resets the acceptor slot and the caught-up ranges.
+   * only if the discarded ranges cover the entire bucket. Also resets `slot` and `caughtUpRanges`.
    */
   adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void>;
   saveSlot(slot: LayoutSlot): Promise<void>;
@@ -244,7 +248,7 @@ export interface NodeStateStore {
   abandonLayout(clusterId: ClusterId): Promise<void>;
   /** Returns the durable log position, which increases monotonically. */
   durablePosition(): number;
-  /** Returns the log position including non-durable changes. If it is unchanged, so are the registers. */
+  /** Returns the log position including changes that are not yet durable. Every register change advances it. */
   appendedPosition(): number;
   /** The durable log position found by recovery at startup. */
   readonly recoveredPosition: number;

@@ -1,7 +1,7 @@
 /**
  * Background scrub: periodically reads all stored data, to detect corruption while other replicas are still intact.
  *
- * A pass visits every register in key order and verifies its record and body on disk (CRCs and SHA-256), bypassing the
+ * A pass visits every key in order and verifies its metadata record and body on disk (CRCs and SHA-256), bypassing the
  * caches. It ends by verifying the checkpoints. Unreferenced log data is skipped, because recovery does not need it
  * after the next checkpoint. The rate is set so that a pass takes `passMs` regardless of data size. Progress is saved
  * to a file periodically; losing that file only restarts the pass.
@@ -16,17 +16,16 @@ import type { Clock, Timer } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
 
-/** The store operations that the scrub needs. */
 export interface ScrubTarget {
   /** Returns the next key after `after` (the first key if null), or null if there is none. */
   keyAfter(after: ObjectKey | null): ObjectKey | null;
-  /** Verifies a register's record and body, awaiting `throttle` between chunks. Disk errors propagate. */
+  /** Verifies a key's record and body, awaiting `throttle` between chunks. Disk errors propagate. */
   verify(key: ObjectKey, throttle: () => Promise<void>): Promise<VerifyResult>;
   /**
    * Verifies the checkpoints and replaces corrupt ones. Returns false if any was corrupt. Rejects if `throttle` does.
    */
   verifyCheckpoints(throttle: () => Promise<void>): Promise<boolean>;
-  /** Returns the register count and total body size. */
+  /** Returns the number of keys (each is one Paxos register) and the total body size. */
   totals(): { readonly registers: number; readonly bodyBytes: number };
 }
 
@@ -62,7 +61,7 @@ export interface ScrubView {
   readonly progress: number;
   /** Wall-clock time at which the last full pass ended, or null if none has. */
   readonly lastPassAtMs: number | null;
-  /** Corrupt registers found since startup. */
+  /** Corrupt keys found since startup. */
   readonly corrupt: number;
 }
 

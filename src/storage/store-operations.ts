@@ -1,7 +1,7 @@
 /**
- * Count and latency metrics for the local store: register reads, writes and deletes, listings, and fsyncs. Latency runs
- * from the store call until its result is durable, and excludes waits for a layout, peers or a missing body. Replica
- * streaming is counted only as fsyncs. Overhead is about 0.6 microseconds per operation.
+ * Count and latency metrics for the local store: reads, writes, deletes, listings and fsyncs. Latency runs from the
+ * store call until its result is durable, and excludes time spent waiting for other nodes. Streaming between replicas
+ * appears only in the fsync metrics. Overhead is about 0.6 microseconds per operation.
  */
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import type { Clock } from '../common/ports/clock.ts';

@@ -30,7 +30,6 @@ export interface StoreRecoveryDeps {
   readonly disk: Disk;
   readonly log: Log;
   readonly clock: Clock;
-  /** Creates an empty state. */
   readonly newState: () => StoreState;
 }
 
@@ -121,11 +120,10 @@ interface ReplayPlan {
   /** Null to replay from the start of the log. */
   readonly start: LoadedCheckpoint | null;
   readonly unfinished: readonly string[];
-  /** Whether a newer checkpoint exists but is corrupt. */
   readonly isNewestCheckpointCorrupt: boolean;
   /**
-   * Whether a newer checkpoint, now corrupt or missing, may have removed segments. Two checkpoints are normally kept,
-   * so a single one suggests that the newer one is missing.
+   * Whether segments may have been deleted after a newer checkpoint that is now corrupt or missing. Two checkpoints are
+   * normally kept, so finding only one suggests that the newer one is missing.
    */
   readonly mayHaveLostBodies: boolean;
 }

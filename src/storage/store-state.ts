@@ -1,5 +1,7 @@
 /**
- * The store's in-memory state, derived from log records: registers, names, watermarks, staged bodies and node state.
+ * The store's in-memory state, derived from log records: one Paxos register per key, object names, watermarks, staged
+ * (uncommitted) bodies and node state. A watermark is a ballot that counts as promised for every key in a hash bucket.
+ *
  * Live changes and replay both go through `apply`, so a restart reproduces the same state. All methods are synchronous.
  *
  * Source: protocol#registers, L10, R6, R7, R14.
@@ -44,7 +46,9 @@ export interface RecordLocation {
   readonly bytes: number;
 }
 
-/** Names swept per removed register, which keeps stale names below about a tenth of the name index. */
+/**
+ * Removing a key leaves a stale entry in the name index. Checking this many names per removal keeps about 90% valid.
+ */
 const SWEEP_NAMES_PER_REMOVAL = 10;
 /** Maximum names swept per record, so that removing millions of registers does not block the event loop. */
 const SWEEP_BATCH_SIZE = 2_000;
@@ -60,7 +64,9 @@ export class StoreState {
   /** Body files that are no longer referenced. */
   #unreferenced = new Set<BodyId>();
   readonly #keyBits: number;
-  /** Names left to sweep, and blocks not yet swept since the last removal. Sweeping stops when either reaches zero. */
+  /**
+   * The remaining work of the stale name sweep, in names and in index blocks. The sweep stops when either reaches zero.
+   */
   #unsweptNames = 0;
   #unsweptBlocks = 0;
 
@@ -154,12 +160,10 @@ export class StoreState {
     }
   }
 
-  /** Returns a snapshot of the staged bodies, oldest first. */
   snapshotStaged(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
     return this.#staged.snapshot();
   }
 
-  /** Loads a staged body from a checkpoint. */
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
     this.#staged.add(bodyId, location, now);
   }
@@ -219,7 +223,6 @@ export class StoreState {
     return unreferenced;
   }
 
-  /** Drops staged bodies whose TTL has expired. */
   dropExpired(now: MonotonicMs): void {
     this.#staged.dropExpired(now);
   }
@@ -244,7 +247,6 @@ export class StoreState {
     return entry === null ? null : toHead(entry);
   }
 
-  /** Returns the watermark of the key's bucket. */
   watermark(key: ObjectKey): Ballot {
     return this.watermarks.get(keyToBucket(key));
   }
@@ -328,7 +330,9 @@ export class StoreState {
     return 'end';
   }
 
-  /** Returns the digests of non-overlapping token ranges: one per page or, if `page` is given, one per bucket in it. */
+  /**
+   * Returns the hash tree digests of disjoint token ranges: one per tree page, or one per bucket of the given `page`.
+   */
   digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
     const { tree } = this.index;
     const digests = new Uint32Array((page === null ? PAGE_COUNT : PAGE_BUCKETS) * DIGEST_WORDS);
@@ -358,7 +362,6 @@ export class StoreState {
     return digests;
   }
 
-  /** Counts the live objects in the token ranges. */
   countObjects(ranges: readonly TokenRange[]): number {
     const { tree } = this.index;
     let objects = 0;
@@ -421,8 +424,8 @@ export class StoreState {
   }
 
   /**
-   * Drops the registers in the ranges. Their bodies become staged, as a cache. Only fully covered buckets lose their
-   * watermark.
+   * Drops the registers in the ranges, but keeps their bodies as staged in case the range is streamed back. A bucket's
+   * watermark is cleared only if the ranges cover the entire bucket.
    */
   #discard(ranges: readonly TokenRange[], now: MonotonicMs): void {
     const discarded: ObjectKey[] = [];

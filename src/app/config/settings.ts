@@ -30,7 +30,7 @@ import {
 } from './value-types.ts';
 
 export const DEFAULT_HTTP_CONNECTIONS = 4096;
-/** Lower, because OpenSSL buffers a ClientHello of up to 128 KiB and Node cannot limit that: 250 KiB per connection. */
+/** The default is lower with TLS, because OpenSSL's handshake buffers can use 250 KiB per connection. */
 export const DEFAULT_HTTPS_CONNECTIONS = 1536;
 
 /** Variables that configure the CLI. A node ignores them. */
@@ -291,7 +291,6 @@ export type NodeSettings = Readonly<z.output<typeof settingsSchema>>;
 export const DEFAULT_SETTINGS: NodeSettings = settingsSchema.parse({});
 
 export interface Setting extends SettingMetadata {
-  /** The property of NodeSettings. */
   readonly key: string;
   /** The flag without its leading dashes, or null for an environment-only setting. */
   readonly flag: string | null;

@@ -1,4 +1,3 @@
-/** Runs the CLI commands (all except `dht node`) with the Node.js adapters. */
 import { relative } from 'node:path';
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { SETTINGS } from '../config/settings.ts';

@@ -1,4 +1,4 @@
-/** Builds the object, bucket and identity services that the gateway uses, on top of the node's registers. */
+/** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
 import type { NodeSettings } from '../config/settings.ts';
 import { Documents } from '../../model/documents/documents.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
@@ -94,7 +94,9 @@ export function createGatewayServices(
   };
 }
 
-/** Delegates to the node's registers. Until the node has started, every operation fails with DHT_ERR_NOT_READY. */
+/**
+ * Delegates to the node's key-value store. Until the node has started, every operation fails with DHT_ERR_NOT_READY.
+ */
 function createLazyRegisters(node: () => DhtNode | null): ObjectService {
   const notReady: { readonly code: ErrorCode; readonly detail: string } = {
     code: 'DHT_ERR_NOT_READY',

@@ -10,7 +10,6 @@ import { formatAddress, parseAddress } from '../../common/domain/node-address.ts
 import type { Hosting, NextNode } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
 
-/** Placeholder used when the caller has not specified a host. */
 const PLACEHOLDER_HOST = 'new-node';
 
 /**

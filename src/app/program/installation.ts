@@ -10,7 +10,7 @@ import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 
-/** Short enough for three calls to fit within the drain delay. */
+/** Short enough for three API calls to finish during the shutdown delay (--drain-delay). */
 const KUBERNETES_CALL_TIMEOUT_MS = 3_000;
 
 /** Polling interval until the node has joined a cluster. */
@@ -40,7 +40,10 @@ export async function loadInstallation(
   );
 }
 
-/** Exits if the node's cluster ID differs from the one in the Secret, and reports members orphaned by a scale-down. */
+/**
+ * Exits if the node's cluster ID differs from the one in the Secret. Also reports members whose pods a scale-down
+ * removed before they could leave the cluster.
+ */
 export function monitorInstallation(installation: Installation, node: DhtNode, clock: NodeClock, log: Log): void {
   const check = (): void => {
     const { clusterId } = node.view();

@@ -24,9 +24,7 @@ const MAX_PROBE_CONNECTIONS = 32;
 /** Concurrent TLS handshakes on the peer port. An unauthenticated client can make each hold 250 KiB. */
 const MAX_HANDSHAKES = 256;
 
-/**
- * Thresholds for disconnecting stalled clients. The 30 s download limit matches the one for transfers between peers.
- */
+/** Thresholds for disconnecting stalled clients. A download may stall for 30 s, like a transfer between peers. */
 export const HTTP_PROGRESS: ProgressOptions = { intervalMs: 10_000, sentBytesMin: 10 * 1024, stalledChecksMax: 3 };
 
 /** Returns the connection limit of each port, before the open file limit is applied. */

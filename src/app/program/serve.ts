@@ -161,7 +161,7 @@ function startBackgroundWork(
     await keyring.rewrap();
     if (rootAccessKey !== null)
       await authRequirement.enable(rootAccessKey, async (previousId) => {
-        // Other nodes need the cluster secret to decrypt the shared root key.
+        // The root key is shared in encrypted form, which other nodes can decrypt only with a cluster secret.
         if (hasSecret) await identities.shareRootKey(previousId);
       });
     await createInitialUsers(identities, initialUsers);

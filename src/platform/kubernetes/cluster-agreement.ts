@@ -55,12 +55,13 @@ export class ClusterAgreement {
   }
 
   /**
-   * Records `clusterId` as the installation's cluster so that the caller may bootstrap it.
+   * Records `clusterId` in the Secret, which authorizes the caller to bootstrap that cluster.
    *
-   * A different recorded cluster is replaced only after a reinstall on new volumes: it last ran in another StatefulSet,
-   * and no data volume claim predates the current one. If either fact is unknown, the claim is rejected.
+   * If the Secret already records another cluster, that ID is replaced only after a reinstall on new volumes. This
+   * requires that the other cluster last ran in a different StatefulSet, and that no PersistentVolumeClaim is older
+   * than the current StatefulSet. If either condition cannot be checked, bootstrap is denied.
    *
-   * @param statefulSetUid - The caller's StatefulSet, or null if it could not be read.
+   * @param statefulSetUid - The UID of the caller's StatefulSet, or null if it could not be read.
    */
   async claimBootstrap(clusterId: string, statefulSetUid: string | null): Promise<BootstrapAuthorization> {
     let reason = '';

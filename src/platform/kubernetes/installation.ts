@@ -39,7 +39,7 @@ export class Installation {
   readonly #options: InstallationOptions;
   readonly #agreement: ClusterAgreement;
   #uidAtStart: string | null = null;
-  /** The previous read of the StatefulSet. Orphan detection requires two consistent reads. */
+  /** The previous read of the StatefulSet. A member counts as orphaned only if two consecutive reads agree. */
   #previousRead: DesiredNodes | null = null;
   #timer: Timer | null = null;
   #desiredMembers: number | null = null;
@@ -68,12 +68,12 @@ export class Installation {
     return Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desired.replicas));
   }
 
-  /** Requests permission to bootstrap a cluster, whose ID is that of the bootstrap node. */
+  /** Requests permission to bootstrap a cluster. The new cluster's ID is `nodeId`. */
   claimBootstrap(nodeId: string): Promise<BootstrapAuthorization> {
     return this.#agreement.claimBootstrap(nodeId, this.#uidAtStart);
   }
 
-  /** Returns null if the cluster on this node's disk is the installation's, and otherwise describes the mismatch. */
+  /** Returns null if `clusterId` matches the ID in the Secret. Otherwise returns a description of the mismatch. */
   async checkClusterId(clusterId: string): Promise<string | null> {
     const recordedId = await this.#agreement.recordMember(clusterId, this.#uidAtStart);
     return recordedId === clusterId
@@ -109,7 +109,7 @@ export class Installation {
     });
   }
 
-  /** Checks for orphaned members periodically until `stop` is called. */
+  /** Periodically reports orphans (members that are down and whose pods were scaled away) until `stop` is called. */
   watchOrphans(members: () => OrphanCheckInput['members'], onOrphans: (names: readonly string[]) => void): void {
     this.#timer = this.#deps.clock.after(ORPHAN_CHECK_INTERVAL_MS, () => {
       void this.#checkForOrphans(members, onOrphans).then(() => {

@@ -32,7 +32,7 @@ export interface KubernetesClusterInfoOptions {
   readonly callTimeoutMs: number;
 }
 
-/** Resources that every node reads. Claims are listed too rarely for a last-sync time to be meaningful. */
+/** The resources that have a last-sync metric. PersistentVolumeClaims are read too rarely to need one. */
 const RESOURCES = ['statefulsets', 'secrets'] as const;
 type Resource = (typeof RESOURCES)[number] | 'persistentvolumeclaims';
 type Verb = 'get' | 'list' | 'update';

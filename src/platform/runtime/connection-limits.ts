@@ -13,7 +13,7 @@ export interface ConnectionLimits {
   readonly handshakes: number;
 }
 
-/** Minimum descriptors reserved for the process itself: a short log, a few body files and a few peers. */
+/** Minimum descriptors reserved for log segments, object data files and outgoing peer connections. */
 const MIN_RESERVED_DESCRIPTORS = 96;
 const MIN_GATEWAY_CONNECTIONS = 8;
 
@@ -40,8 +40,8 @@ export function fitConnectionLimits(filesMax: number, configured: ConnectionLimi
 }
 
 /**
- * Caps concurrent requests at 75% of the connection limit. The request limit, which evicts slow clients, is then
- * reached first, and there is always an idle connection to close for a new one.
+ * Caps concurrent requests at 75% of the connection limit. Some connections are then always idle, so the server can
+ * close one to admit a new client.
  */
 export function capConcurrentRequests(connections: number, configured: number): number {
   return Math.max(1, Math.min(configured, Math.floor(connections * 0.75)));

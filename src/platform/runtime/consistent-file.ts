@@ -19,7 +19,7 @@ import { FILE_CHUNK_BYTES, readFileChunk } from './open-file.ts';
 
 /** More than two ticks of any kernel clock. */
 const TICK_MS = 25;
-/** The equivalent for file systems with a timestamp resolution of one or two seconds. */
+/** Used instead of TICK_MS on file systems whose timestamps have a resolution of one or two seconds. */
 const COARSE_TICK_MS = 2050;
 /** Up to this size a second read is cheap. */
 const MAX_REREAD_BYTES = 64 * 1024 * 1024;
@@ -31,7 +31,8 @@ export async function openConsistentFile(path: string): Promise<OpenFile> {
   const handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
     const initialStats = await statBigInt(handle);
-    // Must follow the stat. A file system that does not support fdatasync has no dirty pages to flush.
+    // Sync after the stat, so that any later mmap write changes the timestamps. Ignore file systems that lack
+    // fdatasync.
     if (initialStats.size > MAX_REREAD_BYTES) await handle.datasync().catch(() => undefined);
     const file = new ConsistentFile(path, handle, initialStats);
     await file.begin();

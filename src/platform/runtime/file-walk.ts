@@ -35,7 +35,7 @@ async function* walkDirectory(
   }
   const nodeEntries = await findNodeEntries(directory, names.map(String));
   if (nodeEntries.size > 0 && nodeEntries.size === names.length) {
-    // Count it as missing only if the user specified this directory explicitly.
+    // `isMissing` marks a skipped path that the user expected to be included, such as the top-level directory.
     yield { path: directory, skipped: NODE_DATA_REASON, isMissing: parentSegments.length === 0 };
     return;
   }
@@ -61,7 +61,7 @@ async function* visitEntry(
     else if (stat.isFile()) yield { path: file, segments, size: stat.size };
     else if (!stat.isDirectory()) yield { path: file, skipped: 'it is not a regular file', isMissing: true };
     else if (!isLink) yield* walkDirectory(file, segments, root);
-    // A link target inside the root is listed under its real path, so it is not missing.
+    // If the link's target is inside the root, the walk lists its files anyway, so nothing is omitted.
     else
       yield {
         path: file,

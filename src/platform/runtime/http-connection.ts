@@ -34,8 +34,9 @@ export class PipelinedRequests {
 }
 
 /**
- * Tracks requests whose response was sent before their body arrived. The parser keeps each in memory until its body
- * ends, and no other limit counts them. Anonymous clients can create them, because an access denial is such a response.
+ * Tracks requests whose response was sent before their body finished arriving. The parser keeps each in memory until
+ * its body ends, and no other limit counts them. Any anonymous client can cause this by sending an upload that is
+ * denied.
  */
 export class DiscardedBodies {
   readonly #max: number;
@@ -63,7 +64,7 @@ export class DiscardedBodies {
   }
 }
 
-/** A queued request counts once, plus once for every 4 KiB of heap used by its target and headers. */
+/** Returns how much a queued request counts toward the limit: 1, plus 1 for each 4 KiB of its URL and headers. */
 function getQueueWeight({ req: { url = '', rawHeaders } }: HttpExchange): number {
   const stringOverheadBytes = 64;
   return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);

@@ -156,17 +156,17 @@ export class HttpServer {
     return new HttpServer(server, port, connections, options.progress, state);
   }
 
-  /** Returns the fair-share identity of a connection: its address, or its user once authenticated. */
+  /** Returns the client that a connection counts toward: its IP address, or its user once authenticated. */
   getClientId(socket: Socket): string {
     return this.#connections.get(socket)?.slot.client ?? '';
   }
 
-  /** Counts an authenticated connection toward its user's share instead of its address's. */
+  /** Counts an authenticated connection toward the connection quota of its user instead of its IP address. */
   assignToUser(socket: Socket, user: string): void {
     this.#connections.get(socket)?.slot.assignTo(`user ${user}`);
   }
 
-  /** Counts a trusted proxy's connection toward the share of the client whose request it now carries. */
+  /** Counts a trusted proxy's connection toward the connection quota of the forwarded client address. */
   assignToAddress(socket: Socket, address: string | null): void {
     this.#connections.get(socket)?.slot.assignTo(getClientKey(address ?? undefined));
   }

@@ -9,7 +9,6 @@ import type { Meter } from '../../common/ports/meter.ts';
 
 export type LookupResult = 'ok' | 'nxdomain' | 'timeout' | 'error';
 
-/** A failed connection attempt invalidates the entry earlier. */
 const CACHE_TTL_MS = 5000;
 const QUERY_TIMEOUT_MS = 300;
 const QUERY_ATTEMPTS = 2;

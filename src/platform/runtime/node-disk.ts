@@ -25,7 +25,7 @@ const LOCK_NAME = 'lock';
 const STALE_LOCK_NAME = 'lock.stale';
 /** A socket path length that all platforms support. */
 const MAX_SOCKET_PATH_BYTES = 100;
-/** The kernel accepts connections for a live lock holder, however busy the process is. */
+/** The kernel accepts connections on behalf of the lock holder, so even a busy process responds within this time. */
 const LOCK_PROBE_TIMEOUT_MS = 2000;
 /** Error codes that file systems return for unsupported operations. */
 const UNSUPPORTED_CODES: readonly unknown[] = ['EPERM', 'EIO', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];

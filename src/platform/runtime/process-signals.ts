@@ -1,8 +1,8 @@
 /**
  * Signal handling.
  *
- * SIGTERM, SIGINT and SIGQUIT start a graceful shutdown, and repeating the same signal forces an exit. Two different
- * signals do not, because Ctrl-C reaches the whole process group and the parent's SIGTERM follows.
+ * SIGTERM, SIGINT and SIGQUIT start a graceful shutdown. Receiving the same signal twice forces an exit. Receiving two
+ * different signals does not, because after Ctrl-C a child process gets both SIGINT and its parent's SIGTERM.
  *
  * A node ignores SIGHUP. A CLI command stops on SIGHUP only if it writes to a terminal. Node.js resets signal
  * dispositions at startup, so redirected output is the only way to detect `nohup`.
@@ -23,7 +23,6 @@ export function ignoreUnusedSignals(): void {
   if (!isTerminalOutput()) process.on('SIGHUP', () => undefined);
 }
 
-/** Registers a handler for the stop signals. */
 export function onStopSignal(fn: (signal: string) => void): void {
   for (const signal of STOP_SIGNALS) handleStopSignal(signal, fn);
 }

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 
 const SHORTAGE_CODES: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EAGAIN', 'EINTR']);
-/** A short delay is enough, because closing connections free descriptors continually. */
+/** A short delay is enough, because descriptors are freed whenever a connection closes. */
 const RETRY_MS = 50;
 /** Kept short, because clients are waiting and the disk must not appear stalled. */
 const MAX_WAIT_MS = 1000;

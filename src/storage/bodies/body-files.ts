@@ -44,7 +44,7 @@ export interface BodyFilesOptions {
 
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
 const MAX_WRITERS = 512;
-/** Free space that bodies may not use, so that deletes and promises can still be logged. One log segment. */
+/** Free space (one log segment) that bodies may not use, so that deletes and Paxos promises can still be logged. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
 /** Inodes reserved for log segments, checkpoints and files created at startup. */
 const RESERVE_INODES = 16;
@@ -55,8 +55,8 @@ export class BodyFiles {
   readonly #writers = new Map<BodyId, BodyFileWriter | null>();
   readonly #unlinking = new Set<BodyId>();
   /**
-   * Bodies that lost their last reference while a writer was open, until that change is durable. A crash before then
-   * may restore the reference.
+   * Bodies that lost their last reference while a writer was open. Each is kept until the log record that removed the
+   * reference is durable, because a crash before then would restore the reference.
    */
   readonly #pendingOrphans = new Map<BodyId, Promise<void>>();
   /** Quarantine moves in flight. Writers wait for them, so that a new, valid file is not quarantined by mistake. */
@@ -146,7 +146,7 @@ export class BodyFiles {
     }
   }
 
-  /** Returns whether the body is unreferenced but still readable through an open handle. */
+  /** Returns whether the body's file is unlinked but still readable through an open handle. */
   isLingering(bodyId: BodyId): boolean {
     return this.#handles.isLingering(bodyId);
   }

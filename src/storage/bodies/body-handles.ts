@@ -59,7 +59,7 @@ export class BodyHandles {
     this.#options = options;
   }
 
-  /** Returns whether the body is unreferenced but still readable through an open handle. */
+  /** Returns whether the body's file is unlinked but still readable through an open handle. */
   isLingering(bodyId: BodyId): boolean {
     return this.#handles.get(bodyId)?.isUnlinked === true;
   }

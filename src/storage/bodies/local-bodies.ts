@@ -1,10 +1,10 @@
 /**
- * Locates, reads and deletes the bodies stored on this node. Small bodies are inline in the log, where an accept record
- * references them by position. Large bodies have their own files. StoreState alone determines whether a body is stored.
+ * Locates, reads and deletes the object bodies stored on this node. Small bodies are inline in the write-ahead log, and
+ * large bodies have their own files. StoreState alone determines whether a body is stored.
  *
  * A body that fails its checksum or whose file is missing is reported to `onCorruption` and marked as not stored, so it
- * is never served or counted. Its register is kept and the node keeps running, because the body can be repaired from
- * another replica.
+ * is never served or counted. The object's metadata is kept and the node keeps running, because the body can be
+ * repaired from another replica.
  *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */

@@ -1,8 +1,9 @@
 /**
- * Tracks bodies that no record references: those staged by a writer, and those left by discarded registers, which serve
- * as a cache for catch-up. An entry is removed when a record references it, when its TTL expires (the TTL resets on
- * restart), or when the count limit is exceeded. Eviction is safe because ACCEPT can fetch the body from another
- * replica.
+ * Tracks object bodies that are on disk but that no accepted record references. Either the write has not reached the
+ * Paxos accept phase yet, or this node discarded the key and keeps the body in case the key is streamed back.
+ *
+ * An entry is removed when a record references it, when its TTL expires (the TTL resets on restart), or when the count
+ * limit is exceeded. Eviction is safe because the accept phase can fetch the body from another replica.
  *
  * Source: protocol R6, R7, R14.
  */

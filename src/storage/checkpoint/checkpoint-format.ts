@@ -3,7 +3,7 @@
  * Field sizes are in bytes.
  *
  *   file        = header (64) block*                    the last block has type `end`
- *   header      = magic 8 | crc 4 | version 4 | M 4 | log position 8 | sequence 8 | nodeId 16 | zeros 12
+ *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | zeros 12
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
  *   records     = (type 1 | length 4 | log record)*     node state, encoded as log records
@@ -15,7 +15,8 @@
  *   segments    = (number 4 | position 8 | end 8)*      those that start before the checkpoint position
  *   end         = preceding block count 4 | register count 8
  *
- * See entry-format.ts for index entries. Version 1 is still readable. Instead of `entries` and `name-blocks` it has:
+ * A bucket is a hash bucket of the key index; see entry-format.ts for its entries. Version 1 is still readable. Instead
+ * of `entries` and `name-blocks` it has:
  *
  *   buckets     = (bucket 2 | length 4 | full entry 96 *)*
  *   names       = (length 2 | name | key 20)*

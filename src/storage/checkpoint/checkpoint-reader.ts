@@ -32,7 +32,7 @@ import type { StoreState } from '../store-state.ts';
 export interface SegmentExtent {
   readonly number: number;
   readonly position: number;
-  /** Capped at the checkpoint position. The last segment may extend further. */
+  /** End position, capped at the checkpoint position. The last segment file may extend further. */
   readonly end: number;
 }
 
@@ -198,6 +198,7 @@ function readItem(
   }
 }
 
+/** Loads one hash bucket of the key index. Compact entries precede `fullAt`, and full-size entries follow it. */
 function loadBucket({ index }: StoreState, bucket: number, bytes: Buffer, fullAt: number): void {
   if (fullAt < 0 || fullAt % COMPACT.bytes !== 0 || (bytes.length - fullAt) % FULL.bytes !== 0)
     throw new DecodeError('malformed bucket entries');

@@ -1,10 +1,10 @@
 /**
- * Writes a checkpoint of the state at a batch boundary without blocking the store.
+ * Writes a checkpoint of the state as of a boundary between two log batches, without blocking the store.
  *
  * Only small structures are copied at the boundary: node state, watermarks and staged body references. The key index is
- * copied incrementally (see index-snapshot.ts). The name index needs no consistent snapshot, because a name without a
- * register is ignored and log replay restores names added later. One block is encoded between writes, which bounds both
- * event loop stalls and memory.
+ * copied incrementally (see index-snapshot.ts). The index of object names needs no consistent snapshot, because readers
+ * ignore names that are not in the key index, and log replay restores names added later. The writer encodes one block
+ * at a time, which bounds both event loop stalls and memory.
  *
  * A checkpoint is published only after its file is fsynced and *the log is durable up to its position*. It is then
  * renamed and the directory is fsynced. Otherwise a crash could leave a checkpoint that is ahead of the log and
@@ -143,7 +143,8 @@ class CheckpointWriter {
 
   async #writeBlocks(file: DiskFile): Promise<void> {
     const { state, log } = this.#deps;
-    // Copy-on-write can emit a bucket at any time, so no other block type is encoded until the index is complete.
+    // A concurrent write can make the snapshot emit an index bucket at any time, so finish the index before other
+    // blocks.
     while (this.#index.advance(CHECKPOINT_BLOCK_BYTES) === 'more') await this.#flush(file);
     await this.#flush(file);
     await this.#writeItems(file, 'records', this.#records, (writer, record) => {
@@ -170,8 +171,8 @@ class CheckpointWriter {
       writer.u64(at);
       writer.u64(size);
     });
-    // Written last because segments below the boundary may have been created since it was taken. No segment is removed
-    // while a checkpoint is being written.
+    // The segment list comes last, because a batch that precedes the checkpoint may still create a segment. No segment
+    // is removed while a checkpoint is being written.
     const { position } = this.#boundary;
     await this.#waitForDurableLog();
     const segments = log.segments.all().filter((segment) => segment.position < position);

@@ -1,5 +1,5 @@
 /**
- * Page directory of an entry table: the entry count and page numbers of each bucket. The count and first page are
+ * Page directory of an entry table: the entry count and page numbers of each hash bucket. The count and first page are
  * adjacent array elements, so lookups follow few pointers and a small bucket needs no heap object.
  */
 import { must } from '../../common/domain/assert.ts';

@@ -1,4 +1,7 @@
-/** Number of index buckets. A key's bucket is its top 16 bits, so a token range maps to consecutive buckets. */
+/**
+ * Number of hash buckets in the key index. The top 16 bits of a key's hash select its bucket, so a token range maps to
+ * consecutive buckets.
+ */
 import {
   alignPosition,
   parseHexDigits,
@@ -11,13 +14,13 @@ export const BUCKET_COUNT = 65_536;
 /** Low bits of a 48-bit position that are not part of the bucket number. */
 const BITS_BELOW_BUCKET = 32;
 
-/** Inclusive interval of buckets or of aligned 48-bit positions. */
+/** Inclusive interval of hash buckets, or of ring positions scaled to 48 bits. */
 export interface Span {
   readonly first: number;
   readonly last: number;
 }
 
-/** Converts a token range to aligned 48-bit positions, in clockwise order. A range that wraps yields two spans. */
+/** Converts a token range to ring positions scaled to 48 bits. A range that wraps around yields two spans. */
 export function toSpans(range: TokenRange, keyBits: number): readonly Span[] {
   const last = ringSize(keyBits) - 1;
   const pairs: (readonly [number, number])[] =
@@ -40,7 +43,6 @@ export function keyToBucket(key: ObjectKey): number {
   return parseHexDigits(key, 0, 4);
 }
 
-/** Returns the buckets that overlap the token range. */
 export function findOverlappingBuckets(range: TokenRange, keyBits: number): readonly Span[] {
   return toSpans(range, keyBits).map(({ first, last }) => ({
     first: positionToBucket(first),
@@ -48,7 +50,7 @@ export function findOverlappingBuckets(range: TokenRange, keyBits: number): read
   }));
 }
 
-/** Returns the buckets fully contained in the union of the token ranges. */
+/** Returns the hash buckets fully contained in the union of the token ranges. */
 export function findContainedBuckets(ranges: readonly TokenRange[], keyBits: number): readonly Span[] {
   const spans = ranges.flatMap((range) => toSpans(range, keyBits)).sort((a, b) => a.first - b.first);
   const merged: { first: number; last: number }[] = [];

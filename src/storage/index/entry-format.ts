@@ -6,9 +6,10 @@
  *   full (96)     key 18 | promised 13 | accepted 13 | version 13 | record position 6 | record length 4 |
  *                 body position 6 | body ID 16 | size 6 | kind 1
  *
- * The key omits its 2-byte bucket prefix. A ballot is epoch 4 | HLC 7 | interned node number 2. Log position 0 is
- * always a batch header, so 0 means "none". An entry is compact if its three ballots are equal and its values fit,
- * which is almost always true unless a write is in flight.
+ * The key is the 20-byte hash of the object name, without the first 2 bytes, which select its hash bucket. A Paxos
+ * ballot is epoch 4 | hybrid logical clock (HLC) timestamp 7 | interned node number 2. A log position of 0 means "none".
+ *
+ * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
 import { must } from '../../common/domain/assert.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -48,7 +49,7 @@ export const NOTHING_ACCEPTED: AcceptedEntry = {
   size: 0,
 };
 
-/** A bucket's compact entries followed, from offset `fullAt`, by its full entries. Each group is sorted by key. */
+/** A hash bucket's compact entries followed, from offset `fullAt`, by its full entries. Each group is sorted by key. */
 export interface BucketEntries {
   readonly bytes: Buffer;
   readonly fullAt: number;
@@ -69,7 +70,9 @@ const BODY_ID_BYTES = 16;
 
 export const COMPACT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
 const COMPACT_RECORD_BYTES = 37;
-/** Holds the distance from the body to its record, which usually follows closely. 0 and BODY_IN_FILE are literal. */
+/**
+ * This field holds the record's log position minus the body's. The special values 0 and BODY_IN_FILE are stored as is.
+ */
 const COMPACT_BODY_DISTANCE = 39;
 const COMPACT_SIZE = 59;
 

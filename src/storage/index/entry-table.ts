@@ -1,12 +1,13 @@
 /**
- * Stores fixed-size entries in small pages, sorted by key within each bucket. Pages are allocated from slabs and
- * recycled through a free list, so growth causes no reallocation or fragmentation. The average overhead is half a page
- * per bucket.
+ * Stores fixed-size index entries in small pages, sorted by key within each hash bucket. Pages are allocated from slabs
+ * and recycled through a free list, so growth causes no reallocation or fragmentation. The average overhead is half a
+ * page per bucket.
  *
  * Slabs are SharedArrayBuffers only because V8 excludes those from its GC heuristics. With 1 GiB of ordinary buffers,
  * V8 lets almost 1 GiB of garbage accumulate.
  *
- * An entry starts with its key, minus the bucket prefix. Its *address* is valid until the next mutation.
+ * A key is a 20-byte hash whose first 2 bytes select the bucket. An entry starts with the other 18 bytes. An entry's
+ * address is valid until the next mutation.
  *
  * Cost: lookup is O(log n) and insertion and removal are O(n), for n entries in the bucket.
  */
@@ -17,7 +18,6 @@ import { KEY_SUFFIX_BYTES, type EntryFormat } from './entry-format.ts';
 
 /** A slab has 2^9 pages. */
 const SLAB_SHIFT = 9;
-/** Length of the bucket prefix of a key, which entries omit. */
 const BUCKET_BYTES = 2;
 
 export class EntryTable {
@@ -38,7 +38,6 @@ export class EntryTable {
     this.#slabMask = 2 ** (SLAB_SHIFT + pageShift) - 1;
   }
 
-  /** Total size of the pages in use. */
   get allocatedBytes(): number {
     return (this.#pages - this.#freePages.length) * this.#pageBytes;
   }

@@ -1,6 +1,7 @@
 /**
- * Decomposes a token range into hash tree nodes: whole pages, whole buckets, and partial buckets at either end. On a
- * ring with fewer than 2^16 positions, each position covers several buckets, so no bucket is partial.
+ * Decomposes a token range into hash tree nodes: whole pages (256 hash buckets each), whole hash buckets, and a partial
+ * bucket at either end. Positions are ring positions scaled to 48 bits. If the ring has fewer than 2^16 positions, no
+ * bucket is partial.
  */
 import { positionToBucket, type Span } from './bucket-table.ts';
 import { PAGE_BUCKETS } from './hash-tree.ts';
@@ -11,7 +12,7 @@ export interface IntervalVisitor {
   /** Visits a whole page. If null, pages are visited bucket by bucket. */
   readonly page: ((page: number) => void) | null;
   readonly bucket: (bucket: number) => void;
-  /** Visits a span of aligned positions that covers only part of a bucket. */
+  /** Visits a span of positions that covers only part of a bucket. */
   readonly part: (span: Span) => void;
 }
 

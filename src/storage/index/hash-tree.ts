@@ -1,15 +1,15 @@
 /**
- * Hash tree over accepted registers, used by anti-entropy. Two replicas of a key range match if and only if their
- * digests do (collision probability 2^-64). The leaves are the 65,536 key index buckets, grouped into 256 pages of 256.
- * Leaves do not depend on tokens, so layout changes require no rebuild.
+ * Hash tree over the stored keys, used by anti-entropy. Two replicas of a token range match if and only if their
+ * digests do (collision probability 2^-64). The leaves are the 65,536 hash buckets of the key index, grouped into 256
+ * pages. Leaves do not depend on tokens, so membership changes require no rebuild.
  *
- * A digest is the XOR of H(key, accepted ballot) over its registers. XOR is commutative and self-inverse, so an update
- * costs two hashes and the digest of a range is the XOR of its parts. The tree is not persisted but rebuilt with the
- * index at startup, so it cannot be stale. Promise-only registers hold no data and are excluded. Each node also counts
- * its live objects, so under-replicated objects can be counted by summation.
+ * A digest is the XOR of H(key, accepted Paxos ballot) over its keys; keys with no accepted value are excluded. XOR is
+ * commutative and self-inverse, so an update costs two hashes and the digest of a range is the XOR of its parts. The
+ * tree is rebuilt with the index at startup, so it cannot be stale. Each tree node also counts its live objects, which
+ * gives the object count of any range.
  *
- * H is two lanes of the MurmurHash3 mixing step. It need not be cryptographic: keys are already hashes, and only
- * cluster members choose ballots.
+ * H is a pair of 32-bit MurmurHash3 hashes. It need not be cryptographic: keys are already hashes, and only cluster
+ * members choose ballots.
  *
  * Cost: 12 bytes per bucket of each used page (at most 768 KiB), and under 0.25 microseconds per update.
  *
@@ -34,7 +34,9 @@ export class HashTree {
   readonly #pages: (Uint32Array | undefined)[] = [];
   readonly #pageDigests = new Uint32Array(PAGE_COUNT * CHILD_WORDS);
 
-  /** XORs an entry's digest into its bucket, adding or removing it. `objects` is 1, -1, or 0 for a tombstone. */
+  /**
+   * XORs an entry's digest into its bucket, which adds or removes it. `objects` is the change in the live object count.
+   */
   toggle(bucket: number, digest: Uint32Array, objects: number): void {
     const page = (this.#pages[bucket >>> 8] ??= new Uint32Array(PAGE_BUCKETS * CHILD_WORDS));
     updateChild(page, bucket & 255, digest, objects);
@@ -82,8 +84,8 @@ export function nodeIdToWords(nodeId: NodeId): Uint32Array {
 /** Scratch hash input: bucket, key suffix and ballot. */
 const WORDS = new Uint32Array(13);
 /**
- * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. The ballot's
- * HLC is passed in two halves, as stored in the index.
+ * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. `hlcHigh` and
+ * `hlcLow` are the two halves of the ballot's hybrid logical clock timestamp.
  */
 export function computeEntryDigest(
   target: Uint32Array,

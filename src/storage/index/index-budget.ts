@@ -23,7 +23,6 @@ export interface IndexMemory {
 const ENTRY_FACTOR = 1.1;
 const NAME_FACTOR = 1.3;
 
-/** Estimates the memory used by the index, in bytes. */
 export function estimateIndexBytes({ index, names }: { readonly index: KeyIndex; readonly names: NameIndex }): number {
   return Math.ceil(ENTRY_FACTOR * index.allocatedBytes + NAME_FACTOR * names.bytes);
 }
@@ -73,7 +72,7 @@ export class IndexBudget {
     const isClient = source === 'client';
     if (isClient ? !this.#isFull : this.#usedBytes < this.#budgetBytes) return null;
     const entry = this.#index.find(key);
-    // A promise-only register has no name index entry yet.
+    // An entry of kind 'none' holds only a Paxos promise. Accepting a value for it would still grow the name index.
     const isNew = entry === null || (isClient && entry.kind === 'none');
     return isNew ? new DhtError('DHT_ERR_INDEX_FULL', this.#describeUsage()) : null;
   }

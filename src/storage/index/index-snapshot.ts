@@ -1,10 +1,10 @@
 /**
- * Copy-on-write snapshot of the key index, emitted bucket by bucket while mutations continue. A bucket that is about to
- * change is emitted first, unless it already has been. No bucket is copied twice, and only modified buckets are
- * buffered.
+ * Copy-on-write snapshot of the key index, emitted one hash bucket at a time while mutations continue. If a bucket that
+ * has not been emitted is about to change, it is emitted immediately. No bucket is copied twice, and only modified
+ * buckets are buffered.
  *
- * A fuzzy snapshot repaired by replay was rejected, because an exact snapshot can be tested for equality with the state
- * at its log position.
+ * An exact snapshot was chosen over a fuzzy one that log replay repairs, because tests can compare it with the state at
+ * its log position.
  *
  * Source: protocol#checkpoints.
  */

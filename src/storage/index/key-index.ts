@@ -1,9 +1,10 @@
 /**
- * Packed in-memory index from each key to its promised and accepted ballots and its log positions.
+ * Packed in-memory index of Paxos registers. It maps each key (the 20-byte hash of an object name) to its promised and
+ * accepted ballots and its log positions.
  *
- * Keys are partitioned into 65,536 sorted buckets by their top 16 bits, so a token range scan is sequential. Each entry
- * is in the compact or the full table (entry-format.ts) and moves between them as it changes. A JavaScript Map would
- * use ten times the memory and has no key order.
+ * Keys are partitioned into 65,536 sorted hash buckets by their top 16 bits, so a token range scan is sequential. Each
+ * entry has either a compact or a full encoding (entry-format.ts), and each encoding has its own table. A JavaScript
+ * Map would use ten times the memory and has no key order.
  *
  * Cost: lookup is O(log n) and insertion is O(n), for n entries in the bucket.
  *
@@ -46,7 +47,7 @@ export interface ReplacedEntry {
 const NOTHING_REPLACED: ReplacedEntry = { wasAccepted: false, fileBodyId: null };
 
 const KEY_BYTES = 20;
-/** Four entries per page. One page per bucket totals 16 MiB, and 200,000 keys populate nearly every bucket. */
+/** A page holds 2^2 entries. Pages are small because every non-empty bucket needs one (16 MiB for all buckets). */
 const PAGE_SHIFT = 2;
 
 /** Reference to an entry, valid until the next mutation. */
@@ -98,7 +99,6 @@ export class KeyIndex {
   get fileBytes(): number {
     return this.#fileBytes;
   }
-  /** Total size of the entry pages. */
   get allocatedBytes(): number {
     return this.#compact.allocatedBytes + this.#full.allocatedBytes;
   }
@@ -266,7 +266,7 @@ export class KeyIndex {
     return ref;
   }
 
-  /** Subtracts the entry from the totals and hash tree, and describes what it had accepted. */
+  /** Subtracts the entry from the totals and the hash tree, and returns a description of its accepted value. */
   #retire(ref: EntryRef | null): ReplacedEntry {
     if (ref === null || readEntryKind(ref.table.format, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
     const { table, bytes, at } = ref;
@@ -318,7 +318,6 @@ function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
   return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size };
 }
 
-/** Returns the entry with the lower key. */
 function minByKey(a: EntryRef | null, b: EntryRef | null): EntryRef | null {
   if (a === null || b === null) return a ?? b;
   return a.bytes.compare(b.bytes, b.at, b.at + KEY_SUFFIX_BYTES, a.at, a.at + KEY_SUFFIX_BYTES) < 0 ? a : b;

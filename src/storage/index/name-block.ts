@@ -94,7 +94,7 @@ export class NameReader {
     return prefix.length <= this.#nameBytes && this.#name.compare(prefix, 0, prefix.length, 0, prefix.length) === 0;
   }
 
-  /** The stored key, or null if the key is the hash of the name. */
+  /** The explicitly stored ring key (20 bytes), or null if the ring key is the hash of the name. */
   get key(): Buffer | null {
     return this.#keyOffset === this.end ? null : this.#block.subarray(this.#keyOffset, this.end);
   }

@@ -1,9 +1,9 @@
 /**
- * Packed in-memory index of the names of all accepted registers, in UTF-8 byte order. Serves listings.
+ * Packed in-memory index of the names of all stored objects and tombstones, in UTF-8 byte order. Serves listings.
  *
- * Names are stored in sorted blocks of a few KiB (name-block.ts), located by binary search on their first names. A name
- * hashes to its key in the key index. There is no reverse mapping, so removing a register leaves a stale name. Readers
- * skip stale names, and each removal advances an incremental sweep that deletes them.
+ * Names are stored in sorted blocks of a few KiB (name-block.ts), located by binary search on their first names. In
+ * this file, a "key" is the hash of a name, which identifies the object in the key index. There is no mapping from key
+ * to name, so removing a key leaves a stale name. Readers skip stale names, and an incremental sweep deletes them.
  *
  * Blocks are allocated in fixed increments, so most inserts happen in place and freed buffers are reusable. Exact-size
  * blocks doubled memory use through fragmentation.
@@ -40,7 +40,7 @@ const MIN_MERGE_BYTES = 32 * 1024 * 1024;
 const MERGE_DIVISOR = 2;
 /** The sort uses 32-bit offsets. */
 const MAX_PENDING_BYTES = 2 ** 31;
-/** `seal` inserts names individually if they total at most the index size divided by this. */
+/** If the pending names are at most a quarter of the index size, `seal` inserts them one by one instead of merging. */
 const INSERT_DIVISOR = 4;
 const LENGTH_BYTES = 2;
 
@@ -50,7 +50,6 @@ export interface NamedKey {
 }
 
 export interface NameIndexDeps {
-  /** Hashes a name to its default key. */
   readonly hashName: (name: string) => ObjectKey;
   /** Returns whether the key still has an accepted record. */
   readonly isLive: (key: ObjectKey) => boolean;
@@ -82,12 +81,11 @@ export class NameIndex {
     return this.#blocks.length;
   }
 
-  /** Total size of the blocks. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Adds the name of a newly accepted register. Pass `defaultKey` if the hash of the name is already available. */
+  /** Adds a name. Pass `defaultKey` if the hash of the name is already available. */
   add(name: string, key: ObjectKey, defaultKey = this.#deps.hashName(name)): void {
     const explicitKey = defaultKey === key ? null : Buffer.from(key, 'hex');
     if (this.#pending === null) {

@@ -1,6 +1,7 @@
 /**
- * Run-length encoded map from bucket to watermark. Catch-up raises entire token ranges at once, so runs are few and an
- * update does not touch every bucket. The worst case is one run per bucket.
+ * Run-length encoded map from index hash bucket to watermark. A watermark is a Paxos ballot that counts as promised for
+ * every key in the bucket, even keys that have no index entry. Watermarks are usually raised for entire token ranges,
+ * so there are few runs. The worst case is one run per bucket.
  *
  * Run i covers buckets starts[i] to starts[i + 1] - 1, and the last run extends to the last bucket. Adjacent runs have
  * different watermarks.

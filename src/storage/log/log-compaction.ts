@@ -55,7 +55,7 @@ const COPY_BATCH_ITEMS = 250;
 const COPY_BATCH_BYTES = 512 * 1024;
 /** Multiplier for those limits when compaction is behind. */
 const BEHIND_FACTOR = 4;
-/** Buckets scanned before yielding, and the divisor applied to scanned bytes for throttling. */
+/** The index scan yields after this many hash buckets. For throttling, 16 scanned bytes count as 1 byte of I/O. */
 const SCAN_BATCH_BUCKETS = 256;
 const SCAN_COST_DIVISOR = 16;
 
@@ -178,7 +178,9 @@ class Compaction {
     await throttle(batchBytes);
   }
 
-  /** Moves an item if it is still live. Returns false if the log is overloaded; commit and retry. */
+  /**
+   * Moves an item if it is still live. Returns false if the current batch is full; the caller must commit and retry.
+   */
   #move(item: LiveItem, stored: Buffer, segment: Segment): boolean {
     const { state } = this.#deps;
     const { at, key, bodyId } = item;
@@ -243,38 +245,38 @@ const HAS_BODY_ID = 2;
 
 /** Packed list of live items. */
 class LiveItemList {
-  #batchBytes = Buffer.alloc(0);
+  #buffer = Buffer.alloc(0);
   count = 0;
 
   add(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
     const start = this.count * ITEM_BYTES;
-    if (start === this.#batchBytes.length) {
+    if (start === this.#buffer.length) {
       const grown = Buffer.allocUnsafeSlow(Math.max(16 * ITEM_BYTES, 2 * start));
-      this.#batchBytes.copy(grown);
-      this.#batchBytes = grown;
+      this.#buffer.copy(grown);
+      this.#buffer = grown;
     }
-    this.#batchBytes.writeUIntBE(at, start, 6);
-    this.#batchBytes.writeUInt32BE(bytes, start + 6);
-    this.#batchBytes[start + 10] = (key === null ? 0 : HAS_KEY) | (bodyId === null ? 0 : HAS_BODY_ID);
-    if (key !== null) this.#batchBytes.write(key, start + KEY_OFFSET, 'hex');
-    if (bodyId !== null) this.#batchBytes.write(bodyId, start + BODY_ID_OFFSET, 'hex');
+    this.#buffer.writeUIntBE(at, start, 6);
+    this.#buffer.writeUInt32BE(bytes, start + 6);
+    this.#buffer[start + 10] = (key === null ? 0 : HAS_KEY) | (bodyId === null ? 0 : HAS_BODY_ID);
+    if (key !== null) this.#buffer.write(key, start + KEY_OFFSET, 'hex');
+    if (bodyId !== null) this.#buffer.write(bodyId, start + BODY_ID_OFFSET, 'hex');
     this.count++;
   }
 
   get(index: number): LiveItem {
     const start = index * ITEM_BYTES;
-    const flags = this.#batchBytes[start + 10] ?? 0;
+    const flags = this.#buffer[start + 10] ?? 0;
     return {
-      at: this.#batchBytes.readUIntBE(start, 6),
-      bytes: this.#batchBytes.readUInt32BE(start + 6),
+      at: this.#buffer.readUIntBE(start, 6),
+      bytes: this.#buffer.readUInt32BE(start + 6),
       key:
         (flags & HAS_KEY) === 0
           ? null
-          : (this.#batchBytes.toString('hex', start + KEY_OFFSET, start + BODY_ID_OFFSET) as ObjectKey),
+          : (this.#buffer.toString('hex', start + KEY_OFFSET, start + BODY_ID_OFFSET) as ObjectKey),
       bodyId:
         (flags & HAS_BODY_ID) === 0
           ? null
-          : (this.#batchBytes.toString('hex', start + BODY_ID_OFFSET, start + ITEM_BYTES) as BodyId),
+          : (this.#buffer.toString('hex', start + BODY_ID_OFFSET, start + ITEM_BYTES) as BodyId),
     };
   }
 }

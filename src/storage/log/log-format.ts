@@ -2,7 +2,8 @@
  * Write-ahead log format (version 1). Field sizes are in bytes.
  *
  *   segment  = header (64) batch* zeros*
- *   header   = magic 8 | crc 4 | version 4 | segment number 4 | M 4 | position 8 | sequence 8 | nodeId 16 | zeros 8
+ *   header   = magic 8 | crc 4 | version 4 | segment number 4 | key bits 4 | position 8 | sequence 8 | nodeId 16 |
+ *              zeros 8
  *   batch    = header (48) record*
  *   header   = magic 4 | crc 4 | segment number 4 | record count 4 | sequence 8 | position 8 | durable position 8 |
  *              payload length 4 | zeros 4

@@ -4,7 +4,7 @@
  *
  *   1. Write a checkpoint and delete all but the two newest.
  *   2. Delete the unreferenced segments that end before the older of the two.
- *   3. Compact the segments whose live fraction is at most `liveShareMin`.
+ *   3. Compact the segments whose live fraction is at most `minLiveFraction`.
  *   4. Repeat immediately if another checkpoint would reclaim enough space.
  *
  * Keeping two checkpoints means that a corrupt one only lengthens startup. One round runs at a time. It is throttled to
@@ -15,7 +15,7 @@
  *
  * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
  * all bytes written. Compaction copies at most one byte per byte reclaimed. Log size is bounded by
- * `live / liveShareMin + 3 * checkpointBytes`, plus whatever is written during a round.
+ * `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written during a round.
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
@@ -39,7 +39,7 @@ export interface LogMaintenanceTuning {
   /** Minimum log growth between checkpoints. A higher value means fewer writes but longer crash recovery. */
   readonly checkpointBytes: number;
   /** Segments with at most this live fraction (0 to 1) are compacted. A higher value reclaims more but copies more. */
-  readonly liveShareMin: number;
+  readonly minLiveFraction: number;
   /** Rate limit for background reads and writes. */
   readonly bytesPerSecond: number;
 }
@@ -80,11 +80,11 @@ export interface LogMaintenanceOptions extends LogMaintenanceTuning {
   readonly salt: Buffer;
 }
 
-/** The log must grow by `checkpointBytes` divided by this before a shutdown checkpoint or a retry. */
+/** A retry or a shutdown checkpoint requires the log to have grown by at least 1/16 of `checkpointBytes`. */
 const MIN_GROWTH_DIVISOR = 16;
-/** Lower bound on the cost of replaying a log byte, relative to writing a checkpoint byte. */
+/** Replaying a log byte costs at least this many times as much as writing a checkpoint byte. */
 const REPLAY_COST_FACTOR = 4;
-/** Throttling stops when the log exceeds this multiple of its live data plus two checkpoint intervals. */
+/** Throttling stops when the log is larger than OVERSIZE_FACTOR * (live bytes + 2 * `checkpointBytes`). */
 const OVERSIZE_FACTOR = 3;
 /** Shorter delays are accumulated instead of scheduling a timer. */
 const MIN_DELAY_MS = 5;
@@ -252,9 +252,9 @@ export class LogMaintenance {
       .filter(
         (segment) => segment.end !== null && segment.end <= checkpointPosition && !this.#corrupt.has(segment.number),
       )
-      .map((segment) => ({ segment, share: computeLiveFraction(segment, usage) }))
-      .filter(({ share: liveFraction }) => liveFraction <= this.#options.liveShareMin)
-      .sort((a, b) => a.share - b.share);
+      .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
+      .filter(({ liveFraction }) => liveFraction <= this.#options.minLiveFraction)
+      .sort((a, b) => a.liveFraction - b.liveFraction);
     let reclaimedBytes = 0;
     for (const group of groupSegments(candidates.map(({ segment }) => segment))) {
       const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);

@@ -23,7 +23,7 @@ import type { LayoutSlot } from '../register-store.ts';
 const MAX_LIST_LENGTH = 1_000_000;
 
 export type LogRecord =
-  /** `staged` identifies the inline body that follows this record, if any. */
+  /** A Paxos promise. `staged` identifies the inline body that follows this record, if any. */
   | {
       readonly kind: 'promise';
       readonly key: ObjectKey;
@@ -31,9 +31,7 @@ export type LogRecord =
       readonly ballot: Ballot;
       readonly staged: BodyId | null;
     }
-  /**
-   * `bodyAt` is the log position of the body, BODY_IN_FILE if it has its own file, or 0 if it is not stored locally.
-   */
+  /** A Paxos accept. `bodyAt` is the body's log position, BODY_IN_FILE if it has its own file, or 0 if it is absent. */
   | {
       readonly kind: 'accept';
       readonly key: ObjectKey;
@@ -64,7 +62,7 @@ export type LogRecord =
     }
   /** Compaction: relocates the body from log position `from` to follow this record. `key` is null for a staged body. */
   | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
-  /** Purges the tombstones at these ballots and atomically raises their buckets' watermarks (R13). */
+  /** Deletes these tombstones, and atomically raises the watermark (minimum ballot) of their index buckets (R13). */
   | { readonly kind: 'purge'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
   /** The body file is complete, durable and at its final path. */
   | {

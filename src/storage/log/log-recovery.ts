@@ -76,7 +76,9 @@ export interface RecoveredLog {
   readonly lastBatch: BatchBytes | null;
   /** Log positions of replayed bodies with a checksum mismatch. */
   readonly corruptBodies: ReadonlySet<number>;
-  /** Segment files to delete: a final one whose header never became durable, and any whose deletion a crash undid. */
+  /**
+   * Segment files to delete: a last segment whose header never became durable, and deleted ones that a crash restored.
+   */
   readonly leftovers: readonly string[];
 }
 

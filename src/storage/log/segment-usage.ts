@@ -1,10 +1,10 @@
 /**
- * Live bytes per segment: accepted records and bodies, including staged ones. Computed when the whole index is scanned
- * anyway, at startup and at each checkpoint. The hot path therefore maintains no counters, and a miscount cannot delete
- * a segment.
+ * Counts the live bytes in each log segment: accepted records and object bodies, including uncommitted (staged) bodies.
+ * The counts are computed at startup and at each checkpoint, when the whole index is scanned anyway. The write path
+ * therefore maintains no counters, whose drift could cause a live segment to be deleted.
  *
- * If a segment ends before position P and is unreferenced at P, it stays unreferenced: new changes only reference new
- * positions, and bodies only move between the index and staging.
+ * Once a closed segment is unreferenced, it stays unreferenced, because a later change can reference only new log
+ * positions or bodies that are already counted.
  */
 import { must } from '../../common/domain/assert.ts';
 import { visitLogPositions, type BucketEntries } from '../index/entry-format.ts';
@@ -23,7 +23,7 @@ export class SegmentUsage {
     this.#segments = segments;
   }
 
-  /** Adds the records and bodies that a bucket's entries reference. */
+  /** Adds the records and bodies referenced by the entries of one index bucket. */
   addEntries(entries: BucketEntries): void {
     visitLogPositions(entries, (recordAt, recordBytes, bodyAt, bodyBytes) => {
       this.#add(recordAt, recordBytes);

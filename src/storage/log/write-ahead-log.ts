@@ -89,13 +89,13 @@ interface Batch {
 }
 
 const INITIAL_BUFFER_BYTES = 64 * 1024;
-/** Deferred bytes above which a commit is forced. */
+/** A commit is forced once this many bytes have been appended without one. */
 const MAX_DEFERRED_BYTES = 4 * 1024 * 1024;
 /** Larger batch buffers are released instead of reused. */
 const MAX_REUSED_BUFFER_BYTES = 16 * 1024 * 1024;
-/** Zeros are preallocated in steps of the segment size divided by this: 1 MiB for a 64 MiB segment. */
+/** The file is extended with zeros in steps of 1/64 of the segment size (1 MiB by default). */
 const PREALLOCATION_DIVISOR = 64;
-/** A batch is small if it is at most the preallocation step divided by this. */
+/** Only batches of at most 1/8 of a preallocation step trigger preallocation. */
 const SMALL_BATCH_DIVISOR = 8;
 const DONE = Promise.resolve();
 const EMPTY_BUFFER = Buffer.alloc(0);
@@ -216,7 +216,7 @@ export class WriteAheadLog {
     return this.#inFlight?.done ?? DONE;
   }
 
-  /** Leaves appended records for the next commit, unless they exceed the deferral limit. */
+  /** Leaves the appended records for the next commit, or commits now if they exceed MAX_DEFERRED_BYTES. */
   defer(): void {
     if (this.#failure === null && this.#openBatch.writer.length > MAX_DEFERRED_BYTES) void this.commit();
   }

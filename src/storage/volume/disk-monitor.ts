@@ -7,9 +7,9 @@
  *
  * Any completed operation counts as progress, so a long recovery is not mistaken for a stall.
  *
- * The slow flag is sent with every ping, and peers then query this node last. An idle disk is probed with a 4 KiB write
- * and fsync, to detect failures before a client does. A late check means that the process itself was paused, so pending
- * operations are timed afresh.
+ * The node reports a slow disk in its pings, so that peers prefer other replicas. An idle disk is probed with a 4 KiB
+ * write and fsync, to detect failures before a client does. If the periodic check itself runs late, the process was
+ * paused, so the timers of pending operations restart.
  *
  * Cost: a periodic timer while operations are in flight, and one small fsync per idle `probeMs`.
  *
@@ -64,11 +64,10 @@ interface PendingOperation {
 }
 
 const PROBE_BYTES = 4096;
-/** A check that is late by more than this many intervals indicates a process pause. */
+/** If a check runs this many intervals late, the process was paused, so that time does not count against the disk. */
 const PAUSE_DETECTION_INTERVALS = 4;
 
 export class DiskMonitor {
-  /** The instrumented disk. */
   readonly disk: Disk;
   readonly #deps: DiskMonitorDeps;
   readonly #options: DiskMonitorOptions;
@@ -167,7 +166,6 @@ export class DiskMonitor {
     return this.#scheduleCheck(isIdle ? Math.max(checkIntervalMs, probeMs - idleMs) : checkIntervalMs);
   }
 
-  /** Ensures that the next check runs within `delayMs`. */
   #ensureCheckWithin(delayMs: number): void {
     if (this.#isStopped || elapsedMs(this.#deps.clock.monotonicNow(), this.#nextCheckAt) <= delayMs) return;
     this.#timer.cancel();

@@ -1,12 +1,12 @@
 /**
  * The identity file, `node.json`: one line of JSON followed by its CRC. It binds the data directory to a node name and
- * M, and stores the node ID, the boot number and the log checksum salt.
+ * a key space size (`keyBits`), and stores the node ID, the boot number and the log checksum salt.
  *
  * The file is replaced atomically: write a temporary file, fsync, rename, fsync the directory. The temporary file is
  * preallocated after each write, so that startup needs no free space.
  *
- * A missing identity means a new node only if there is no log, and a missing log only if `hasLog` is unset. Any other
- * missing or unreadable state is corruption.
+ * A missing identity file is valid only if there is no log either. A missing log is valid only if `hasLog` is false.
+ * Any other missing or unreadable state is corruption.
  *
  * Source: protocol#identities, protocol#log-recovery.
  */
@@ -15,13 +15,13 @@ import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 
-/** Format version of the data directory. Version 2 adds promise ceiling records to the log. */
+/** Format version of the data directory. Version 2 adds the `ceiling` log record type. */
 export const IDENTITY_FORMAT_VERSION = 2;
-/** Name of the log directory of an identity that has never been renewed. */
+/** Name of the log directory, until the node takes a new ID after data loss (identity-renewal.ts). */
 export const INITIAL_LOG_NAME = 'log';
 const FILE_NAME = 'node.json';
 const TEMP_FILE_NAME = 'node.json.tmp';
-/** One file system block, enough for any identity except a renewed one in a very large cluster. */
+/** One file system block. Only a very long `rejoin` list makes the file larger. */
 const TEMP_FILE_BYTES = 4096;
 /** Read limit, far above any valid file size. */
 const MAX_FILE_BYTES = 64 * 1024;
@@ -35,11 +35,11 @@ export interface Identity {
   readonly boot: number;
   /** 8 bytes, hex encoded. */
   readonly logSalt: string;
-  /** Name of the log subdirectory: `log`, or `log-<nodeId>` after a renewal. */
+  /** Name of the log subdirectory: `log`, or `log-<nodeId>` after the node has taken a new ID. */
   readonly logName: string;
   /** Whether the log has ever held durable data. If so, a log with no segments is corrupt. */
   readonly hasLog: boolean;
-  /** Cluster members to rejoin after a renewal (see identity-renewal.ts). Empty otherwise. */
+  /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoin: readonly string[];
 }
 
@@ -49,7 +49,6 @@ export type IdentityOutcome =
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
-/** Returns whether the directory exists and contains an identity file. */
 export async function hasIdentityFile(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).includes(FILE_NAME);
 }

@@ -1,10 +1,10 @@
 /**
- * Assigns a new identity to a data directory whose log has lost acknowledged state. A node that has lost a vote must
- * never vote again under the same ID. The new identity keeps only the addresses of the cluster members: the node must
- * rejoin that cluster and may not bootstrap a new one.
+ * Assigns a new node ID to a data directory whose log has lost acknowledged state. A node that may have lost its Paxos
+ * promises must never vote again under the same ID. The new identity keeps only the addresses of the cluster members,
+ * because the node must rejoin that cluster and may not bootstrap a new one.
  *
- * Renewal is one atomic replacement of node.json. The new identity has its own log directory, and the old log is left
- * in place.
+ * The change is one atomic replacement of node.json. The new identity has its own log directory, and the old log is
+ * left in place.
  *
  * Source: protocol R16; [Amnesia17] "Recovering from crash with amnesia".
  */

@@ -1,14 +1,14 @@
 /**
- * Monitors free space and inodes (see domain/space-level.ts) and maintains the ballast file. The process exits if a
- * sample finds that the data directory is gone.
+ * Monitors free space and inodes (see domain/space-level.ts) and maintains the ballast, a file that reserves disk space
+ * for emergencies. The process exits if the data directory has disappeared.
  *
- * When the log hits ENOSPC, the ballast is deleted and the write retried, so that promises, deletes and layouts can
- * still be logged. The ballast is recreated once space is available. If there is no ballast, the log stalls: register
- * changes are rejected and the write is retried until it succeeds, with no restart needed.
+ * When the log hits ENOSPC, the ballast is deleted and the write retried, so that deletes, Paxos promises and
+ * membership changes can still be logged. The ballast is recreated once space is available. If there is no ballast, new
+ * changes are rejected and the blocked write is retried until it succeeds, with no restart needed.
  *
  * The ballast is filled with incompressible data, because a sparse file reserves nothing. Its first chunk is written
- * immediately, and the rest after a delay so as not to slow startup. It is not written if that would fill the volume,
- * and it counts as used space whether or not it exists.
+ * immediately, and the rest after a delay so as not to slow startup. It is not written if that would fill the volume.
+ * Its full size is always subtracted from the free space, even before it is written.
  *
  * Cost: one `statfs` per `sampleMs`. Preallocating whole log segments was rejected because it protects only the active
  * one.
@@ -67,12 +67,11 @@ export interface SpaceGuardOptions extends SpaceTuning {
   readonly directory: string;
 }
 
-/** Free space status of the volume. */
 export interface SpaceView extends DiskSpace {
   readonly level: SpaceLevel;
   /** The resource that determines the level. */
   readonly limitingResource: VolumeResource;
-  /** Reason for the last write recently rejected for lack of space, or null if there was none. */
+  /** Why a write was most recently rejected for lack of space, or null if none was in the last 10 minutes. */
   readonly lastRejection: string | null;
   /** Whether the log is blocked on disk space, in which case nothing can be stored. */
   readonly isStalled: boolean;
@@ -84,7 +83,6 @@ export interface SpaceView extends DiskSpace {
 const BALLAST_DIVISOR = 64;
 /** Smallest block size that file systems deduplicate. */
 const PAGE_BYTES = 4096;
-/** How long a rejected write stays visible in the status. */
 const REJECTION_VISIBLE_MS = 600_000;
 
 /** Describes how much of the volume's scarcest resource is free. */
@@ -147,7 +145,6 @@ export class SpaceGuard {
     return this.#isLogOutOfSpace ? 'read-only' : maxSpaceLevel([this.#levels.bytes, this.#levels.inodes]);
   }
 
-  /** Whether the log is blocked on disk space. */
   get isStalled(): boolean {
     return this.#blockedWrites > 0;
   }
@@ -175,7 +172,6 @@ export class SpaceGuard {
       : new DhtError('DHT_ERR_DISK_FULL', `the volume is nearly full: ${formatFreeSpace(this.view())}`);
   }
 
-  /** Records that a write was rejected for lack of space. */
   recordRejection(detail: string): void {
     const isRepeat = this.#lastRejection?.detail === detail;
     this.#lastRejection = { detail, at: this.#deps.clock.monotonicNow() };

@@ -33,7 +33,6 @@ export interface StoreDirectoryDeps {
   /** Generates the node ID and log salt of a new node. */
   readonly random: Random;
   readonly clock: Clock;
-  /** Creates an empty state. */
   readonly newState: () => StoreState;
 }
 
@@ -54,9 +53,8 @@ export interface StoreDirectory {
   readonly lock: DiskLock;
 }
 
-/** The reason that a directory cannot be opened. */
 export type OpenFailure =
-  /** The directory belongs to a node with this different name or M (`keyBits`). */
+  /** The directory belongs to another node, whose `name` or `keyBits` differs from this node's. */
   | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'in-use' }
@@ -153,7 +151,7 @@ async function openLocked(
     await recovered.segments.close();
     return { kind: 'in-use' };
   }
-  // A segment with no batch does not count, because it may exist only in the page cache.
+  // An empty segment does not set `hasLog`, because the file may exist only in the page cache.
   const hasLog = previous.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
   const identity: Identity = { ...previous, boot: previous.boot + 1, hasLog };
   try {
@@ -169,8 +167,8 @@ async function openLocked(
 }
 
 /**
- * Runs the startup writes. If the volume is full, deletes ballast files until they succeed: first this node's, then
- * those of stopped nodes in sibling directories.
+ * Runs the startup writes. If the volume is full, frees space by deleting ballast (space reservation) files one at a
+ * time: first this node's, then those of stopped nodes in sibling directories.
  */
 async function writeReclaimingBallast(
   { disk, log }: StoreDirectoryDeps,

@@ -17,7 +17,7 @@ export function openKillStore(directory: string): Promise<LocalStore> {
     {
       directory,
       segmentBytes: 64 * 1024,
-      maintenance: { checkpointBytes: 100_000, liveShareMin: 0.5, bytesPerSecond: 2 ** 30 },
+      maintenance: { checkpointBytes: 100_000, minLiveFraction: 0.5, bytesPerSecond: 2 ** 30 },
       recordCacheBytes: 0,
       bodyCacheBytes: 0,
     },

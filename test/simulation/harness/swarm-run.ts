@@ -93,7 +93,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
         bodyCacheBytes: 2 ** 18,
         stagedBodiesMax: 1000,
         indexBytesMax: 2 ** 20,
-        maintenance: { checkpointBytes: 2 ** 14, liveShareMin: 0.5, bytesPerSecond: 2 ** 24 },
+        maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24 },
         space: SIM_SPACE,
       },
       pageEntriesMax: 3,

@@ -45,7 +45,7 @@ const VERSION = 2;
 const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 16_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 16_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
 
 const layout = makeSingleNodeLayout(3, 2, 'z1');

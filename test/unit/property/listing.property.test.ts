@@ -1,9 +1,9 @@
 /**
- * Checks listing against a model in which a key is listed if its chosen record is a live object. Replicas may lag, be
+ * Checks listing against a model in which a key is listed if its committed record is a live object. Replicas may lag, be
  * down or hold stale data from ranges they no longer replicate. Ranges may move and writes may be incomplete.
  *
- * A write that has not reached a quorum is not listed, because a read returns the earlier chosen record. With a single
- * replica, every write is chosen.
+ * A write that has not reached a quorum is not listed, because a read returns the earlier committed record. With a
+ * single replica, every write is committed.
  */
 import { expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
@@ -29,20 +29,22 @@ function draw<T>(g: Draw, arbitrary: fc.Arbitrary<T>): T {
   return g(() => arbitrary);
 }
 
-/** Generates a layout with random ranges and replica sets. The new sets of `before` become the old sets. */
+/**
+ * Generates a layout with random token ranges. If `before` is given, the layout is a rebalance from its replica sets.
+ */
 function drawLayout(g: Draw, nodeCount: number, epoch: number, before: Layout | null): Layout {
   const members = Array.from({ length: nodeCount }, (_, i) => buildMember(`n${i}`, [i * 7]));
   const base = buildStableLayout(members, { keyBits: KEY_BITS, replicas: 3, epoch });
   const ids = base.members.map((member) => member.nodeId);
-  const set = (): NodeId[] =>
+  const drawReplicaSet = (): NodeId[] =>
     draw(g, fc.shuffledSubarray(ids, { minLength: Math.min(3, nodeCount), maxLength: Math.min(3, nodeCount) }));
   const randomEnds = draw(g, fc.uniqueArray(fc.nat(2 ** KEY_BITS - 1), { minLength: 1, maxLength: 5 }));
   const ends = [...new Set([...randomEnds, ...(before?.ranges.map((range) => range.end as number) ?? [])])].sort(
     (a, b) => a - b,
   );
   const ranges = ends.map((end) => {
-    const old = before === null ? set() : findReplicaSets(before, position(end)).new;
-    return { end: position(end), old, new: draw(g, fc.boolean()) ? old : set(), since: new Map() };
+    const old = before === null ? drawReplicaSet() : findReplicaSets(before, position(end)).new;
+    return { end: position(end), old, new: draw(g, fc.boolean()) ? old : drawReplicaSet(), since: new Map() };
   });
   return { ...base, phase: 'moving', ranges };
 }
@@ -50,7 +52,7 @@ function drawLayout(g: Draw, nodeCount: number, epoch: number, before: Layout | 
 type Kind = 'object' | 'tombstone';
 const opposite = (kind: Kind): Kind => (kind === 'object' ? 'tombstone' : 'object');
 
-/** Picks lagging replicas such that the rest still form a joint quorum. */
+/** Picks lagging replicas such that the rest still form a quorum of both the previous and the next replica set. */
 function drawLaggards(
   g: Draw,
   sets: { readonly old: readonly NodeId[]; readonly new: readonly NodeId[]; readonly all: readonly NodeId[] },
@@ -145,7 +147,7 @@ const drawOptions = (g: Draw) => ({
   scanLimit: draw(g, fc.integer({ min: 1, max: 9 })),
 });
 
-test('lists every chosen live object once and in order despite lagging, stale or down replicas', async () => {
+test('lists every committed object once and in order, even if replicas are lagging, stale or down', async () => {
   await fc.assert(
     fc.asyncProperty(fc.gen(), async (g) => {
       const nodeCount = draw(g, fc.integer({ min: 1, max: 6 }));
@@ -214,7 +216,7 @@ test('lists every unmodified key exactly once during concurrent writes and layou
       const move = (): void => {
         layout = drawLayout(g, nodeCount, layout.epoch + 1, layout);
         for (const name of names) write(name, false);
-        // Nodes that skip this adoption receive the layout through the listing's requests or replies.
+        // Nodes that do not get the new layout here receive it through the listing's requests or replies.
         for (const node of ring.nodes) if (draw(g, fc.boolean())) void node.views.adopt(layout);
         moves += 1;
       };

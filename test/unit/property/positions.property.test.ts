@@ -1,4 +1,4 @@
-/** Checks ring arithmetic against BigInt for M from 8 to 48, and token allocation for determinism and balance. */
+/** Checks ring arithmetic against BigInt for 8 to 48 key bits, and token allocation for determinism and balance. */
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
@@ -19,7 +19,7 @@ import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
 import { buildStableLayout, buildMember, position, toHashedNodeId } from '../cluster/ring/ring-fixture.ts';
 
 const keyBits = fc.integer({ min: MIN_KEY_BITS, max: MAX_KEY_BITS });
-/** Generates M and `count` positions, biased toward boundary and adjacent values. */
+/** Generates a number of key bits and `count` positions, biased toward boundary and adjacent values. */
 const ringWithPositions = (count: number): fc.Arbitrary<{ bits: number; positions: number[] }> =>
   keyBits.chain((bits) => {
     const last = ringSize(bits) - 1;

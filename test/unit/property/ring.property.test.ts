@@ -194,7 +194,7 @@ describe('a membership change', () => {
     );
   });
 
-  test('has `old` and `new` sets equal to those of the previous and next stable layouts (I3)', () => {
+  test('records the replica sets from before and after the change in its transitional layout (I3)', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(9), { minLength: 1, maxLength: 8 }), (steps) => {
         let layout = createInitialLayout({

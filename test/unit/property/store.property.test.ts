@@ -48,20 +48,20 @@ interface Real {
   store: LocalStore;
 }
 
-const toKey = (k: number): ObjectKey => keyAt((k * 0x2aaaaaaaaaaa + 5) % 2 ** 48, k);
-const toName = (k: number): string => ['a', 'a/b', 'ä', 'b', 'b\u{10000}', 'b\uffff'][k] ?? '';
+const toKey = (keyIndex: number): ObjectKey => keyAt((keyIndex * 0x2aaaaaaaaaaa + 5) % 2 ** 48, keyIndex);
+const toName = (keyIndex: number): string => ['a', 'a/b', 'ä', 'b', 'b\u{10000}', 'b\uffff'][keyIndex] ?? '';
 const createBytes = (n: number, size: number): Buffer =>
   Buffer.from(Array.from({ length: size }, (_, i) => (i * 7 + (i >> 8) * 13 + n * 31) & 255));
 
-function getRegister(model: Model, k: number): Register {
-  const entry = model.registers.get(k) ?? { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, record: null };
-  model.registers.set(k, entry);
+function getRegister(model: Model, keyIndex: number): Register {
+  const entry = model.registers.get(keyIndex) ?? { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, record: null };
+  model.registers.set(keyIndex, entry);
   return entry;
 }
 
-function getBodies(model: Model, k: number): Map<BodyId, Buffer> {
-  const entry = model.bodies.get(k) ?? new Map<BodyId, Buffer>();
-  model.bodies.set(k, entry);
+function getBodies(model: Model, keyIndex: number): Map<BodyId, Buffer> {
+  const entry = model.bodies.get(keyIndex) ?? new Map<BodyId, Buffer>();
+  model.bodies.set(keyIndex, entry);
   return entry;
 }
 
@@ -82,7 +82,7 @@ type Kind =
   | 'raise watermark';
 interface ChangeSpec {
   readonly kind: Kind;
-  readonly k: number;
+  readonly keyIndex: number;
   readonly size: number;
 }
 
@@ -98,35 +98,35 @@ const changeSpec = fc.record<ChangeSpec>({
     'release',
     'raise watermark',
   ),
-  k: fc.nat(KEYS - 1),
+  keyIndex: fc.nat(KEYS - 1),
   size: fc.constantFrom(0, 1, 100, 512),
 });
 
 /** Builds the mutation for `spec`, with a ballot higher than all earlier ones. */
-function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
+function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Change {
   const n = ++model.count;
-  const [key, name, b, id] = [toKey(k), toName(k), ballot(n), bodyId(n)];
+  const [key, name, b, id] = [toKey(keyIndex), toName(keyIndex), ballot(n), bodyId(n)];
   const accept = (state: Model, record: ObjectRecord): void => {
-    const bodies = getBodies(state, k);
+    const bodies = getBodies(state, keyIndex);
     const referencedId = record.kind === 'object' ? record.body.bodyId : null;
-    const before = getRegister(state, k).record;
+    const before = getRegister(state, keyIndex).record;
     // R7: the replaced record's body is deleted. Staged bodies remain until they expire.
     if (before?.kind === 'object' && before.body.bodyId !== referencedId) bodies.delete(before.body.bodyId);
-    Object.assign(getRegister(state, k), { promised: b, accepted: b, record });
+    Object.assign(getRegister(state, keyIndex), { promised: b, accepted: b, record });
   };
   switch (kind) {
     case 'promise':
       return {
         begin: (store) => store.promise(key, name, b, null),
-        apply: (state) => void Object.assign(getRegister(state, k), { promised: b }),
+        apply: (state) => void Object.assign(getRegister(state, keyIndex), { promised: b }),
       };
     case 'promise with body': {
       const bytes = createBytes(n, size);
       return {
         begin: (store) => store.promise(key, name, b, { bodyId: id, bytes: Buffer.from(bytes) }),
         apply: (state) => {
-          getRegister(state, k).promised = b;
-          getBodies(state, k).set(id, bytes);
+          getRegister(state, keyIndex).promised = b;
+          getBodies(state, keyIndex).set(id, bytes);
         },
       };
     }
@@ -134,7 +134,7 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
       const bytes = createBytes(n, size);
       return {
         begin: (store) => store.stage(key, id, Buffer.from(bytes)),
-        apply: (state) => void getBodies(state, k).set(id, bytes),
+        apply: (state) => void getBodies(state, keyIndex).set(id, bytes),
       };
     }
     case 'accept object': {
@@ -147,7 +147,7 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
         },
         apply: (state) => {
           accept(state, record);
-          getBodies(state, k).set(id, bytes);
+          getBodies(state, keyIndex).set(id, bytes);
         },
       };
     }
@@ -166,7 +166,7 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
         },
         apply: (state) => {
           accept(state, record);
-          getBodies(state, k).set(id, bytes);
+          getBodies(state, keyIndex).set(id, bytes);
         },
       };
     }
@@ -176,13 +176,13 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
         apply: (state) => accept(state, tombstone(b)),
       };
     case 'release': {
-      const accepted = getRegister(model, k).accepted;
+      const accepted = getRegister(model, keyIndex).accepted;
       return {
         begin: (store) => store.release([{ key, accepted }]),
         apply: (state) => {
-          const { record } = getRegister(state, k);
-          if (record?.kind === 'object') getBodies(state, k).delete(record.body.bodyId);
-          state.registers.delete(k);
+          const { record } = getRegister(state, keyIndex);
+          if (record?.kind === 'object') getBodies(state, keyIndex).delete(record.body.bodyId);
+          state.registers.delete(keyIndex);
         },
       };
     }
@@ -199,14 +199,14 @@ function createChange({ kind, k, size }: ChangeSpec, model: Model): Change {
 async function compare(model: Model, { store }: Real): Promise<void> {
   expect(store.watermark(toKey(0))).toEqual(model.watermark);
   const accepted = [...model.registers].filter(([, { record }]) => record !== null);
-  for (let k = 0; k < KEYS; k++) {
-    const key = toKey(k);
-    const expected = model.registers.get(k) ?? null;
+  for (let keyIndex = 0; keyIndex < KEYS; keyIndex++) {
+    const key = toKey(keyIndex);
+    const expected = model.registers.get(keyIndex) ?? null;
     const head = store.head(key);
     expect(compareBallots(head?.promised ?? ZERO_BALLOT, expected?.promised ?? ZERO_BALLOT)).toBe(0);
     expect(compareBallots(head?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
     if (head !== null) expect((await store.load(key, head))?.record ?? null).toEqual(expected?.record ?? null);
-    for (const [id, bytes] of model.bodies.get(k) ?? []) {
+    for (const [id, bytes] of model.bodies.get(keyIndex) ?? []) {
       expect(store.hasBody(key, id)).toBe(true);
       const read = await store.readBody(key, id, 0, 10_000);
       expect(read?.bytes.equals(bytes)).toBe(true);
@@ -216,12 +216,12 @@ async function compare(model: Model, { store }: Real): Promise<void> {
     .scan(tokenRange(0, 0), null, 100)
     .entries.filter(({ kind }) => kind !== 'none')
     .map(({ key }) => key);
-  expect(scanned).toEqual(accepted.map(([k]) => toKey(k)).sort());
+  expect(scanned).toEqual(accepted.map(([keyIndex]) => toKey(keyIndex)).sort());
   const names = store.scanNames('', null, 100).entries.map(({ name, kind }) => `${name} ${kind}`);
   expect(names).toEqual(
     accepted
       .sort(([a], [b]) => compareNames(toName(a), toName(b)))
-      .map(([k, { record }]) => `${toName(k)} ${record?.kind}`),
+      .map(([keyIndex, { record }]) => `${toName(keyIndex)} ${record?.kind}`),
   );
 }
 
@@ -238,7 +238,7 @@ class ChangeCommand implements StoreCommand {
 
   /** Runs the mutations concurrently on distinct keys, which exercises group commit. */
   async run(model: Model, real: Real): Promise<void> {
-    const changes = [...new Map(this.#specs.map((spec) => [spec.k, spec])).values()].map((spec) =>
+    const changes = [...new Map(this.#specs.map((spec) => [spec.keyIndex, spec])).values()].map((spec) =>
       createChange(spec, model),
     );
     await Promise.all(changes.map(({ begin }) => begin(real.store)));
@@ -246,7 +246,7 @@ class ChangeCommand implements StoreCommand {
     await compare(model, real);
   }
 
-  toString = (): string => this.#specs.map(({ kind, k, size }) => `${kind} ${k} (${size})`).join(' + ');
+  toString = (): string => this.#specs.map(({ kind, keyIndex, size }) => `${kind} ${keyIndex} (${size})`).join(' + ');
 }
 
 class RestartCommand implements StoreCommand {
@@ -286,7 +286,7 @@ class CrashInChangeCommand implements StoreCommand {
   check = (): boolean => true;
 
   async run(model: Model, real: Real): Promise<void> {
-    const { k } = this.#spec;
+    const { keyIndex } = this.#spec;
     const change = createChange(this.#spec, model);
     change.begin(real.store).catch(() => undefined);
     for (let i = 0; i < this.#ticks; i++)
@@ -295,23 +295,23 @@ class CrashInChangeCommand implements StoreCommand {
       });
     real.disk.crash();
     real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
-    const head = real.store.head(toKey(k));
+    const head = real.store.head(toKey(keyIndex));
     const n = model.count;
     if (
       compareBallots(head?.promised ?? ZERO_BALLOT, ballot(n)) === 0 ||
       compareBallots(real.store.watermark(toKey(0)), ballot(n)) === 0
     )
       change.apply(model);
-    else if (real.store.hasBody(toKey(k), bodyId(n))) {
+    else if (real.store.hasBody(toKey(keyIndex), bodyId(n))) {
       // The body is staged, but no record references it yet.
-      const read = await real.store.readBody(toKey(k), bodyId(n), 0, 10_000);
-      getBodies(model, k).set(bodyId(n), read?.bytes ?? Buffer.alloc(0));
+      const read = await real.store.readBody(toKey(keyIndex), bodyId(n), 0, 10_000);
+      getBodies(model, keyIndex).set(bodyId(n), read?.bytes ?? Buffer.alloc(0));
     }
     await compare(model, real);
   }
 
   toString = (): string =>
-    `crash in ${this.#spec.kind} ${this.#spec.k} (${this.#spec.size}) after ${this.#ticks} ticks`;
+    `crash in ${this.#spec.kind} ${this.#spec.keyIndex} (${this.#spec.size}) after ${this.#ticks} ticks`;
 }
 
 test('the store matches the model under any sequence of mutations, restarts and crashes', async () => {

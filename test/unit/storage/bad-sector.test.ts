@@ -17,7 +17,7 @@ const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: SEGMENT_BYTES,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 20_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 20_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
 const noDelay = (): Promise<void> => Promise.resolve();
 

@@ -18,7 +18,7 @@ import { testRandom, testSimDisk } from './test-disk.ts';
 const CHUNK = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
-  maintenance: { checkpointBytes: 2000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 2000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
   bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK, lagBytesMax: 1200 },

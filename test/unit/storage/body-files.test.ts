@@ -467,7 +467,7 @@ describe('a body file', () => {
     },
   );
 
-  test('is kept when its record is accepted again or its register is discarded', async () => {
+  test('is kept when its record is accepted again or a layout change discards its key', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.accept(key, 'n', ballot(5), largeRecord(1, bytes));
@@ -549,7 +549,7 @@ describe('a body file', () => {
     await store.close();
   });
 
-  test('is unlinked prematurely when R7 is disabled', async () => {
+  test('is unlinked prematurely with the test option `unlinkBeforeSync` (R7)', async () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
     await putFile(store, 1, bytes);
@@ -566,7 +566,7 @@ describe('a body file', () => {
     expect(wasGoneBefore).toBe(true);
   });
 
-  test('stays readable for the linger time after each read once unlinked', async () => {
+  test('stays readable after it is unlinked, as long as reads are at most `lingerMs` apart', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
     const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
@@ -595,7 +595,7 @@ describe('a body file', () => {
     expect((await store.readBody(key, bodyId(1), 2000, 1000))?.bytes).toEqual(bytes.subarray(2000, 3000));
   });
 
-  test('does not linger for an idle reader', async () => {
+  test('is not kept open after it is unlinked if no read is recent', async () => {
     const clock = testClock();
     const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
@@ -736,7 +736,7 @@ describe('orphaned and missing body files', () => {
     await reopened.close();
   });
 
-  test('reports a missing file, keeps its register, and allows the body to be repaired', async () => {
+  test("reports a missing file, keeps the object's metadata, and allows the body to be repaired", async () => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);

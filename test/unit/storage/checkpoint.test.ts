@@ -30,13 +30,13 @@ import { silentLog } from '../../support/silent-log.ts';
 
 const LOG = `${DIRECTORY}/log`;
 const NO_CHECKPOINTS: Partial<LocalStoreOptions> = {
-  maintenance: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
 const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 10_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
 
 const makeKey = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
@@ -237,7 +237,7 @@ describe('checkpoints', () => {
   test("keeps the segment that ends at the older checkpoint's position", async () => {
     const disk = testSimDisk('end');
     let store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
-    // Promises leave no live data. One batch each, of varying size, so that segments end at many positions.
+    // Promises leave no live data. Each is written as its own batch of varying size, so segments end at many positions.
     for (let n = 1; n <= 2000; n++) {
       await store.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
       await waitTicks(1);
@@ -277,7 +277,7 @@ describe('checkpoints', () => {
     }
   });
 
-  test('fails startup without modifying the disk if both are corrupt and the log is trimmed', async () => {
+  test('fails startup without modifying the disk if both checkpoints are corrupt and the log is trimmed', async () => {
     const { disk } = await createTwoCheckpoints('both');
     for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 70, 1);
     const before = disk.snapshot();
@@ -286,7 +286,7 @@ describe('checkpoints', () => {
     expect(disk.snapshot()).toEqual(before);
   });
 
-  test('fails startup if both are missing and the log is trimmed', async () => {
+  test('fails startup if both checkpoints are missing and the log is trimmed', async () => {
     const { disk } = await createTwoCheckpoints('gone');
     const port = disk.boot();
     for (const path of listFiles(disk, '.ckpt')) await port.remove(path);
@@ -297,7 +297,7 @@ describe('checkpoints', () => {
     });
   });
 
-  test('replays a complete log if both are corrupt', async () => {
+  test('replays a complete log if both checkpoints are corrupt', async () => {
     const disk = testSimDisk('log is whole');
     const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, segmentBytes: 2 ** 24 });
     const staged = await applyRandomChanges(store, testRandom('log is whole'), 1, 400);

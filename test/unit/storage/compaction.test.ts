@@ -16,7 +16,7 @@ const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 8192,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: CHECKPOINT_BYTES, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: CHECKPOINT_BYTES, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
 const KEYS = 150;
 const SIZE = 400;
@@ -125,7 +125,7 @@ describe('compaction', () => {
     }
   });
 
-  test('resolves a stale head to the moved record, or to null if it was replaced', async () => {
+  test('a lookup made before compaction loads the moved record, or null if the record was overwritten', async () => {
     const disk = testSimDisk('readers');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     for (let n = 0; n < KEYS; n++) await put(store, makeKey(n), n + 1);

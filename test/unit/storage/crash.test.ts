@@ -35,7 +35,7 @@ const SMALL: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 5000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 5000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
 
 interface RegisterModel {

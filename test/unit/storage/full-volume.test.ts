@@ -79,7 +79,7 @@ describe('a full volume', () => {
     await store.close();
   });
 
-  test('releases the ballast to log a delete and recreates it when space is freed', async () => {
+  test('frees the reserved space (ballast) to log a delete, and reserves it again later', async () => {
     const clock = testClock();
     const disk = createDisk(16 * MIB);
     const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };

@@ -28,7 +28,7 @@ interface AcceptedValue {
   readonly isObject: boolean;
 }
 
-/** Generates positions that share pages and buckets and straddle their boundaries. */
+/** Generates ring positions that share hash tree pages and leaves (buckets), and that straddle their boundaries. */
 const arbitraryPosition = (keyBits: number): fc.Arbitrary<number> => {
   const size = ringSize(keyBits);
   const positionsPerBucket = Math.max(1, size / 65_536);
@@ -106,7 +106,7 @@ function computeExpectedDigests(
 }
 
 describe('the hash tree', () => {
-  test('matches digests computed from scratch, for any changes, token range and M', () => {
+  test('matches digests computed from scratch, for any changes, token range and number of key bits', () => {
     fc.assert(
       fc.property(arbitraryCase, ({ keyBits, changes, range }) => {
         const { state, model } = buildState(keyBits, changes);

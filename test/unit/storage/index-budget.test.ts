@@ -40,7 +40,7 @@ describe('the index memory budget', () => {
     await store.close();
   });
 
-  test('rejects all new registers at 100% but allows changes to existing ones', async () => {
+  test('rejects all new keys at 100% but allows changes to existing ones', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot(), BUDGET);
     const count = await fill(store, 'replica');
     expect(usedFraction(store)).toBeLessThan(1.02);

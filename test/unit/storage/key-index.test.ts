@@ -10,7 +10,7 @@ import { tokenRange, ballot, bodyId, keyAt } from './store-fixture.ts';
 
 const FULL_SPAN = { first: 0, last: 2 ** 48 - 1 };
 
-/** Draws from few buckets and prefixes, so that keys often share each part. */
+/** Generates keys from a few hash buckets and prefixes, so that keys often collide on them. */
 const arbitraryKey = fc
   .tuple(fc.nat(2), fc.nat(2), fc.nat(9))
   .map(([bucket, head, tail]) => keyAt(bucket * 2 ** 32 + head, tail));
@@ -138,11 +138,11 @@ describe('the key index', () => {
   });
 });
 
-describe('mapping token ranges to buckets', () => {
+describe('mapping token ranges to hash buckets', () => {
   const listPositions = (from: number, to: number): number[] =>
     Array.from({ length: 256 }, (_, x) => x).filter((x) => (from < to ? x > from && x <= to : x > from || x <= to));
 
-  test('matches a brute-force enumeration at M = 8', () => {
+  test('matches a brute-force enumeration with 8 key bits', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(255), fc.nat(255)), { minLength: 1, maxLength: 4 }), (pairs) => {
         const ranges = pairs.map(([from, to]) => tokenRange(from, to));

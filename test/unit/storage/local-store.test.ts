@@ -61,7 +61,7 @@ async function restart(store: LocalStore, disk: ReturnType<typeof testSimDisk>):
 }
 
 describe('registers', () => {
-  test('an unknown key has no head', async () => {
+  test('an unknown key has no index entry', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot());
     expect(store.head(key)).toBeNull();
     expect(store.watermark(key)).toEqual(ZERO_BALLOT);
@@ -173,7 +173,7 @@ describe('registers', () => {
     expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
   });
 
-  test('settled waits only for changes to its own key', async () => {
+  test('`settled` waits only for changes to its own key', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot());
     const order: string[] = [];
     const done = store.promise(key, 'n', ballot(1), null).then(() => order.push('durable'));
@@ -218,7 +218,7 @@ describe('registers', () => {
     expect(store.head(keyAt(5000))?.promised).toEqual(ballot(1));
   });
 
-  test("purges only matching tombstones and durably raises their buckets' watermarks", async () => {
+  test('purges only matching tombstones and durably raises the watermark of their hash buckets', async () => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     for (const [i, record] of [tombstone(ballot(1)), tombstone(ballot(2)), tombstone(ballot(3))].entries()) {
@@ -266,7 +266,7 @@ describe('registers', () => {
     expect(second).toEqual({ entries: [{ key: keyAt(4), accepted: ballot(4), version: ballot(4) }], next: null });
   });
 
-  test('cleanup drops a register only if its accepted ballot is unchanged', async () => {
+  test('`release` drops a key only if its accepted ballot is unchanged', async () => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     await put(store, keyAt(1), 1);
@@ -316,7 +316,7 @@ describe('token ranges', () => {
     expect(store.scan(tokenRange(200, 199), null, 100).entries).toEqual([]);
   });
 
-  test('a watermark applies to every bucket that its range overlaps', async () => {
+  test('raising the watermark of a token range affects every hash bucket that the range overlaps', async () => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     await store.raiseWatermark(tokenRange(0x0001ffffffff, 0x000300000000), ballot(9));
@@ -328,7 +328,7 @@ describe('token ranges', () => {
     expect(store.getRangeWatermark(tokenRange(0x000300000000, 0x000300000001))).toEqual(ballot(9));
   });
 
-  test('adopting a layout drops discarded registers and watermarks but keeps their bodies as a cache', async () => {
+  test('adopting a layout drops the keys and watermarks of discarded ranges but keeps their bodies', async () => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     const inside = keyAt(0x0002_0000_0005);
@@ -384,7 +384,7 @@ describe('node state', () => {
 });
 
 describe('opening a store', () => {
-  test('rejects a directory that is in use or has a different node name or M', async () => {
+  test('rejects a directory that is in use or has a different node name or number of key bits', async () => {
     const disk = testSimDisk('1');
     const port = disk.boot();
     const store = await mustOpenStore(port);
@@ -455,7 +455,7 @@ describe('opening a store', () => {
   });
 
   test.each([false, true])(
-    'each empty disk gets a distinct node ID unless R16 is disabled (disabled: %j)',
+    'each empty disk gets a distinct node ID unless `reuseIdAfterWipe` is set (set: %j)',
     async (isRuleDisabled) => {
       const ids = [1, 2].map(async (disk) => {
         const store = await mustOpenStore(

@@ -8,7 +8,7 @@ import { ballot, bodyId, keyAt, liveRecord, mustOpenStore, tombstone } from './s
 import { testClock, testSimDisk } from './test-disk.ts';
 
 const hashName = (name: string): ObjectKey => computeObjectKey(name, 48);
-/** Gives some names a key that differs from their hash. */
+/** Returns the ring key of a name. For some names, it deliberately differs from the hash of the name. */
 const makeKey = (name: string): ObjectKey =>
   name.length % 4 === 0 ? (hashName(name).split('').reverse().join('') as ObjectKey) : hashName(name);
 
@@ -81,7 +81,7 @@ const arbitraryStep = fc.oneof(
 );
 
 describe('the name index', () => {
-  test('behaves as a sorted set regardless of when it is sealed', () => {
+  test('behaves as a sorted set regardless of when bulk loading ends', () => {
     fc.assert(
       fc.property(
         fc.array(arbitraryStep, { maxLength: 400, size: 'max' }),
@@ -122,7 +122,7 @@ describe('the name index', () => {
     expect(model.scan('', null)).toEqual(model.expected('', null));
   });
 
-  test('omits names whose registers were removed before sealing', () => {
+  test('omits names that were removed during bulk loading', () => {
     const model = new Model();
     for (let n = 0; n < 100; n++) model.add(`name ${n}`);
     for (let n = 0; n < 50; n++) model.remove(`name ${n}`);
@@ -158,7 +158,7 @@ describe('store listings', () => {
   const names = ['b', 'a/2', 'a/1', '\u{1f600}', '\u{ffff}', 'a'];
   const sorted = ['a', 'a/1', 'a/2', 'b', '\u{ffff}', '\u{1f600}'];
 
-  test('list accepted registers in byte order with their versions, before and after a restart', async () => {
+  test('list stored objects in byte order with their versions, before and after a restart', async () => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     for (const [i, name] of names.entries())
@@ -205,7 +205,7 @@ describe('store listings', () => {
     expect(store.scanNames('', null, 0)).toEqual({ entries: [], isLast: false });
   });
 
-  test('omit removed registers and include recreated ones', async () => {
+  test('omit removed objects and include recreated ones', async () => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     for (const [i, name] of names.entries()) await store.accept(keyAt(i), name, ballot(1), tombstone(ballot(1)));
@@ -225,7 +225,7 @@ describe('store listings', () => {
     }
   });
 
-  test('recover the name of a register whose record is corrupt', async () => {
+  test('recover the name of an object whose record is corrupt', async () => {
     const disk = testSimDisk('1');
     const clock = testClock();
     const store = await mustOpenStore(disk.boot(), { recordCacheBytes: 0 }, { clock });

@@ -17,11 +17,11 @@ const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 10_000, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 10_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
 
 const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
-  maintenance: { checkpointBytes: Infinity, liveShareMin: -1, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: Infinity, minLiveFraction: -1, bytesPerSecond: Infinity },
 };
 
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);

@@ -1,4 +1,7 @@
-/** Promises acknowledged before they are durable, and the promise floor that protects them after a crash (R1). */
+/**
+ * A node may acknowledge a Paxos promise before it is durable, if its ballot is below a "ceiling" that was logged in
+ * advance. After a crash, the logged ceiling becomes the "floor", and every ballot up to it counts as promised (R1).
+ */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
@@ -75,7 +78,7 @@ describe('a promise', () => {
     expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(true);
   });
 
-  test('waits for the log if its ballot predates a backward clock step', async () => {
+  test('waits for the log if its ballot was issued before the clock was set back', async () => {
     const store = await openReplica();
     const before = ballotAt(1000);
     clock.advance(-3_600_000);
@@ -98,14 +101,16 @@ describe('after a crash', () => {
 
   test('the floor survives a second crash, a backward clock step and a checkpoint', async () => {
     const store = await openReplica({
-      maintenance: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity },
+      maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
     });
     const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
     disk.crash();
     clock.advance(-3_600_000);
     for (let start = 0; start < 2; start++) {
-      const next = await open({ maintenance: { checkpointBytes: 100, liveShareMin: 0.5, bytesPerSecond: Infinity } });
+      const next = await open({
+        maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+      });
       expect(isAbove(next.promiseFloor, promised)).toBe(true);
       for (let n = 0; n < 5; n++) await next.accept(OTHER, 'm', ballotAt(n), tombstone(ballotAt(n)));
       next.requestCheckpoint();

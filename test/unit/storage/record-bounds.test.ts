@@ -26,7 +26,7 @@ test.each([
   expect((await mustOpenStore(disk.boot())).head(keyAt(1))?.kind).toBe('none');
 });
 
-test('decodes a Content-Type from when its limit was counted in characters', () => {
+test('decodes an oversized Content-Type from an early release that counted characters instead of bytes', () => {
   const writer = new BinaryWriter(1024);
   const legacyRecord = { ...record, contentType: '\u00e9'.repeat(MAX_CONTENT_TYPE_BYTES) };
   writeRecord(writer, legacyRecord);

@@ -17,7 +17,7 @@ const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 8192, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: 8192, minLiveFraction: 0.5, bytesPerSecond: Infinity },
   bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK, lagBytesMax: 4096 },
 };
 const OPERATIONS: readonly SimDiskOperation[] = [

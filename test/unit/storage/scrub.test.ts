@@ -11,7 +11,7 @@ test.each([
   ['one object with a large record and no body', 1, 0, 3305],
   ['one empty object', 1, 0, 200],
   ['two objects', 2, 1_000_000, 500_000],
-])('the delay after a register never exceeds the pass duration: %s', async (_, registers, bodyBytes, bytes) => {
+])('the delay after verifying a key never exceeds the pass duration: %s', async (_, registers, bodyBytes, bytes) => {
   const clock = testClock();
   const delays: number[] = [];
   const after = (delayMs: number, fn: () => void): Timer => {

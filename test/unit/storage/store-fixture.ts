@@ -32,7 +32,7 @@ export const storeOptions: LocalStoreOptions = {
   bodyCacheBytes: 1024 * 1024,
   stagedBodiesMax: 1000,
   indexBytesMax: Infinity,
-  maintenance: { checkpointBytes: Infinity, liveShareMin: 0.5, bytesPerSecond: Infinity },
+  maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity },
   bodies: BODY_LIMITS,
   space: {
     sampleMs: 1000,

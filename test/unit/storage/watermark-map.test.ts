@@ -5,7 +5,7 @@ import { BUCKET_COUNT } from '../../../src/storage/index/bucket-table.ts';
 import { WatermarkMap } from '../../../src/storage/index/watermark-map.ts';
 import { ballot } from './store-fixture.ts';
 
-/** Generates buckets near both ends, so that runs touch and overlap. */
+/** Generates hash bucket numbers near both ends of the range, so that the updated intervals touch and overlap. */
 const arbitraryBucket = fc.oneof(fc.nat(6), fc.integer({ min: BUCKET_COUNT - 4, max: BUCKET_COUNT - 1 }));
 const arbitrarySpan = fc
   .tuple(arbitraryBucket, arbitraryBucket)

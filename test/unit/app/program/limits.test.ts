@@ -11,7 +11,7 @@ function getLimits(args: readonly string[]): ConnectionLimits {
   return getConfiguredConnectionLimits(outcome.settings);
 }
 
-test("by default, stalled TLS handshakes on all ports fit in half of the chart's 1 GiB", () => {
+test("by default, the worst-case memory of TLS handshakes is below half of the Helm chart's 1 GiB limit", () => {
   // Measured: the resident memory of a connection that has sent all but the end of a 128 KiB ClientHello.
   const handshakeKiB = 250;
   const { gateway, console, handshakes } = getLimits(TLS);

@@ -165,7 +165,7 @@ describe('bootstrapping when the Secret records another cluster', () => {
 
   test.each<[string, string, () => unknown]>([
     [
-      'an old claim remains, even beyond the replica count',
+      'a volume claim from an earlier installation remains, even one beyond the replica count',
       'data-dht-7',
       () => (api.claims = [oldClaim('data-dht-7')]),
     ],
