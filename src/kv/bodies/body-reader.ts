@@ -59,7 +59,6 @@ export interface RemoteBodyReaderOptions {
 export interface RemoteBodyReaderTask {
   readonly name: string;
   readonly bodyId: BodyId;
-  /** Size of the whole body in bytes. */
   readonly size: number;
   readonly range: ByteRange;
   /**
@@ -70,7 +69,6 @@ export interface RemoteBodyReaderTask {
   readonly holders: () => readonly PeerTarget[];
 }
 
-/** Delay before retrying after every replica has failed. */
 const RETRY_DELAY_MS = 200;
 
 interface PendingChunk {
@@ -134,7 +132,7 @@ export class RemoteBodyReader implements BodyReader {
     this.#window = [];
   }
 
-  /** Frees an undelivered chunk now, because no budget accounts for it while it awaits garbage collection. */
+  /** Frees an undelivered chunk immediately. Left to the garbage collector, it would use memory outside the budget. */
   #discard(bytes: Buffer | null): null {
     if (bytes !== null) this.free(bytes);
     return null;
@@ -145,7 +143,9 @@ export class RemoteBodyReader implements BodyReader {
     this.#deps.readAheadBudget.release(chunk.budgetBytes);
   }
 
-  /** Fetches ahead within the budget. Beyond it, fetches only the chunk that the reader is waiting for. */
+  /**
+   * Reads ahead while the budget allows. If the budget is exhausted, fetches only the chunk that the reader needs now.
+   */
   #fill({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
     const { chunkBytes, fetchBytes, aheadBytes } = this.#options;
     while (!this.#isCanceled && this.#offset < this.#end) {

@@ -10,7 +10,6 @@ export class ChunkSplitter {
     this.#chunkBytes = chunkBytes;
   }
 
-  /** Appends a buffer and yields the chunks that it completes. */
   *split(buffer: Buffer): Generator<Buffer> {
     for (let offset = 0; offset < buffer.length;) {
       this.#partial ??= allocateChunk(this.#chunkBytes);
@@ -25,7 +24,6 @@ export class ChunkSplitter {
     }
   }
 
-  /** Returns the final partial chunk, or null if there is none. */
   flush(): Buffer | null {
     const partial = this.#partial;
     if (partial === null) return null;

@@ -1,9 +1,9 @@
 /**
- * Tracks, across all rounds of one write, the progress of replicas that are downloading its large body.
+ * Tracks how far each replica has downloaded the large body of one write, across all Paxos rounds of that write.
  *
- * Only an increase in a replica's byte count is progress. Otherwise a replica that reports zero bytes in every round
- * would keep the write, and those queued behind it, alive forever. Replicas download from each other, so waiting is
- * pointless once all of them lack the body.
+ * Only an increase in a replica's byte count is progress. Otherwise, a replica that keeps reporting zero bytes would
+ * block this write, and the writes queued behind it, forever. Replicas download from each other, so the coordinator
+ * stops waiting once all of them lack the body.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -36,7 +36,6 @@ export class DownloadProgress {
     return elapsedMs(last.at, now) >= this.#progressMs ? 'stalled' : 'waiting';
   }
 
-  /** Records that the replica failed to download the body. */
   onMissing(nodeId: NodeId): void {
     this.#nodesMissingBody.add(nodeId);
   }

@@ -23,7 +23,6 @@ export interface BodyDownloadDeps {
   readonly sleeper: Sleeper;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly throttle: (bytes: number) => Promise<void>;
-  /** Reports received bytes, for metrics and progress. */
   readonly onBytes: (bytes: number) => void;
 }
 
@@ -45,8 +44,8 @@ export interface BodyDownloadTask {
 }
 
 /**
- * `held`: the body is durable locally. `failed`: no replica supplied it, the disk is full, or another writer has it
- * open. The caller should retry later.
+ * `held`: the body is durably stored on this node. `failed`: no replica supplied the body, the disk is full, or another
+ * writer has the file open; the caller should retry later.
  */
 export type BodyDownloadResult = 'held' | 'failed';
 
@@ -151,7 +150,6 @@ export class BodyDownloads {
 
   /** Returns false if a chunk cannot be fetched or written. */
   async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<boolean> {
-    /** Oldest first. */
     const writes: Promise<void>[] = [];
     try {
       for (let chunk = await stream.next(); chunk !== null; chunk = await stream.next()) {

@@ -1,11 +1,10 @@
 /**
- * Handles an ACCEPT whose large body is not yet stored locally. The replica downloads the body in the background (or
- * waits for an upload in progress) and reports progress to the proposer. Once the body is durable, the ACCEPT is
- * evaluated again as if it had just arrived, so a slow replica gets the record even if the quorum formed without it. If
- * the download fails, the key is queued for repair.
+ * Handles a Paxos ACCEPT whose large body is not yet stored locally. The replica downloads the body in the background
+ * (or waits for an upload in progress) and reports progress to the proposer. Once the body is durable, the replica
+ * evaluates the ACCEPT again, so a slow replica still gets the record. If the download fails, the object is queued for
+ * repair.
  *
- * Invariants: one task per body, holding the ACCEPT with the highest ballot; at most `tasksMax` tasks. Source:
- * protocol#large-bodies, R6.
+ * There is one task per body, which keeps only the ACCEPT with the highest ballot. Source: protocol#large-bodies, R6.
  */
 import { compareBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -25,7 +24,6 @@ export interface PendingDownloadsDeps {
   readonly sleeper: Sleeper;
   /** Re-evaluates the ACCEPT. The reply is discarded. */
   readonly acceptAgain: (request: AcceptRequest) => Promise<unknown>;
-  /** Called when the download fails, to queue the key for repair. */
   readonly onMissingBody: (name: string) => void;
 }
 

@@ -10,7 +10,6 @@ export interface WriteRejection {
 /** HTTP status shared by all out-of-space errors. */
 const INSUFFICIENT_STORAGE_STATUS = 507;
 
-/** Converts an error to an RPC fault reply. */
 export function toFaultReply({ code, message }: DhtError): FaultReply {
   return { kind: 'fault', code, detail: message };
 }
@@ -25,9 +24,10 @@ export function parseOutOfSpace(reply: PeerReply | null): WriteRejection | null 
   return null;
 }
 
-/**
- * Builds the client error for a write that too many replicas rejected for lack of space. `name` is one of those nodes.
- */
-export function buildOutOfSpaceRejection(name: string, { code, detail }: WriteRejection): WriteRejection {
-  return { code, detail: `too many replicas are out of space; reads and deletes are unaffected. ${name}: ${detail}` };
+/** Builds the client error for a write that too many replicas rejected for lack of space. */
+export function buildOutOfSpaceRejection(nodeName: string, { code, detail }: WriteRejection): WriteRejection {
+  return {
+    code,
+    detail: `too many replicas are out of space; reads and deletes are unaffected. ${nodeName}: ${detail}`,
+  };
 }

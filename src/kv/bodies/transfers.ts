@@ -1,7 +1,4 @@
-/**
- * State shared by all background transfers between replicas: large-body downloads, the rate limiter, byte counters, and
- * delays that are canceled on shutdown.
- */
+/** The downloads, rate limiter, byte counters and timers that all background transfers between replicas share. */
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/background-rate.ts';

@@ -1,17 +1,17 @@
 /**
- * Coordinator side of staging a large body. Splits the source into chunks, hashes it once, and passes each chunk to one
- * sender per replica in old ∪ new, including this node.
+ * Uploads a large body from the coordinator to all replicas, before the Paxos round that commits it. Splits the source
+ * into chunks, hashes it once, and passes each chunk to one sender per replica, including this node.
  *
- * Flow control: the source is read while the slowest member of the fastest joint quorum has fewer than `windowBytes`
- * unacknowledged. With three replicas, the second fastest sets the rate. A replica more than `lagBytes` behind is
- * dropped and downloads the rest later, which bounds memory regardless of object size. Because that download is
- * expensive, a lagging replica that still makes progress is waited for, up to GRACE_SHARE of the elapsed time.
+ * Flow control: the source is read only while a quorum of replicas each have fewer than `windowBytes` unacknowledged.
+ * With three replicas, the second fastest therefore sets the rate. A replica more than `lagBytes` behind is dropped and
+ * downloads the rest later, which bounds memory. That download is expensive, so the coordinator first waits briefly for
+ * a lagging replica that still makes progress.
  *
  * The upload succeeds once a quorum holds the verified body; slower replicas finish in the background. It is aborted on
  * all replicas if the source fails, verification fails, or no quorum remains.
  *
- * The replica set is fixed at the start. Staging needs no epoch, and a replica added by a later layout downloads the
- * body when it receives the ACCEPT (R6). Source: protocol#large-bodies, R4.
+ * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
+ * (R6). Source: protocol#large-bodies, R4.
  */
 import { createHash } from 'node:crypto';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -50,7 +50,7 @@ export type FanOutResult =
 /** Initial time budget for waiting on lagging replicas, and also the longest single wait without progress. */
 const BASE_GRACE_MS = 250;
 /** Fraction of the elapsed upload time that may be spent waiting for replicas outside the quorum. */
-const GRACE_SHARE = 0.25;
+const MAX_WAIT_FRACTION = 0.25;
 
 interface Replica {
   readonly nodeId: NodeId;
@@ -175,7 +175,7 @@ export class UploadFanOut {
       const now = clock.monotonicNow();
       const graceMs = Math.min(
         BASE_GRACE_MS,
-        BASE_GRACE_MS + GRACE_SHARE * elapsedMs(this.#startedAt, now) - this.#waitedMs,
+        BASE_GRACE_MS + MAX_WAIT_FRACTION * elapsedMs(this.#startedAt, now) - this.#waitedMs,
       );
       const change = graceMs <= 0 ? null : await this.#sleeper.withTimeout(this.#waitForChange(), graceMs);
       this.#waitedMs += elapsedMs(now, clock.monotonicNow());

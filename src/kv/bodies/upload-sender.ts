@@ -28,7 +28,6 @@ export interface UploadSenderOptions {
   readonly callTimeoutMs: number;
   /** The replica is dropped after failing for this long without progress. */
   readonly retryTimeoutMs: number;
-  /** Delay between attempts. */
   readonly retryMs: number;
 }
 
@@ -55,10 +54,9 @@ export class UploadSender {
   #ackedBytes = 0;
   #inFlight = 0;
   #trailer: Trailer | null = null;
-  /** Start of the current run of failures, or null while healthy. */
+  /** Time of the first failure since the last progress, or null while healthy. */
   #failingSince: MonotonicMs | null = null;
   #outOfSpace: WriteRejection | null = null;
-  /** If true, chunks may have been sent twice and may still be queued on a connection. */
   #hasFailed = false;
 
   constructor(deps: UploadSenderDeps, options: UploadSenderOptions, target: PeerTarget, name: string, bodyId: BodyId) {
@@ -83,7 +81,7 @@ export class UploadSender {
     return this.#ackedBytes;
   }
 
-  /** Whether chunk buffers may still be referenced after they were acknowledged. */
+  /** Whether any send failed. If so, a connection may still reference chunk buffers that were already acknowledged. */
   get hasFailed(): boolean {
     return this.#hasFailed;
   }

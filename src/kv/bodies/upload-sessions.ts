@@ -1,14 +1,12 @@
 /**
- * Replica side of staging a large body. Each body has one session, which applies its messages to the store in order.
+ * Receives large bodies from coordinators. Each body has one session, which writes its chunks to the store in order.
  * Replies are sent after the write, so the sender's window provides backpressure.
  *
- * The reply to an out-of-order chunk carries the offset to resume from, which includes data kept from an earlier
- * attempt. `stage-end` verifies the body and `stage-abort` discards it. An idle session is closed, and its partial file
- * is kept.
+ * The reply to an out-of-order chunk carries the offset to resume from. An idle session is closed, but its partial file
+ * is kept for a later attempt.
  *
- * Staging needs no epoch: a body is immutable, has a random ID, and has no effect until a record references it.
- * Invariants: at most `sessionsMax` open writers; every session eventually closes. Source: protocol#large-bodies,
- * protocol#connections, R3, R6.
+ * Uploads are not fenced by epoch, because a body is immutable and has no effect until a record references it. Source:
+ * protocol#large-bodies, protocol#connections, R3, R6.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -44,22 +42,24 @@ export interface UploadSessionsOptions {
   /** Idle timeout of a session. */
   readonly progressMs: number;
   /**
-   * Shorter idle timeout that applies once a download is waiting, since the sender has probably dropped this replica.
+   * Shorter idle timeout, used when a download of the same body is waiting for the session to close. The sender has
+   * then probably dropped this replica.
    */
   readonly awaitedIdleMs: number;
 }
 
-/** Interval between checks for idle sessions. */
 const IDLE_CHECK_INTERVAL_MS = 500;
 
 interface Session {
   readonly key: ObjectKey;
-  /** `held`: the body is already stored. `busy`: another writer has it open. An error: why the body was rejected. */
+  /**
+   * The open writer, or the reason that there is none: the body is already stored (`held`), another writer has it open
+   * (`busy`), or the store rejected it (the error).
+   */
   writer: BodyWriter | DhtError | 'held' | 'busy';
   length: number;
   /** Tail of the promise chain that orders the session's steps. */
   tail: Promise<void>;
-  /** Number of queued or running messages. */
   pendingCount: number;
   lastActiveAt: MonotonicMs;
   isAwaited: boolean;
@@ -121,7 +121,6 @@ export class UploadSessions {
     });
   }
 
-  /** Discards the partial body. */
   stageAbort({ bodyId }: StageAbortRequest): Promise<StageAbortReply> {
     const session = this.#sessions.get(bodyId);
     if (session !== undefined) this.#close(bodyId, session, 'drop');

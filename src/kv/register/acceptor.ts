@@ -16,7 +16,10 @@ export interface AcceptorState {
   readonly promised: Ballot;
   /** ZERO_BALLOT if the key has no value. */
   readonly accepted: Ballot;
-  /** Tombstone watermark of the key's index bucket. A key without a value accepts only higher ballots. */
+  /**
+   * The highest ballot of any purged tombstone in this key's hash bucket. A key without a value accepts only ballots
+   * above it, so that a delayed ACCEPT cannot resurrect a deleted object.
+   */
   readonly watermark: Ballot;
 }
 

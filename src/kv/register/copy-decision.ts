@@ -1,21 +1,22 @@
 /**
- * Decides whether a replica may copy a record that another replica has accepted. A copy acts as an ACCEPT, so it must
- * honor promises. The caller fetches the body first and checks that both nodes are in the same epoch.
+ * Decides whether a replica may copy a record that another replica has accepted. A copy acts as a Paxos ACCEPT, so it
+ * must honor promises. If a copy is unsafe, the replica runs a write-back: a full Paxos round that re-proposes the
+ * key's current value. The caller fetches the body first and checks that both nodes are in the same epoch.
  *
- * In a stable layout (`decideRepair`), a delayed copy may arrive after the key's tombstone was purged. A key without a
- * value therefore copies nothing at or below the watermark. For an object, a write-back re-proposes the quorum's
- * current value above the watermark; a tombstone is skipped.
+ * Repair (`decideRepair`): a delayed copy may arrive after the key's tombstone was purged. A key without a value
+ * therefore rejects copies at or below the watermark, which is the highest ballot of a purged tombstone.
  *
- * Catch-up (`decideCatchUp`) ignores the watermark, because the record comes from a quorum that still holds it. It must
- * also transfer that quorum's promises, since a higher promise may belong to a round that supersedes the record.
+ * Catch-up during a rebalance (`decideCatchUp`) ignores the watermark, because the record comes from a quorum that
+ * still holds it. It must also transfer that quorum's promises, because a higher promise may belong to a round that
+ * supersedes the record.
  *
- * Example: replica set abc becomes acd. Only a has accepted v at ballot 1. Both b and c have promised ballot 2, at
- * which only c has accepted the older value. Neither value is chosen. If d read a and b and simply copied v, a read
- * from a and d would return v, yet a later round that includes c would choose the older value.
+ * Example: node D replaces B in the replica set {A, B, C}. Only A has accepted X, at ballot 1. B and C have promised
+ * ballot 2, and only C has accepted Y at that ballot. Neither value is chosen. If D read A and B and simply copied X, a
+ * read from A and D would return X, yet a later round that includes C would choose Y.
  *
- * If no member of the quorum promised above the highest record, no higher ballot of an earlier epoch was ever proposed,
- * because quorums intersect. Otherwise a write-back decides. Records of the current epoch went through a joint quorum,
- * so a plain copy is safe. Source: protocol R10, R11, R12; [Reconfig] on state transfer.
+ * A plain copy is therefore safe in two cases: no member of the quorum promised a ballot above the record's, or the
+ * record was written in the current epoch and so involved both replica sets. Source: protocol R10, R11, R12; [Reconfig]
+ * on state transfer.
  */
 import { compareBallots, isZeroBallot, maxBallot, type Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -50,7 +51,7 @@ export function decideRepair(
   return decision === 'blocked-by-promise' ? { kind: 'write-back', above } : { kind: decision };
 }
 
-/** `promise`: neither side has a record, but there is a promise to copy. */
+/** `promise`: neither node has a record, so only the remote promise is copied. */
 export type CatchUpDecision = RepairDecision | { readonly kind: 'promise'; readonly ballot: Ballot };
 
 /**

@@ -1,7 +1,7 @@
 /**
- * Hybrid logical clock that supplies the timestamp of a node's ballots. It follows wall time, never repeats a value,
- * and advances past any ballot that caused a rejection. A ballot more than MAX_HLC_SKEW_MS ahead is exceeded for that
- * key only, without advancing the clock, so a skewed clock costs one retry per key and does not spread.
+ * Hybrid logical clock that supplies the timestamps of a node's Paxos ballots. It follows wall time, never repeats a
+ * value, and advances past any conflicting ballot. If that ballot is more than MAX_HLC_SKEW_MS ahead, `next` returns a
+ * higher timestamp but does not advance the clock. One node's skewed clock therefore does not spread to the others.
  *
  * The clock is not persisted: the strict comparison in PREPARE makes a reused ballot harmless (see acceptor.ts).
  * Source: [HLC] "Hybrid Logical Clocks"; protocol R2.

@@ -8,7 +8,7 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 
-/** The replicas that vote on a key: `old` in a stable layout, and both sets while the token range is moving. */
+/** A key's replicas before (`old`) and after (`new`) a rebalance. Unless `isMoving` is true, only `old` votes. */
 export interface ReplicaSets {
   readonly old: readonly NodeId[];
   readonly new: readonly NodeId[];
@@ -19,13 +19,13 @@ export function majoritySize(count: number): number {
   return Math.floor(count / 2) + 1;
 }
 
-/** Returns old ∪ new: the old replicas first, each set in preference order. */
+/** Returns the union of both replica sets, with the members of `old` first. */
 export function listAllReplicas(sets: ReplicaSets): readonly NodeId[] {
   if (!sets.isMoving) return sets.old;
   return [...sets.old, ...sets.new.filter((id) => !sets.old.includes(id))];
 }
 
-/** Returns the sets that vote. Only tests change them, by disabling a rule so that one set decides alone. */
+/** Returns `sets` unchanged, unless a test has disabled a protocol rule so that one set decides alone. */
 export function getVotingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
   if ((rules.jointQuorum && rules.requiresNewSetQuorum) || !sets.isMoving) return sets;
   return { old: rules.jointQuorum ? sets.old : sets.new, new: sets.new, isMoving: false };
@@ -50,7 +50,6 @@ export class JointQuorum {
     if (!this.#failedNodes.includes(nodeId)) this.#failedNodes.push(nodeId);
   }
 
-  /** Nodes that voted in favor, in arrival order. */
   get voters(): readonly NodeId[] {
     return this.#voters;
   }

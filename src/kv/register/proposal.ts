@@ -2,10 +2,10 @@
  * The change function of a CASPaxos round. Given the highest accepted value, it evaluates the write's precondition and
  * builds the new record.
  *
- * Invariants: `version` is the ballot of the round that proposes the record. `ops` keeps the last MAX_OP_HISTORY
- * operations, even across deletes. `historyWatermark` is set when an absent key is created and is inherited by later
- * records, so that a retry can detect purged history (R9). Source: [CASPaxos] "Change functions"; protocol#registers,
- * protocol#retries.
+ * A record's `version` is the ballot of the round that proposes it. Its `ops` lists the last MAX_OP_HISTORY operations,
+ * including deletes. Its `historyWatermark` is the highest ballot of a purged tombstone at the time the key was
+ * created; a retry uses it to detect that history may have been purged (R9). Source: [CASPaxos] "Change functions";
+ * protocol#registers, protocol#retries.
  */
 import { hash } from 'node:crypto';
 import { getBallotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
@@ -39,9 +39,7 @@ export interface DeleteIntent {
   readonly onReplace?: OnReplace | undefined;
 }
 
-/**
- * A write-back: re-proposes the current value to resolve a divergent read, an unknown outcome or a blocking promise.
- */
+/** A write-back: re-proposes the current value unchanged (the identity function), so that a quorum accepts it. */
 export interface IdentityIntent {
   readonly kind: 'identity';
 }
@@ -83,10 +81,7 @@ export function findOp(record: ObjectRecord | null, opId: OpId): OpResult | null
   return record?.ops.find((op) => op.opId === opId) ?? null;
 }
 
-/**
- * Builds the record that results from applying the write to `base`. `watermark` is the highest that the quorum
- * reported.
- */
+/** Applies the write to `base`. `watermark` is the highest tombstone GC watermark that the quorum reported. */
 export function buildRecord(
   intent: PutIntent | DeleteIntent,
   base: ObjectRecord | null,

@@ -16,7 +16,9 @@ export interface AcceptedValue {
   readonly record: ObjectRecord;
 }
 
-/** `split`: a quorum replied but disagrees, so a write-back is required first. */
+/**
+ * `settled`: a quorum agrees. `split`: a quorum replied but disagrees, so the highest value must be written back first.
+ */
 export type ReadDecision = 'wait' | 'settled' | 'split' | 'impossible';
 
 export class ReadTally {

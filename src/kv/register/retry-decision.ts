@@ -1,13 +1,13 @@
 /**
- * Determines, from the highest accepted value of a quorum, whether an earlier attempt of the same operation was
- * applied. A blind retry is unsafe, because the first attempt may have been chosen and then overwritten.
+ * Determines whether an earlier attempt of a write was applied. A blind retry is unsafe, because the first attempt may
+ * have been chosen and then overwritten.
  *
  * `decideRetry` covers ACCEPTs sent by this coordinator. `checkEarlierAttempt` covers attempts that the client sent
- * through other nodes. Their ballots are unknown, but none is below the time at which the client first sent the write:
- * every coordinator proposes at or above that time, and the versions of a key only increase.
+ * through other nodes. The ballots of those attempts are unknown, but every coordinator uses a ballot timestamp at or
+ * after the time at which the client first sent the write.
  *
- * `not-applied` permits a new proposal. It is not final until that proposal is chosen, because a replica outside the
- * quorum may still hold the earlier one. Source: protocol R9.
+ * `not-applied` permits a new proposal. That result is not final until the new proposal is chosen, because a replica
+ * outside the quorum may still hold the earlier one. Source: protocol R9.
  */
 import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { OpId } from '../../common/domain/ids.ts';
@@ -63,11 +63,12 @@ function isCompleteSince(ops: readonly OpResult[], ballot: Ballot): boolean {
 }
 
 /**
- * Checks whether an operation missing from `ops` could still have been applied at or after `sinceHlc`.
+ * Checks whether an operation that is missing from `ops` could still have been applied.
  *
- * @param historyWatermark - The watermark above which the key's current history began.
- * @returns `evicted` if it may have been evicted from the history, `purged` if it may have been purged with a
- *   tombstone, and otherwise `none`.
+ * @param historyWatermark - Operations at or below this ballot may have been purged by tombstone GC.
+ * @param sinceHlc - The hybrid logical clock time at which the client first sent the operation.
+ * @returns `evicted` if newer operations may have displaced it from the history, `purged` if tombstone GC may have
+ *   removed it, or `none` if it was not applied.
  */
 export function checkEarlierAttempt(
   ops: readonly OpResult[],

@@ -1,14 +1,14 @@
 /**
  * Decides when a tombstone can be purged, so that deleted keys do not occupy the index forever.
  *
- * A tombstone shadows all older values of its key. It may be purged only in a stable layout, and only if every replica
- * has either promised and accepted exactly this tombstone or already purged it. Each replica rechecks its own state
- * before purging. In the same durable step it raises the bucket's watermark to the tombstone's ballot, so that no lower
- * ballot can recreate the key.
+ * A tombstone may be purged only while no rebalance is running, and only if every replica either holds exactly this
+ * tombstone or has already purged it. Each replica rechecks its own state before purging. In the same durable step, it
+ * raises the watermark of the key's hash bucket to the tombstone's ballot, so that no lower ballot can recreate the
+ * key.
  *
- * A majority is not enough: a replica outside it may hold an older value, which a later quorum would resurrect. If the
- * replicas differ, a write-back reconciles them for the next pass. Purging after a fixed grace period was rejected,
- * because a replica can be down for longer than any such period. Source: [CASPaxos] "Deletes"; protocol R13.
+ * A majority is not enough: a replica outside it may hold an older value, which a later quorum would resurrect. A fixed
+ * grace period is not enough either, because a replica can be down for longer. If the replicas differ, a write-back
+ * reconciles them for the next pass. Source: [CASPaxos] "Deletes"; protocol R13.
  */
 import { compareBallots, equalBallots, isZeroBallot, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

@@ -1,16 +1,14 @@
 /**
- * State machine for one put, delete or write-back across all of its Paxos rounds. It performs no I/O: the caller sends
- * the messages that each step requests and reports every reply.
+ * State machine for one put, delete or write-back (a re-proposal of the current value) across all of its Paxos rounds.
+ * It performs no I/O: the caller sends the messages that each step requests and reports every reply.
  *
- * A round moves from `idle` to `preparing` on `begin`, to `accepting` on a quorum of promises, and to `finished` on a
- * quorum of acceptances. Losing either quorum returns it to `idle` for a retry. A failed precondition or a no-op delete
- * finishes right after `preparing` if the current value is already chosen.
+ * A failed precondition or a no-op delete skips the ACCEPT phase if the current value is already chosen.
  *
  * Invariants: every proposal is based on the highest accepted value among a quorum of promises, and every reported
- * result is based on a chosen value. Once the operation's own ACCEPT has been sent, "not applied" is reported only
- * after a later ballot is chosen, because a replica outside the quorum may hold the earlier proposal. A write that the
- * client may have sent before is applied only if the history reaches back to its first attempt. Source: [CASPaxos] "The
- * protocol"; protocol#writes, R4, R5, R6, R7, R8, R9.
+ * result is based on a chosen value. Once the operation has sent an ACCEPT, it reports "not applied" only after a later
+ * ballot is chosen, because a replica outside the quorum may hold the earlier proposal. A write that the client may be
+ * retrying is applied only if the key's operation history reaches back to the client's first attempt. Source:
+ * [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -68,7 +66,10 @@ const NO_NODES: ReadonlySet<NodeId> = new Set();
 export interface FirstSent {
   /** Hybrid logical clock timestamp. No node applies the write with a lower one. */
   readonly hlc: number;
-  /** False if the client gave no time. `hlc` is then the arrival time here, and an earlier attempt may precede it. */
+  /**
+   * False if the client supplied no time. `hlc` is then the time of arrival at this node, so an earlier attempt may
+   * predate it.
+   */
   readonly isCertain: boolean;
 }
 
@@ -166,12 +167,10 @@ export class WriteOperation {
     return this.#finish(this.#resultWhenChosen);
   }
 
-  /** Handles a missing or unusable reply to PREPARE. */
   onPrepareFailure(nodeId: NodeId): WriteStep {
     return this.#phase === 'preparing' ? this.#recordFailure(this.#promises, nodeId, ZERO_BALLOT) : WAIT;
   }
 
-  /** Handles a missing or unusable reply to ACCEPT. */
   onAcceptFailure(nodeId: NodeId): WriteStep {
     return this.#phase === 'accepting' ? this.#recordFailure(this.#accepts, nodeId, ZERO_BALLOT) : WAIT;
   }
@@ -209,7 +208,8 @@ export class WriteOperation {
     if (this.#rules.idempotentRetry) {
       const existingOp = ops.find((op) => op.opId === intent.opId || op.opId === intent.opIdInVersion1);
       if (existingOp !== undefined) {
-        // The match may come from an earlier request with this opId. Treat it as this operation's own proposal.
+        // The match may come from an earlier request with the same operation ID. Treat it as this operation's own
+        // proposal.
         this.#sentProposal ??= { firstBallot: existingOp.version, baseVersion: null };
         return this.#finishOnceChosen({ kind: 'applied', op: existingOp }, false);
       }
@@ -232,8 +232,8 @@ export class WriteOperation {
     if (intent.kind === 'delete' && current?.kind !== 'object') {
       return this.#finishOnceChosen({ kind: 'unchanged', current: null, holders: [] }, false);
     }
-    // An absent key rejects ballots at or below its watermark (R6), which a skewed clock may have raised. Retrying now
-    // costs one round, whereas a rejected ACCEPT could make the outcome unknown (R9).
+    // Replicas reject an ACCEPT for an absent key at or below the tombstone GC watermark (R6), which a skewed clock may
+    // have raised. Retrying now costs one round, whereas a rejected ACCEPT could make the outcome unknown (R9).
     if (this.#highest === null && compareBallots(this.#watermark, this.#ballot) >= 0) {
       this.#phase = 'idle';
       return { kind: 'retry', conflictingBallot: this.#watermark };
@@ -280,7 +280,8 @@ export class WriteOperation {
   }
 
   /**
-   * Finishes with `result` once the highest value is chosen, immediately if a quorum accepted it at the same ballot.
+   * Finishes with `result` once the highest value is chosen. Writes that value back first unless a quorum already holds
+   * it.
    */
   #finishOnceChosen(result: WriteResult, forceWriteBack: boolean): WriteStep {
     const highest = this.#highest;

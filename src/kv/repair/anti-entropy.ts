@@ -3,15 +3,15 @@
  * pass runs immediately after a restart, partition or process pause, and otherwise every `intervalMs`. Peers are
  * compared one at a time, in random order, and failed comparisons are retried with exponential backoff.
  *
- * A comparison descends a hash tree: the root, then 256 page digests, then the bucket digests of differing pages, and
- * finally the keys of differing buckets (RangeSync). Copies honor promises and watermarks (R12), with a write-back as
- * the fallback. Moving token ranges are left to catch-up. A new layout cancels the current pass and restarts it.
+ * A comparison descends a Merkle tree. Its root has 256 children, called pages, whose leaves are hash buckets.
+ * RangeSync then compares the keys in each differing hash bucket. Token ranges that are being rebalanced are skipped,
+ * and a new cluster layout restarts the pass.
  *
- * Unlike catch-up, anti-entropy does not need to merge a quorum: a node with an intact disk still has all its promises
- * and accepted values, so it is safe while it lags.
+ * It is safe to pull from a single peer instead of a quorum, because a lagging node still has all of its own Paxos
+ * promises and accepted values.
  *
  * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
- * bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
+ * hash bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -36,9 +36,7 @@ export interface AntiEntropyDeps extends RangeSyncDeps {
   readonly log: Log;
   /** Returns false while the disk is too full to store repaired data, which postpones the comparison. */
   readonly hasSpaceForRepair: () => boolean;
-  /** Called after each comparison with a peer. */
   readonly onRun: (result: 'ok' | 'failed', seconds: number) => void;
-  /** Called when a pass over all peers completes. */
   readonly onPass: () => void;
 }
 

@@ -1,10 +1,16 @@
-/** Maps hash tree buckets to token ranges, which anti-entropy compares key by key when digests differ. */
+/**
+ * Number of ring positions per hash bucket (a leaf of the anti-entropy Merkle tree), with positions scaled to
+ * MAX_KEY_BITS.
+ */
 import { MAX_KEY_BITS, ringSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 import { toSpans, type Span } from '../../storage/index/bucket-table.ts';
 
 const BUCKET_SPAN = 2 ** 32;
 
-/** Intersects the sorted `buckets` with the `within` ranges, merging adjacent buckets. No result wraps around zero. */
+/**
+ * Returns the token ranges that the sorted hash buckets cover inside `within`. Adjacent buckets are merged, and no
+ * returned range wraps around zero.
+ */
 export function mapBucketsToRanges(
   buckets: readonly number[],
   within: readonly TokenRange[],
@@ -29,7 +35,10 @@ export function mapBucketsToRanges(
   return ranges;
 }
 
-/** Converts a span of left-aligned positions to a token range, or null if it is empty. (N - 1, to] denotes [0, to]. */
+/**
+ * Converts a span of scaled positions to a token range, or null if it is empty. A range excludes `from`, so one that
+ * starts at token 0 uses the ring's last token as `from`.
+ */
 function toTokenRange({ first, last }: Span, keyBits: number): TokenRange | null {
   const step = 2 ** (MAX_KEY_BITS - keyBits);
   const from = Math.ceil(first / step);

@@ -1,15 +1,13 @@
 /**
- * Catch-up: streams this node's token ranges from other replicas in the background while reads and writes continue. It
- * compares every key (RangeSync), because a quorum's full state must be merged. It handles two kinds of range.
+ * Catch-up: streams this node's token ranges from other replicas in the background while reads and writes continue.
  *
- * Moving ranges of a transitional layout: every member of `new`, including retained replicas, merges a majority of
- * `old`. Completion is persisted and reported, and a majority of reports lets the layout become stable (L5, L8).
+ * During a rebalance, every member of a range's new replica set merges the data of a majority of the old replica set,
+ * even if it belongs to both sets. The node persists and reports each finished range. The rebalance completes once a
+ * majority of every new replica set has reported (L5, L8). A node that has not finished by then streams from a majority
+ * of the current replicas instead.
  *
- * Unfinished ranges: if the layout became stable before this node finished, it merges a majority of the current
- * replicas.
- *
- * Failed ranges are retried after `retryMs`, and a new layout restarts planning. Writes missed during an outage are
- * repaired by anti-entropy instead. Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
+ * Failed ranges are retried after `retryMs`. Writes missed during an outage are repaired by anti-entropy, not here.
+ * Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -30,7 +28,7 @@ export interface CatchUpDeps extends RangeSyncDeps {
   readonly state: NodeStateStore;
   /** Called when a range transfer ends, unless a newer layout superseded it. */
   readonly onTransfer: (result: 'ok' | 'failed') => void;
-  /** Reports to the layout leader all ranges, identified by end token, that this node has completed in the epoch. */
+  /** Reports to the layout leader the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
 }
 
@@ -164,7 +162,9 @@ export class CatchUp {
     this.#begin();
   }
 
-  /** Test only: with R11 disabled, retained replicas report completion without streaming anything. */
+  /**
+   * Test only: with R11 disabled, a node that is in both replica sets reports completion without streaming anything.
+   */
   #markRetainedCaughtUp(layout: Layout, self: NodeId): void {
     const retained = getAllReplicaSets(layout).filter(
       (range) => range.isMoving && range.old.includes(self) && range.new.includes(self),
@@ -181,15 +181,15 @@ export class CatchUp {
     this.#retryTimer?.cancel();
     this.#retryTimer = null;
     this.#generation += 1;
-    // Report even if there is nothing to stream, because a transitional layout waits for this node's report.
+    // Report even if there is nothing to stream, because the rebalance waits for this node's report.
     this.#report();
     if (this.#pendingRanges.size === 0) return;
     this.#startedAt ??= this.#deps.clock.monotonicNow();
     const generation = this.#generation;
     this.#syncPendingRanges(generation).catch((error: unknown) => {
-      // Store errors are expected here. A fatal one terminates the node separately.
+      // A store error may be transient, such as a full disk, so retry. The store itself terminates the node on a fatal
+      // one.
       if (!(error instanceof DhtError)) throw error;
-      // Retry after a transient failure such as a full disk.
       if (generation !== this.#generation) return;
       this.#deps.onTransfer('failed');
       this.#scheduleRetry();
@@ -203,7 +203,7 @@ export class CatchUp {
   }
 
   async #syncPendingRanges(generation: number): Promise<void> {
-    // Nothing can be streamed until the new layout is in effect.
+    // Wait until the new layout is durable and in effect.
     for (let gate = this.#deps.views.gate(); gate !== null; gate = this.#deps.views.gate()) await gate;
     if (generation !== this.#generation) return;
     const queue = [...this.#pendingRanges.values()];

@@ -1,14 +1,14 @@
 /**
- * Repairs registers whose local record is unreadable or whose body is missing.
+ * Repairs keys whose local record is unreadable or whose body is missing.
  *
- * The ballots of such a register remain in the index, so the replica still rejects lower ballots. It cannot report its
- * value, so it fails PREPARE and READ for the key instead of replying "no value". A write-back repairs it: the other
- * replicas supply the highest value, and the resulting ACCEPT restores the record and, by R6, the body. A value that
+ * The key's Paxos ballots remain in the index, so the replica still rejects lower ballots. It cannot report its value,
+ * so it fails PREPARE and READ for the key instead of replying "no value". The repair is a write-back: a Paxos round
+ * that re-proposes the other replicas' highest value, whose ACCEPT restores the record and the body (R6). A value that
  * only this replica had accepted was never chosen and may be lost.
  *
- * After each attempt the register is verified on disk, bypassing caches, and retried with exponential backoff if it is
- * still corrupt. The queue is bounded; the scrub rediscovers anything that it drops. Source: protocol#corruption, R5,
- * R6, R8, R16; [Amnesia17].
+ * After each attempt, the key is verified on disk, and the repair is retried with exponential backoff if it is still
+ * corrupt. The queue is bounded; the next scrub finds any key that did not fit. Source: protocol#corruption, R5, R6,
+ * R8, R16; [Amnesia17].
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -23,12 +23,10 @@ export interface CorruptionRepairDeps {
   readonly isIntact: (key: ObjectKey) => Promise<boolean>;
   readonly writeBack: (name: string) => Promise<boolean>;
   readonly onRepaired: () => void;
-  /** Called when the queue becomes empty. */
   readonly onAllIntact: () => void;
 }
 
 export interface CorruptionRepairOptions {
-  /** Maximum queued registers. */
   readonly pendingMax: number;
   /** Delay before the first attempt. Doubles up to `delayMaxMs`. */
   readonly delayMinMs: number;

@@ -1,10 +1,7 @@
 /**
- * Serves anti-entropy digests for the token ranges that this node shares with the requester. Digests come from memory,
- * but the reply waits until all earlier changes are durable (R1). Otherwise a peer could count on a record that a crash
- * then loses.
- *
- * Cost: 256 additions per requested page, plus a scan of the buckets that straddle a range boundary. Source:
- * protocol#anti-entropy, R1, R3, R12.
+ * Serves the Merkle tree digests that anti-entropy compares, for the token ranges that this node shares with the
+ * requester. Digests come from memory, but the reply waits until all earlier changes are durable (R1). Otherwise a peer
+ * could rely on a record that this node then loses in a crash. Source: protocol#anti-entropy, R1, R3, R12.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';

@@ -1,6 +1,7 @@
 /**
- * Epoch fence for repair requests. A layout can be adopted during any await, so callers must wait for the layout gate
- * to open, then call this and read the store in one synchronous step. Source: protocol R3, R14.
+ * Rejects a repair request from a different layout epoch. The layout can change during any await. Callers must
+ * therefore first await `views.gate()`, which is pending while a new layout is being persisted, and then call this
+ * function and read the store in one synchronous step. Source: protocol R3, R14.
  *
  * @returns Null if the epochs match. Otherwise a `stale-epoch` reply, which includes the local layout if it is newer.
  */

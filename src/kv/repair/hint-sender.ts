@@ -1,8 +1,8 @@
 /**
- * Replays hints, oldest first, once their target node is reachable. The target pulls the records itself. Hints that do
- * not fit in its repair queue are retried later.
+ * Hinted handoff: delivers hints, oldest first, once their target node is reachable. A hint only identifies a missed
+ * write; the target fetches the record itself. Hints that do not fit in the target's repair queue are sent again later.
  *
- * Cost: no timer while there are no hints, and one RPC of at most 52 KiB in flight per node. Source: protocol#hints.
+ * Each node has at most one RPC in flight, of up to 52 KiB. Source: protocol#hints.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -19,7 +19,6 @@ export interface HintSenderDeps {
   readonly caller: PeerCaller;
   readonly views: ViewSource;
   readonly hintStore: HintStore;
-  /** Reports the number of hints delivered. */
   readonly onDelivered: (count: number) => void;
 }
 

@@ -52,7 +52,6 @@ export class HintStore {
     return this.#count;
   }
 
-  /** Returns the nodes that have pending hints. */
   nodes(): readonly NodeId[] {
     return [...this.#hints.keys()];
   }
@@ -111,7 +110,6 @@ export class HintStore {
     if (hints.size === 0) this.#hints.delete(nodeId);
   }
 
-  /** Drops expired hints and hints for nodes that have left the cluster. */
   prune(isMember: (nodeId: NodeId) => boolean, now: WallMs): void {
     for (const [nodeId, hints] of this.#hints) {
       const isGone = !isMember(nodeId);

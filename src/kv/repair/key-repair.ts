@@ -1,16 +1,13 @@
 /**
  * Repair queue for individual keys that are known to be stale or incomplete on this replica.
  *
- * A key is queued with one of three causes. `body`: a large body could not be downloaded in time, or a scan found a
- * record without its body. `write`: a hint reported a missed write. `read`: a hint reported that a read found this
- * replica stale.
+ * A key is queued because its body is missing (cause `body`), because this replica missed a write (`write`), or because
+ * a read found this replica stale (`read`). The repair fetches the key's record from a quorum and then downloads any
+ * missing body. Failures are retried with exponential backoff and jitter.
  *
- * Each key is synchronized from a quorum as a single-position range (RangeSync), and a missing body is then downloaded
- * from any replica. Failures are retried with exponential backoff and jitter.
- *
- * The queue is bounded and in memory. After a restart or overflow, the body scan rediscovers missing bodies and
- * anti-entropy rediscovers missing records. A persistent queue would have to be kept crash-consistent with the index.
- * Source: protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
+ * The queue is bounded and in memory, so it need not be kept crash-consistent with the index. After a restart or
+ * overflow, `scanBodies` finds the missing bodies again and anti-entropy finds the missing records. Source:
+ * protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/ballot.ts';
@@ -54,7 +51,7 @@ export interface KeyRepairOptions extends RangeSyncOptions {
   /** Initial retry delay. Doubles up to `delayMaxMs`. */
   readonly delayMinMs: number;
   readonly delayMaxMs: number;
-  /** Registers per batch of the missing-body scan, sized to take less than a millisecond. */
+  /** Keys that `scanBodies` checks per batch, sized to take less than a millisecond. */
   readonly scanEntries: number;
 }
 
@@ -66,7 +63,6 @@ interface QueuedKey {
 }
 
 const WHOLE_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-/** Number of checks for due retries per `delayMinMs`. */
 const POLLS_PER_MIN_DELAY = 4;
 
 export class KeyRepair {

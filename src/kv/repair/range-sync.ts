@@ -1,16 +1,15 @@
 /**
- * Synchronizes one token range by merging the registers of a quorum of sources into the local store, in key order.
+ * Synchronizes one token range by merging the Paxos state of a quorum of source replicas into the local store.
  *
- * Each step requests the next page from every source, waits for enough replies, and processes the keys that all pages
- * cover. A record newer than the local one is copied with its body (R10), unless a promise or watermark blocks it and a
- * write-back is required (register/copy-decision.ts). Large bodies are downloaded first (bodies/download.ts).
+ * Each step requests the next page of keys from every source, waits for enough replies, and processes the keys that all
+ * pages cover. A record newer than the local one is copied with its body (R10). If a copy would be unsafe, a write-back
+ * re-proposes the current value in a full Paxos round instead (register/copy-decision.ts).
  *
  * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. If the index is
  * full, new keys are skipped, existing keys are still updated, and the sync is reported as partial.
  *
- * Promises lost in a crash appear in no page, so the promise ceiling counts as a promise, both locally and, during a
- * rebalance, on the sources. A record held by a majority is copied regardless, because any proposer with a higher
- * ballot must have seen it.
+ * A crash can lose recent promises. `store.promiseFloor` is an upper bound on those, so it is treated as a promise for
+ * every key. A record that a majority holds is copied regardless, because any later proposer must have seen it.
  *
  * All replies must come from the task's epoch, and the sync stops if the local epoch advances. Source:
  * protocol#catch-up, L8, R10, R11.
@@ -45,15 +44,12 @@ export interface RangeSyncDeps {
   readonly views: ViewSource;
   readonly rules: Rules;
   /**
-   * Writes back the key's highest value with a ballot above all promises and `above`. Resolves to true if it was
-   * chosen.
+   * Re-proposes the key's highest value with a ballot higher than `above`. Resolves to true if the value was chosen.
    */
   readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
-  /** Downloads large bodies. */
   readonly downloads: Pick<BodyDownloads, 'download'>;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly throttle: (bytes: number) => Promise<void>;
-  /** Reports the number of registers copied. */
   readonly onCopied: (count: number) => void;
   /** Reports received inline body bytes, for metrics. `downloads` counts large bodies itself. */
   readonly onBytes: (bytes: number) => void;
@@ -68,7 +64,7 @@ export interface RangeSyncOptions {
 
 export interface RangeSyncTask {
   readonly epoch: Epoch;
-  /** Whether the epoch's layout is transitional. No tombstones are purged then, so watermarks are ignored (R11). */
+  /** Whether a rebalance is running. Tombstone GC is paused then, so its watermarks are ignored (R11). */
   readonly isMoving: boolean;
   /** Must not wrap around zero (see `splitWrappingRange`), so that key order matches ring order. */
   readonly range: TokenRange;
@@ -108,9 +104,7 @@ export class RangeSync {
   readonly #deps: RangeSyncDeps;
   readonly #options: RangeSyncOptions;
   readonly #task: RangeSyncTask;
-  /** Whether keys were skipped because the index is full. */
   #isPartial = false;
-  /** Highest watermark among the sources. */
   #watermark = ZERO_BALLOT;
   /** Majority size of the old replica set. */
   #majority = 0;
@@ -177,7 +171,8 @@ export class RangeSync {
   }
 
   /**
-   * After a local crash, prefers a majority of reachable peers, because records that they all hold need no write-back.
+   * After a local crash, returns the size of a majority if that many peers are reachable. A record that a majority
+   * holds can be copied without a write-back.
    */
   #getPreferredSourceCount(): number {
     const { store, views } = this.#deps;
@@ -322,7 +317,7 @@ export class RangeSync {
     return results.includes('failed') ? 'failed' : 'done';
   }
 
-  /** Writes back a local record that is the highest but may be superseded by a promise. Skips an unreadable record. */
+  /** Handles a key whose highest record is already local: writes it back if a source has promised a higher ballot. */
   async #writeBackLocal(merged: MergedEntry): Promise<SyncOutcome> {
     const { store, writeBack } = this.#deps;
     const head = store.head(merged.key);
@@ -344,10 +339,7 @@ export class RangeSync {
     return outcome.reply;
   }
 
-  /**
-   * Stores one record under R10: the body first, then the epoch and ballot checks and the accept in one synchronous
-   * step.
-   */
+  /** Stores one record (R10). The body is fetched first; the checks and the accept then run in one synchronous step. */
   async #copy(
     transferred: TransferredRecord,
     merged: MergedEntry,
@@ -385,8 +377,8 @@ export class RangeSync {
       this.#deps.onBytes(bytes.length);
       staged.push(store.stage(key, record.body.bodyId, bytes));
     }
-    // A nearly full volume rejects the body but would accept the record, violating R6. `hasBody` reflects the result
-    // of `stage` synchronously, so check it first.
+    // A nearly full volume rejects the body but would accept the record, which would leave a record without a body
+    // (R6). `stage` updates `hasBody` synchronously, so the rejection can be detected here.
     const isBodyRejected = staged.length > 0 && record.kind === 'object' && !store.hasBody(key, record.body.bodyId);
     try {
       await Promise.all(isBodyRejected ? staged : [...staged, store.accept(key, name, ballot, record)]);

@@ -1,5 +1,6 @@
 /**
- * Repair requests from other replicas. `receipts` (acknowledgments) and `erase` (purge) are public metric label values.
+ * Repair requests from other replicas. `receipts` requests acknowledgments before cleanup, and `erase` purges
+ * tombstones. Both names are public metric label values.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

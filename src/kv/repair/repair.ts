@@ -57,15 +57,12 @@ export interface RepairDeps {
   readonly views: ViewSource;
   readonly transfers: Transfers;
   readonly coordinator: {
-    /**
-     * Writes back the key's current value with a ballot above `above` and all promises. Resolves to true on success.
-     */
+    /** Re-proposes the key's current value with a ballot higher than `above`. Resolves to true on success. */
     writeBack(name: string, above: Ballot): Promise<boolean>;
     settle: SettleKeyFn;
   };
-  /** Reports all ranges, identified by end token, that this node has caught up on in the epoch. */
+  /** Reports the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
-  /** Called when nothing is left to clean up. */
   readonly onCleanupDone: () => void;
 }
 
@@ -80,7 +77,7 @@ export interface RepairOptions {
   readonly copyTimeoutMs: number;
   /** Delay before failed ranges and missing acknowledgments are retried. */
   readonly repairRetryMs: number;
-  /** Maximum minority records resolved per cleanup pass. They are rare; the limit prevents a burst of write-backs. */
+  /** Maximum write-backs per cleanup pass, for records that no majority of the current replicas holds. */
   readonly minorityRecordsMax: number;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
@@ -180,7 +177,6 @@ export class Repair {
     this.#hintSender.addHint(nodeId, name, accepted, cause);
   };
 
-  /** Records the result of a write-back triggered by a read. */
   readonly onReadRepair = (isOk: boolean): void => {
     this.#metrics.recordReadRepair(isOk);
   };
@@ -190,7 +186,6 @@ export class Repair {
     this.keys.addMissingBody(name);
   };
 
-  /** Queues a corrupt register for repair. */
   readonly onCorruption = (key: ObjectKey): void => {
     this.corruptions.add(key);
   };

@@ -1,14 +1,14 @@
 /**
- * Cleanup after a rebalance: deletes registers in token ranges that this node no longer replicates. It runs only in a
- * stable layout, and deletes a register only after all current replicas acknowledge that they durably hold that record
- * or a newer one, with its body. Otherwise it retries later, so an incomplete cleanup wastes space but never loses
- * data.
+ * Cleanup after a rebalance: deletes the keys in token ranges that this node no longer replicates. A key is deleted
+ * only after all current replicas acknowledge that they durably hold its record or a newer one, with the body.
+ * Otherwise the key is retried later, so an incomplete cleanup wastes space but never loses data.
  *
- * For a tombstone, a replica that has already purged it (R13) counts as an acknowledgment. For an object, that counts
- * only if all replicas report it purged, because a watermark covers a whole index bucket and may come from another key.
- * If all replicas reply but no majority holds the record, a write-back resolves it (minority-record.ts).
+ * A replica may instead report the key as purged by tombstone GC (R13). For a tombstone, that counts as an
+ * acknowledgment. For a live object, it counts only if all replicas report it, because purges are tracked per hash
+ * bucket and the report may be caused by another key.
  *
- * A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
+ * If all replicas reply but no majority holds the record, minority-record.ts resolves it. A leaving node exits once
+ * cleanup is complete. Source: protocol#cleanup, R15, I19.
  */
 import { isZeroBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -33,7 +33,6 @@ export interface ReplicaCleanupDeps {
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly settle: SettleKeyFn;
-  /** Called when nothing is left to clean up. */
   readonly onDone: () => void;
 }
 
@@ -57,8 +56,7 @@ export class ReplicaCleanup {
   readonly #options: ReplicaCleanupOptions;
   #generation = 0;
   #retryTimer: Timer | null = null;
-  /** Remaining write-backs for minority records in this pass. */
-  #roundsLeft = 0;
+  #writeBacksLeft = 0;
   #keysLeft = 0;
   #bytesLeft = 0;
   #isDone = false;
@@ -73,7 +71,7 @@ export class ReplicaCleanup {
     return this.#isDone;
   }
 
-  /** Returns what the last pass left unacknowledged, or null if nothing. */
+  /** Returns the keys and bytes that still await acknowledgment after the last pass, or null if there are none. */
   progress(): { readonly keysLeft: number; readonly bytesLeft: number } | null {
     return this.#keysLeft === 0 ? null : { keysLeft: this.#keysLeft, bytesLeft: this.#bytesLeft };
   }
@@ -93,9 +91,9 @@ export class ReplicaCleanup {
 
   #begin(generation: number, layout: Layout): void {
     this.#runPass(generation, layout).catch((error: unknown) => {
-      // Store errors are expected here. A fatal one terminates the node separately.
+      // A store error may be transient, such as a full disk, so retry. The store itself terminates the node on a fatal
+      // one.
       if (!(error instanceof DhtError)) throw error;
-      // Retry after a transient failure such as a full disk.
       if (generation === this.#generation) this.#scheduleRetry(generation, layout);
     });
   }
@@ -109,7 +107,7 @@ export class ReplicaCleanup {
   async #runPass(generation: number, layout: Layout): Promise<void> {
     const self = this.#deps.views.current()?.self;
     let keysLeft = 0;
-    this.#roundsLeft = this.#options.minorityRecordsMax;
+    this.#writeBacksLeft = this.#options.minorityRecordsMax;
     let bytesLeft = 0;
     let released = 0;
     for (const range of getAllReplicaSets(layout)) {
@@ -183,8 +181,8 @@ export class ReplicaCleanup {
     const isKept = entries.map(() => false);
     await Promise.all(
       entries.map(async (entry, i) => {
-        if (ackStatuses[i] !== 'minority' || this.#roundsLeft === 0) return;
-        this.#roundsLeft -= 1;
+        if (ackStatuses[i] !== 'minority' || this.#writeBacksLeft === 0) return;
+        this.#writeBacksLeft -= 1;
         const result = await settleMinorityRecord(this.#deps.store, this.#deps.settle, layout, entry);
         if (result === 'droppable') isDeletable[i] = true;
         if (result === 'kept') isKept[i] = true;
@@ -200,7 +198,8 @@ export class ReplicaCleanup {
   }
 
   /**
-   * Requests acknowledgments for the entries. A promise without a record needs none, since this node no longer votes.
+   * Requests acknowledgments. An entry that has only a promise and no record needs none, because this node no longer
+   * votes.
    */
   async #collectAcks(layout: Layout, range: ReplicaSets, entries: readonly ScanEntry[]): Promise<readonly AckStatus[]> {
     const acceptedEntries = entries.filter((e) => !isZeroBallot(e.accepted));
@@ -246,7 +245,7 @@ export class ReplicaCleanup {
         (kind === 'tombstone' && heldCount + purgedCount === replicaCount)
       )
         return 'all';
-      // A record on a majority was copied by the rebalance, and the remaining replicas will catch up.
+      // If a majority holds the record, the rebalance copied it, and the remaining replicas will catch up.
       return replyCount === replicaCount && heldCount < majoritySize(replicaCount) ? 'minority' : 'pending';
     });
   }

@@ -1,8 +1,8 @@
 /**
- * Serves repair requests for register pages, full records and acknowledgments. Repair is pull-only and confined to one
- * epoch, because a previous replica that pushed its data could resurrect deleted objects. A reply exposes many
- * registers, so it waits until all earlier changes are durable (R1). Source: protocol#cleanup, R1, R3, R15; [Dynamo07]
- * "Adding/Removing Storage Nodes".
+ * Serves the requests of replicas that are repairing their data: pages of keys and ballots, full records, and
+ * acknowledgments. Repair is pull-only and confined to one epoch, because a previous replica that pushed its data could
+ * resurrect deleted objects. Each reply waits until all earlier changes are durable (R1). Source: protocol#cleanup, R1,
+ * R3, R15; [Dynamo07] "Adding/Removing Storage Nodes".
  */
 import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -26,7 +26,6 @@ import { checkEpochFence } from './epoch-mismatch.ts';
 export interface SyncSourceDeps {
   /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */
   readonly throttle: (bytes: number) => Promise<void>;
-  /** Reports the inline body bytes sent. */
   readonly onSent: (bytes: number) => void;
   readonly store: RegisterStore;
   readonly views: ViewSource;
@@ -73,7 +72,8 @@ export class SyncSource {
       epoch: request.epoch,
       entries: entries.map((e) => ({ key: e.key, promised: e.promised, accepted: e.accepted, size: e.size })),
       isLast,
-      // New replicas also inherit promises, including those that this node lost in a crash (R11).
+      // New replicas must also honor promises that this node lost in a crash. `promiseFloor` is an upper bound on those
+      // (R11).
       watermark: maxBallot(store.getRangeWatermark(range), isMoving ? store.promiseFloor : ZERO_BALLOT),
     };
     await store.flushed();
@@ -124,7 +124,10 @@ export class SyncSource {
     };
   }
 
-  /** Reports for each key whether the given record or a newer one is durable here with its body, or was purged. */
+  /**
+   * Reports for each key whether this node durably holds the given record or a newer one, with its body, or has purged
+   * it. `receipts` is the protocol's name for these acknowledgments.
+   */
   async confirm(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;

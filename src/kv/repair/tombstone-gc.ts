@@ -1,18 +1,14 @@
 /**
  * Tombstone GC: scans this node's tombstones page by page and purges those that are old enough and identical on all
- * replicas. If the replicas differ, a write-back reconciles them for a later pass. If one does not reply, the tombstone
- * is skipped.
+ * replicas. If the replicas differ, a write-back (a Paxos round that re-proposes the current value) reconciles them for
+ * a later pass. If a replica does not reply, the tombstone is skipped.
  *
- * The first replica of a token range normally does the work. Each later replica waits an additional `staggerMs`, and
- * takes over if the first purged its own tombstone but its purge requests were lost.
+ * The first replica of a token range normally does the work. Each later replica waits an additional `staggerMs`, so it
+ * takes over only if the first replica's purge requests were lost.
  *
- * The minimum age uses the wall clock and exists only so that retries can find their history (R9). A late retry or a
- * skewed clock yields an unknown outcome, never data loss. The exception is an `Idempotency-Key` without a timestamp:
- * after the purge, its retry is applied as a new write. The accepted ballot needs a minimum age too, because it becomes
- * a watermark, and any write that started below it would end as unknown.
- *
- * Cost: one page in flight, a bounded number of write-backs per pass, and no scan while there are no tombstones.
- * Source: protocol R13.
+ * The minimum age uses the wall clock. It exists only so that a client retry can find its earlier result (R9), so a
+ * skewed clock causes an unknown outcome, never data loss. However, a retry whose `Idempotency-Key` has no timestamp is
+ * applied as a new write after the purge. Source: protocol R13.
  */
 import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -40,13 +36,15 @@ export interface TombstoneGcDeps {
 export interface TombstoneGcOptions {
   /** Minimum time since the delete. Within it, a retry of the delete or of an earlier write can find its result. */
   readonly ageMs: number;
-  /** Minimum time since the tombstone was last accepted. Must exceed the duration of any operation. */
+  /**
+   * Minimum time since the tombstone was last accepted. Must exceed the duration of any operation, because a write that
+   * started before the purged ballot would end with an unknown outcome.
+   */
   readonly settledMs: number;
   /** Additional delay for each position in the replica set, so that the first replica normally purges. */
   readonly staggerMs: number;
-  /** Interval between passes. */
   readonly passMs: number;
-  /** Delay between the batches of a pass. With the batch size below, it trades scan speed against CPU use. */
+  /** Delay between the batches of a pass. Higher values use less CPU but scan more slowly. */
   readonly stepMs: number;
   readonly scanBatchSize: number;
   /** Maximum write-backs per pass. */

@@ -1,10 +1,10 @@
 /**
- * Replica side of tombstone GC: compares tombstones on request and purges them. It rechecks its own register, epoch and
- * layout in the same step as the purge instead of trusting the requester. Replies wait for fsync (R1).
+ * Replica side of tombstone GC: compares tombstones on request and purges them. The replica rechecks its own state and
+ * epoch in the same step as the purge instead of trusting the requester. Replies wait for fsync (R1).
  *
- * A tombstone must also have reached half the minimum age by this node's clock, which tolerates normal skew. A single
- * fast clock therefore cannot purge a delete while clients still retry, or set a future watermark that would block
- * timestamped writes. Source: protocol R13; register/tombstone-purge.ts.
+ * A tombstone must also have reached half the minimum age by this node's clock. This tolerates normal skew, but
+ * prevents one node with a fast clock from purging a tombstone while clients are still retrying. Source: protocol R13;
+ * register/tombstone-purge.ts.
  */
 import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -30,7 +30,6 @@ export interface TombstoneSourceDeps {
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly clock: Clock;
-  /** Reports the number of tombstones purged locally. */
   readonly onPurged: (count: number) => void;
 }
 
@@ -53,7 +52,7 @@ export class TombstoneSource {
     for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
     const stale = checkEpochFence(views, epoch, rules);
     if (stale !== null) return stale;
-    // The clocks disagree. Another replica will retry later.
+    // The requester's clock is probably ahead. An empty reply makes it skip these tombstones for now.
     if (!entries.every(({ key, ballot }) => this.#isOldEnough(key, ballot)))
       return { kind: 'tombstones-reply', epoch, isEqual: [] };
     const isEqual = entries.map(

@@ -1,6 +1,6 @@
 /**
  * Uploads the large bodies of client requests to their replicas, with bounded concurrency. All uploads share one memory
- * budget, so the permitted replica lag shrinks as concurrency grows.
+ * budget, so the more uploads are running, the less a replica may lag before it is dropped from an upload.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { PutStreamRequest } from '../../common/domain/object-operation.ts';

@@ -74,14 +74,12 @@ export interface CoordinatorDeps {
   readonly rules: Rules;
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
-  /** Called once with the result of each client write. */
   readonly onWrite: (result: WriteCount) => void;
 }
 
 export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions {
   /** Maximum operations in flight. Further ones are rejected with DHT_ERR_OVERLOADED. */
   readonly operationsMax: number;
-  /** Maximum queued writes per key. */
   readonly keyWaitingMax: number;
   /** Maximum concurrent listing pages, at up to 2 MiB of memory each. */
   readonly listingsMax: number;
@@ -224,7 +222,8 @@ export class Coordinator {
     if (outcome.kind === 'unavailable') return null;
     const record = outcome.kind === 'found' ? outcome.record : null;
     if (isConditionMet(condition, record)) return null;
-    // On a retry, the current record may be this write's own. Only the Paxos round can determine that.
+    // If the client is retrying, its earlier attempt may have written the current record. Only the Paxos round can
+    // detect that.
     const { firstSent } = this.#getRequester(request);
     const isFirstAttempt =
       firstSent === null || (firstSent.isCertain && record !== null && record.version.hlc < firstSent.hlc);
@@ -325,8 +324,8 @@ export class Coordinator {
   }
 
   /**
-   * Writes back the key's current value with a ballot above `above` and all promises. Resolves to true once a value, or
-   * its absence, is chosen. Never rejects.
+   * Runs a write-back: a Paxos round that re-proposes the key's current value with a ballot higher than `above`.
+   * Resolves to true once a value, or its absence, is chosen. Never rejects.
    */
   writeBack(name: string, above: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
@@ -394,7 +393,9 @@ export class Coordinator {
     };
   }
 
-  /** Rejects a first-sent time in the future, because the write's version may not be lower than that time. */
+  /**
+   * Rejects an Idempotency-Key whose timestamp is in the future, because the write's version would inherit that time.
+   */
   #checkClientClock({ firstSentMs = null }: ClientWrite): WriteFailure | null {
     const aheadMs = (firstSentMs ?? 0) - this.#context.clock.wallNow();
     if (aheadMs <= MAX_CLIENT_CLOCK_SKEW_MS) return null;

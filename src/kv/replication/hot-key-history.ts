@@ -1,6 +1,7 @@
 /**
- * Extended in-memory operation history for hot keys. It lets a retry find its earlier result after that has been
- * evicted from the record's own history. It is lost on restart, and the least recently written keys are evicted first.
+ * Keeps a longer, in-memory operation history for frequently written keys. A record stores only its last MAX_OP_HISTORY
+ * operations, which may be too few for a client retry to find its earlier result. This history is lost on restart, and
+ * the least recently written keys are evicted first.
  */
 import { MAX_OP_HISTORY, type OpResult } from '../../common/domain/stored-object.ts';
 import { appendOperations } from '../register/operation-history.ts';

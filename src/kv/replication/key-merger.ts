@@ -1,10 +1,9 @@
 /**
- * Merges the key streams of enough nodes to form a quorum of every token range, yielding the cluster's keys in order
- * within one epoch. For each key the highest accepted record wins, so no acknowledged write is missed. If no quorum
- * holds that record, the key is unsettled: the write may still fail and leave the previous value in effect.
+ * Merges the sorted key streams of several nodes into one sorted listing of the cluster, within one epoch. The nodes
+ * must include a quorum of every token range; the merge does not wait for any others.
  *
- * Nodes that are not needed for a quorum are never waited for. Cost: O(nodes) and one SHA-256 per key; one buffered
- * reply per node.
+ * For each key, the record with the highest ballot wins, so no acknowledged write is missed. If no quorum holds that
+ * record, the key is marked as unsettled, because the write may still fail.
  */
 import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -121,8 +120,8 @@ export class KeyMerger {
   }
 
   /**
-   * Returns whether the record is chosen. A record from before a range movement needs only a majority of the old
-   * replicas, because the new ones copy it before they vote alone (R10).
+   * Returns whether the record is chosen. A record written before the current rebalance needs only a majority of the
+   * old replica set, because the new replicas copy it before they take over (R10).
    */
   #isSettled(sets: ReplicaSets, accepted: Ballot, holders: readonly NodeId[]): boolean {
     const { layout } = this.#view;
@@ -165,7 +164,6 @@ export class KeyMerger {
   }
 }
 
-/** Maximum node names listed in an error message. */
 const MAX_REPORTED_NODES = 5;
 
 function hasMajority(set: readonly NodeId[], holders: readonly NodeId[]): boolean {

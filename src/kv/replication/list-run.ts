@@ -2,9 +2,8 @@
  * Produces one page of a listing. Reads keys in order until the page is full, returning each live object or its common
  * prefix. Keys on which the replicas disagree are resolved with linearizable reads, in batches.
  *
- * After a layout change, or a backoff for lack of a quorum, the scan resumes after the last resolved key. At the
- * deadline it returns a partial page with a cursor, or fails if no key was resolved. Every key is resolved by a quorum
- * of the epoch in effect at the time, so a layout change does not invalidate earlier entries.
+ * If the cluster layout changes or a quorum is temporarily unavailable, the scan resumes after the last resolved key.
+ * At the deadline, it returns a partial page with a cursor, or fails if no key was resolved.
  */
 import { formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
@@ -34,7 +33,7 @@ type ScanResult =
   | { readonly kind: 'superseded' }
   | { readonly kind: 'failed'; readonly detail: string };
 
-/** Enough concurrency that a page of unresolved keys takes only a few dozen sequential reads. */
+/** Maximum concurrent linearizable reads for keys on which the replicas disagree. */
 const READ_CONCURRENCY = 32;
 
 /** Limit on records being loaded by all listings on a node. With user metadata, each takes up to 100 KiB of heap. */
@@ -131,8 +130,8 @@ class ListRun {
   }
 
   /**
-   * Takes the next batch of keys. A batch ends at a common prefix, because what follows depends on whether it is
-   * listed.
+   * Takes the next batch of keys. A batch ends at a key with a common prefix: if that key is live, the remaining keys
+   * with that prefix are skipped.
    */
   #takeBatch(merger: KeyMerger): { readonly batch: MergedKey[]; readonly isLast: boolean } {
     const { prefix, delimiter, limit } = this.#request;
@@ -215,7 +214,7 @@ class ListRun {
   #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof loadListedRecords> {
     const semaphore = loadingRecords.get(this.#context) ?? new FairSemaphore(this.#context.clock, MAX_LOADING_RECORDS);
     loadingRecords.set(this.#context, semaphore);
-    // Queue by prefix, so that many listings of one prefix do not delay the listings that other writes depend on.
+    // Queue fairly by prefix, so that many listings of one prefix cannot starve the listings of others.
     return semaphore.run(this.#request.prefix, entries.length, () =>
       loadListedRecords(this.#context, this.#readName, entries, this.#deadline),
     );

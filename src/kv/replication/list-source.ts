@@ -4,9 +4,7 @@
  *
  * Keys that this node no longer replicates are omitted, except that the last scanned key is returned to mark the scan
  * position. With a delimiter, only the first few keys of each common prefix are returned and the rest are skipped by a
- * seek.
- *
- * Cost: a bounded number of index entries per event-loop tick. Source: protocol R1, R3.
+ * seek. Source: protocol R1, R3.
  */
 import { equalBallots } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -41,19 +39,18 @@ export interface ListSourceDeps {
 }
 
 export interface ListSourceOptions {
-  /** Maximum entries per reply. */
   readonly entriesMax: number;
   /** Maximum registers scanned per reply. Higher values need fewer replies but block the event loop longer. */
   readonly scanLimit: number;
 }
 
 /**
- * Extra registers scanned per batch before seeking past a common prefix. The number resets after a seek and otherwise
- * doubles. Scanning an entry costs about 1 µs and a seek 3 µs, so this suits both large and small prefixes.
+ * Bounds on the extra keys scanned per batch in the hope of reaching the next common prefix without a seek. A scanned
+ * key costs about 1 µs and a seek 3 µs. The count doubles after each batch that needed no seek, and resets after a
+ * seek.
  */
 const MIN_EXTRA_SCAN = 1;
 const MAX_EXTRA_SCAN = 64;
-/** Number of records read from the log concurrently. */
 const LOAD_CONCURRENCY = 64;
 
 export class ListSource {
@@ -117,7 +114,7 @@ export class ListSource {
     const group: { text: string | null; count: number } = { text: null, count: 0 };
     let bytesLeft = MAX_LIST_REPLY_BYTES;
     let scanBudget = this.#options.scanLimit;
-    /** The last entry omitted since one was returned. */
+    /** The last omitted entry, or null if an entry was returned after it. */
     let lastOmitted: NamedEntry | null = null;
     let next: ListLowerBound = from;
     let extraScan = MIN_EXTRA_SCAN;

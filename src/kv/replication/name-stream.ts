@@ -1,8 +1,8 @@
 /**
- * An ordered stream of one node's keys for a listing. It buffers one reply at a time and needs a refill when that is
- * exhausted. It also needs one after the sampled keys of a common prefix are consumed, unless the prefix is skipped.
+ * An ordered stream of one node's object keys for a listing. It buffers one reply at a time.
  *
- * Replies come from another node and are validated: one that is out of order or makes no progress is rejected.
+ * With a delimiter, the node returns only a sample of the keys under each common prefix. Once the sample is consumed,
+ * the caller must either skip the prefix or refill the stream.
  */
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

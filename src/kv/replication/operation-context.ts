@@ -33,7 +33,7 @@ export interface OperationOptions {
   readonly backOffMinMs: number;
   readonly backOffMaxMs: number;
   readonly retries: RetryBudgetOptions;
-  /** How long a read waits for further replies before a write-back, and for the body from the preferred replica. */
+  /** How long a read waits for slow replicas before it queries other replicas or starts a read repair. */
   readonly readGraceMs: number;
   /** Shorter timeout that applies when a quorum is unreachable and nothing has been proposed. */
   readonly unreachableDeadlineMs: number;
@@ -42,7 +42,9 @@ export interface OperationOptions {
   readonly streams: RemoteBodyReaderOptions;
 }
 
-/** The `op` label of the retry metric. `identity` is a write-back. */
+/**
+ * The `op` label of the retry metric. `identity` is the label for a write-back, which re-proposes the current value.
+ */
 export type RetriedOp = 'put' | 'delete' | 'identity' | 'get' | 'list';
 /**
  * The `result` label of the write metric. `full`: applied and acknowledged by all replicas. `quorum`: applied, but some
@@ -57,7 +59,6 @@ export const RETRIED_OPS: readonly RetriedOp[] = ['put', 'delete', 'identity', '
 /** State shared by all client transfers of large bodies. */
 export interface LargeBodies {
   readonly sleeper: Sleeper;
-  /** Read-ahead budget shared by all client reads. */
   readonly readAheadBudget: ReadAheadBudget;
 }
 
@@ -81,14 +82,12 @@ export interface OperationContext {
   readonly timers: OperationTimers;
   readonly largeBodies: LargeBodies;
   readonly retries: RetryBudget;
-  /** Called for each retried round. */
   readonly onRetry: (op: RetriedOp) => void;
   /** Called once for each client write. */
   readonly onWrite: (result: WriteCount) => void;
   readonly options: OperationOptions;
 }
 
-/** Builds the dependencies of `fetchBody`. */
 export function getBodySourceDeps({ caller, timers, options }: OperationContext): BodySourceDeps {
   return { caller, clock: timers, graceMs: options.readGraceMs };
 }
@@ -126,8 +125,8 @@ export function getRemainingMs(context: OperationContext, deadline: MonotonicMs)
 }
 
 /**
- * Shortens the deadline if no quorum is possible without the `unsent` replicas, to which no request could be sent. Only
- * for operations that have proposed nothing: waiting rarely helps, and failing early is safe.
+ * Returns an earlier deadline if a quorum is impossible because requests could not be sent to the `unsent` replicas.
+ * Use it only if the operation has proposed nothing, because only then is it safe to fail early.
  */
 export function shortenDeadlineIfUnreachable(
   context: OperationContext,

@@ -1,6 +1,7 @@
 /**
- * Resolves writes with an unknown outcome in the background. Such a write may be accepted on a minority and could
- * otherwise surface days later, so a write-back is retried with backoff until some value is chosen.
+ * Resolves writes with an unknown outcome in the background. Such a write may have been accepted by a minority of
+ * replicas and could otherwise become visible days later. The resolver runs a write-back (a Paxos round that
+ * re-proposes the current value) and retries it with backoff until some value is chosen.
  *
  * Keys beyond `pendingMax` are dropped; the next read or write of the key resolves them too. Source: protocol#writes.
  */

@@ -1,11 +1,11 @@
 /**
  * Runs one linearizable read. It requests the record and inline body from one replica (this node if possible), and only
- * the accepted ballot from enough random others to form a quorum. If the ballots match, the read completes in one round
- * trip, which for n = 3 is a single remote RPC when this node is a replica.
+ * the accepted ballot from enough other replicas to form a quorum. If the ballots match, the read completes in one
+ * round trip.
  *
  * If the ballots differ, or a replica fails or exceeds `readGraceMs`, the remaining replicas are queried. If they still
- * disagree after another `readGraceMs`, a write-back chooses the value. Without a quorum the read backs off and
- * restarts.
+ * disagree after another `readGraceMs`, a write-back re-proposes the highest value in a full Paxos round. Without a
+ * quorum, the read backs off and restarts.
  *
  * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has it,
  * the read restarts. Source: protocol#reads, R8.
@@ -45,13 +45,10 @@ interface Round {
   /** The replica from which the body was requested. */
   readonly bodyFrom: NodeId | null;
   bodyReply: ReadReply | null;
-  /** Replicas not yet queried. */
   unqueried: readonly NodeId[];
-  /** Number of READ requests in flight. */
   readsInFlight: number;
   /** Ballot-only replies not yet matched to a record. */
   readonly ballotReplies: { readonly id: NodeId; readonly accepted: Ballot }[];
-  /** Number of outstanding replies. */
   outstanding: number;
   isBodyPending: boolean;
   layoutSentTo: NodeId[] | null;

@@ -1,14 +1,14 @@
 /**
  * Replica-side handlers for PREPARE, ACCEPT, READ, body fetches and `inspect`.
  *
- * A register handler waits for the layout gate, which is closed while a new layout is being persisted. It then checks
- * the epoch, decides (see register/) and applies the change in one synchronous step, and replies once the state it
- * reports is durable. After any other await, such as fetching a missing body, it starts over from the epoch check. A
- * large body is downloaded in the background while the replica replies `body-pulling`.
+ * Each Paxos handler first awaits `views.gate()`, which is pending while a new cluster layout is being persisted. It
+ * then checks the epoch, decides and applies the change in one synchronous step, and replies once the reported state is
+ * durable. After any other await, such as fetching a missing body, it starts over from the epoch check. While a large
+ * body is downloading, the replica replies `body-pulling`.
  *
- * A request that expires at the gate is dropped before any disk I/O. A nearly full volume first rejects client bodies
- * in PREPARE, then all bodies, but never requests without a body. Source: protocol#overload, R1, R3, R5, R6, R14;
- * [CASPaxos] "Acceptor".
+ * As the volume fills up, the replica first rejects bodies from clients and then also bodies from other replicas. It
+ * never rejects a request without a body for lack of space. Source: protocol#overload, R1, R3, R5, R6, R14; [CASPaxos]
+ * "Acceptor".
  */
 import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
@@ -122,7 +122,8 @@ export class Replica {
     while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
-    // Only client writes stage a body here. If the other replicas choose the record, it can still arrive by ACCEPT.
+    // Only client writes carry a body in PREPARE. If the other replicas choose the record, this one can still fetch the
+    // body on ACCEPT.
     const rejection = staged === null ? null : store.checkCapacity(register.key, 'client');
     if (rejection !== null) return toFaultReply(rejection);
     const { key, head, state } = register;
@@ -163,7 +164,7 @@ export class Replica {
           await this.#waitDurable(store.settled(key));
           return buildAcceptReply(request.epoch, 'rejected', getBallotToExceed(state));
         case 'repeat':
-          // A refetched body stays only staged, and would expire, unless the record is written again to reference it.
+          // A body that was fetched again is unreferenced and would expire, so rewrite the record to reference it.
           await this.#waitDurable(
             wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.settled(key),
           );
@@ -253,7 +254,7 @@ export class Replica {
     return { kind: 'history-reply', ops: this.#hotKeyHistory.getHistory(request.name) };
   }
 
-  /** Needs no epoch, because a body is immutable and addressed by ID. */
+  /** Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. */
   async bodyFetch(request: BodyFetchRequest): Promise<BodyFetchReply> {
     const { store, views } = this.#deps;
     const layout = views.current()?.layout;
@@ -307,8 +308,8 @@ export class Replica {
   }
 
   /**
-   * Waits for the layout gate to open. The caller must recheck it, because it may close again before the caller
-   * resumes. Resolves to false if the deadline has passed.
+   * Waits until no new layout is being persisted. The caller must check again, because another layout may arrive before
+   * it resumes. Resolves to false if the deadline has passed.
    */
   async #waitForGate(deadlineMs: number): Promise<boolean> {
     const {

@@ -1,13 +1,10 @@
 /**
- * Token bucket that limits this node's retries, which otherwise add load exactly when the replicas are overloaded. Each
- * success adds `share` tokens, time adds `perSecond`, and each retry takes one. With no tokens left, a retry waits for
- * the next one, for at most `waitMsMax`.
+ * Token bucket that limits this node's retries, which would otherwise add load when the replicas are already
+ * overloaded. Tokens accrue over time and with each successful operation, and each retry takes one.
  *
- * The budget only delays operations and never fails them. Because the wait is capped, the worst-case retry rate is the
- * number of operations in flight per `waitMsMax`.
- *
- * Rejected alternatives: a budget per replica (each round contacts all of them), and failing when over budget (the
- * client would retry, which costs more). Source: protocol#overload.
+ * If no token is left, the retry is delayed by at most `waitMsMax`. It never fails, because the client would then
+ * retry, which costs more. In the worst case, each operation therefore retries once every `waitMsMax`. Source:
+ * protocol#overload.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
@@ -20,7 +17,6 @@ export interface RetryBudgetOptions {
   readonly perSecond: number;
   /** Bucket capacity: the number of retries that a sudden fault can trigger at once. */
   readonly burst: number;
-  /** Maximum time that a retry waits for a token. */
   readonly waitMsMax: number;
 }
 

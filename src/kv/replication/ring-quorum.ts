@@ -1,6 +1,6 @@
 /**
- * Checks whether a set of nodes forms a joint quorum of every token range and therefore covers every key. Ranges with
- * identical replica sets are checked once. Source: protocol R4.
+ * Checks whether a set of nodes includes a quorum of every token range and therefore covers every key. A range that is
+ * being rebalanced needs a majority of both its old and its new replica set. Source: protocol R4.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';

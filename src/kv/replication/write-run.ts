@@ -1,16 +1,14 @@
 /**
- * Drives the state machine of one write (register/write-operation.ts) over the network. It sends each request to all
- * replicas in old ∪ new, including this node, feeds replies to the state machine, and retries with a higher ballot
- * after a randomized backoff.
+ * Drives the Paxos state machine of one write (register/write-operation.ts) over the network. It sends each request to
+ * all of the key's replicas, feeds their replies to the state machine, and retries with a higher ballot after a
+ * randomized backoff.
  *
  * A round proceeds as soon as it has a quorum, and replies from earlier rounds are ignored. Every RPC has a timeout, so
- * the run meets its deadline without a timer of its own.
+ * the write meets its deadline without a timer of its own.
  *
- * A replica that is downloading a large body is polled, and the deadline extended, while it makes progress. It counts
- * as failed after `progressMs` without progress. The write aborts if no replica has its body (download-progress.ts), or
- * if the client disconnects before anything is proposed.
- *
- * Cost of a put: two RPCs per replica. Source: protocol#writes, R2, R3, R9.
+ * If a replica is still downloading a large body, the coordinator polls it and extends the deadline as long as it makes
+ * progress. The write aborts if no replica has the body, or if the client disconnects before anything is proposed.
+ * Source: protocol#writes, R2, R3, R9.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -38,7 +36,7 @@ import {
 } from './operation-context.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
 
-/** The view and the accepting replicas of the final round, used to build the client's receipt. */
+/** The cluster view and accepting replicas of the final round, which are reported to the client. */
 export interface FinalRound {
   readonly view: ClusterView;
   readonly sets: ReplicaSets;
@@ -46,7 +44,6 @@ export interface FinalRound {
   readonly chosenBy: readonly NodeId[];
 }
 
-/** The originator of a write. */
 export interface WriteRequester {
   readonly isAwaited: IsAwaited;
   /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
@@ -67,7 +64,7 @@ export type WriteRunResult =
   /** Too many replicas are out of space. Nothing was proposed. */
   | { readonly kind: 'rejected'; readonly rejection: WriteRejection };
 
-/** An inline body for PREPARE to stage, the nodes that hold a large body (the list may grow), or null for no body. */
+/** The bytes of an inline body, the nodes that already hold a large body (this list may grow), or null for no body. */
 export type WriteBody = Buffer | readonly NodeId[] | null;
 
 interface Round {
@@ -81,13 +78,11 @@ interface Round {
   layoutSentTo: NodeId[] | null;
   /** Replicas to which the request could not be sent. */
   unsent: NodeId[] | null;
-  /** Replicas that failed to accept before the value was chosen. They get hints once it is. */
+  /** Replicas whose ACCEPT failed. Hints are stored for them once the value is chosen. */
   missed: NodeId[] | null;
   isChosen: boolean;
-  /** Number of ACCEPTs in flight. */
   acceptsInFlight: number;
   ackCount: number;
-  /** Replicas that reported being out of space. */
   fullReplicas: { readonly id: NodeId; readonly rejection: WriteRejection }[] | null;
 }
 
@@ -359,7 +354,7 @@ export class WriteRun {
     return [...this.#body, ...reportedHolders];
   }
 
-  /** Stores a hint for the replica, deferred until the value is chosen. */
+  /** Stores a hint that the replica missed this write, or defers that until the value is chosen. */
   #hintMissedWrite(round: Round, id: NodeId): void {
     if (round.isChosen) this.#context.repair.onMissedWrite(id, this.#name, round.ballot, 'write');
     else round.missed = [...(round.missed ?? []), id];
@@ -371,7 +366,7 @@ export class WriteRun {
     this.#context.onWrite(round.ackCount === round.sets.all.length ? 'full' : 'quorum');
   }
 
-  /** Applies even after the round has ended, because a late reply may show that no replica has the body. */
+  /** Runs even after the round has ended, because a late reply may show that no replica has the body. */
   #onBodyMissing(round: Round, id: NodeId): void {
     this.#downloadProgress ??= new DownloadProgress(this.#context.options.bodies.progressMs);
     this.#downloadProgress.onMissing(id);

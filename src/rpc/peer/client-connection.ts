@@ -1,8 +1,6 @@
 /**
- * An outbound connection. Multiplexes requests and matches replies by request ID.
- *
- * It moves from dialing through the HELLO handshake to ready, and finally to closed. Every call that was sent settles:
- * on its reply, at its deadline, or when the connection closes.
+ * An outbound connection. Multiplexes requests and matches replies by request ID. Every call that was sent settles when
+ * its reply arrives, its deadline passes, or the connection closes.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -29,7 +27,6 @@ export interface ClientConnectionDeps {
 
 export interface ClientConnectionEvents {
   onReady(connection: ClientConnection): void;
-  /** The connection is writable again. */
   onDrain(connection: ClientConnection): void;
   /** Called once. `wasReady` is false if the handshake never completed. */
   onClosed(connection: ClientConnection, reason: CloseReason, wasReady: boolean): void;

@@ -1,6 +1,6 @@
 /**
- * The connections of one channel to one address, with a FIFO queue of waiting calls. A single-connection pool preserves
- * call order, which the chunks of a large body rely on.
+ * The connections to one address for one channel (control, data or body traffic), with a FIFO queue of waiting calls. A
+ * pool with a single connection preserves call order, which the chunks of a large body rely on.
  */
 import { crc32 } from 'node:zlib';
 import { getChannel, getLane, type Channel, type PeerRequest } from '../protocol/message.ts';
@@ -33,8 +33,8 @@ export function createConnectionPools({ dataConnectionsMax, bodyConnectionsMax }
 }
 
 /**
- * Selects the pool for a request by hashing its lane. Without a lane, selects the least loaded pool, preferring one
- * with an open connection.
+ * Selects a pool. Requests with the same ordering key (their lane) always use the same pool. Other requests use the
+ * least loaded pool, preferring one with an open connection.
  */
 export function selectPool(request: PeerRequest, pools: PoolsByChannel, mayDial: boolean): ConnectionPool {
   const candidates = pools[getChannel(request.kind)];

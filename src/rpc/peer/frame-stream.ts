@@ -1,16 +1,11 @@
 /**
  * Framing and the HELLO handshake on top of a byte stream, for both inbound and outbound connections.
  *
- * The stream is `handshaking` until the peer's HELLO is accepted, then `ready`. A protocol error, a rejection, end of
- * stream or `close()` makes it `closed`. It is `released` once the underlying byte stream has closed.
- *
  * A node that joins a cluster sends HELLO again before its next frame, and the receiver validates it again. A
- * connection opened by an empty node is therefore closed if the two nodes end up in different clusters.
+ * connection that was opened before the join is therefore closed if the two nodes end up in different clusters.
  *
  * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
- * at worst close this connection.
- *
- * Source: protocol#hello.
+ * at worst close this connection. Source: protocol#hello.
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
@@ -41,7 +36,6 @@ export type CloseKind =
   | 'network'
   /** One side rejected the other's HELLO. */
   | 'rejected'
-  /** The peer violated the protocol. */
   | 'protocol'
   /** The handshake timed out or the connection stalled. */
   | 'timeout'
@@ -57,7 +51,6 @@ export interface CloseReason {
 export interface FrameStreamEvents {
   onReady(): void;
   onFrame(frame: Frame): void;
-  /** The stream is writable again. */
   onDrain(): void;
   /** Called once. No frames are delivered afterward. */
   onClosed(reason: CloseReason): void;
@@ -144,7 +137,6 @@ export class FrameStream {
     return this.#peerHello?.identity ?? null;
   }
 
-  /** The cluster ID in the peer's latest HELLO. */
   get peerCluster(): ClusterId | null {
     return this.#peerHello?.clusterId ?? null;
   }

@@ -29,7 +29,6 @@ export class GossipMeters {
     });
   }
 
-  /** Records a sent or received message. Ignores messages that are not membership traffic. */
   record(direction: Direction, kind: MessageKind, bytes: number): void {
     const labels = this.#labels[direction].get(kind);
     if (labels === undefined) return;

@@ -1,4 +1,6 @@
-/** The local node as seen by the connection layer. The methods are called on every use, so their values may change. */
+/**
+ * The local node's state, as needed by the connection layer. Results may change between calls and must not be cached.
+ */
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
@@ -6,22 +8,21 @@ import type { Hello } from '../protocol/hello.ts';
 import type { BootPosition, Channel } from '../protocol/message.ts';
 
 export interface LocalNode {
-  /** Supported peer protocol versions. */
   readonly versions: VersionSpan;
   identity(): PeerIdentity;
-  /** Null for an empty node. After a change, each connection sends a new HELLO before its next frame. */
+  /** Null until the node joins a cluster. After a change, each connection sends a new HELLO before its next frame. */
   clusterId(): ClusterId | null;
-  /** The current incarnation and its fsynced log position (R16). */
+  /** The node's incarnation number and the position up to which its log is fsynced (R16). */
   position(): BootPosition;
   /** The epoch of the node's latest durable layout. */
   epoch(): Epoch;
   /** Whether the node is in the current layout. */
   isMember(nodeId: NodeId): boolean;
   /**
-   * Called on each accepted HELLO and whenever the epoch in a peer's frames changes. `boot` comes from the HELLO. Also
-   * called if the peer is not the node that the caller expected at that address.
+   * Called on each accepted HELLO and whenever the epoch in a peer's frames changes, even if the peer is not the node
+   * that the caller expected at that address. `position` is the incarnation and log position in the peer's HELLO.
    */
-  onPeerSeen(peer: PeerIdentity, epoch: Epoch, boot: BootPosition): void;
+  onPeerSeen(peer: PeerIdentity, epoch: Epoch, position: BootPosition): void;
 }
 
 export function buildHello(local: LocalNode, channel: Channel): Hello {

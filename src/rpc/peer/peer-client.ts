@@ -1,6 +1,6 @@
 /**
- * The client side of the peer protocol. Keeps connection pools per address (remote-peer.ts), one timer for all call
- * deadlines (pending-call.ts), and a periodic sweep for idle and stalled connections.
+ * The client side of the peer protocol. Keeps connection pools per address, enforces call deadlines, and periodically
+ * closes idle and stalled connections.
  *
  * Calls to the local node bypass serialization but keep the same semantics: they start asynchronously and respect their
  * deadline.

@@ -29,7 +29,6 @@ type Drop = (typeof DROPS)[number];
 
 const DURATION_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
-/** A counter with one label. */
 class LabeledCounter<K extends string> {
   readonly #labels: ReadonlyMap<K, Labels>;
   readonly #counter: Counter;

@@ -9,8 +9,8 @@ export interface PeerOptions {
   /** Maximum data connections per peer (protocol#connections). */
   readonly dataConnectionsMax: number;
   /**
-   * Maximum body connections per peer. All chunks of one body use the same connection, so a higher value reduces
-   * head-of-line blocking between bodies.
+   * Maximum connections per peer for transferring large object bodies. All chunks of one body use the same connection,
+   * so a higher value reduces head-of-line blocking between bodies.
    */
   readonly bodyConnectionsMax: number;
   /**
@@ -21,7 +21,8 @@ export interface PeerOptions {
   /** Maximum calls in flight on one connection, or queued in one pool. Further calls fail as `not-sent`. */
   readonly callsPerConnectionMax: number;
   /**
-   * Send queue limit of a data or control connection. Above it, calls fail as `not-sent` and a server stops reading.
+   * Maximum bytes in the send queue of a data or control connection. Above it, a client fails new calls as `not-sent`,
+   * and a server stops reading requests.
    */
   readonly queuedBytesMax: number;
   /** If a call times out and the peer has sent no reply for this long, the connection is closed. */
@@ -34,7 +35,7 @@ export interface PeerOptions {
   readonly acceptedConnectionsMax: number;
   /** Maximum requests in flight per inbound connection. Reading pauses at the limit. */
   readonly requestsInFlightMax: number;
-  /** The same limit for body connections. It is lower because each request or reply can hold 1 MiB. */
+  /** Replaces `requestsInFlightMax` on body connections. It is lower because each request or reply can hold 1 MiB. */
   readonly bodyRequestsInFlightMax: number;
   /** Maximum total size of the requests in flight per inbound connection. Reading pauses at the limit. */
   readonly requestBytesInFlightMax: number;

@@ -1,7 +1,7 @@
 /**
- * The server side of the peer protocol. Accepts connections and limits their number without evicting cluster members.
- * At the limit, it closes the oldest connection that has not sent HELLO, then the oldest from a non-member, and only as
- * a last resort the new connection.
+ * The server side of the peer protocol. At the connection limit, it closes the oldest connection that has not sent
+ * HELLO. If there is none, it closes the oldest connection from a node outside the cluster, or else the new connection.
+ * It never evicts an established connection from a cluster member.
  */
 import type { ByteNetwork, ByteStream, Listener } from '../../common/ports/byte-network.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -20,7 +20,7 @@ export class PeerServer {
   readonly #options: PeerOptions;
   /** Open connections, oldest first. */
   readonly #open = new Set<ServerConnection>();
-  /** Also includes closed connections whose stream has not been released yet. */
+  /** The open connections, plus closed ones whose stream has not been released yet. */
   readonly #connections = new Set<ServerConnection>();
   #listener: Listener | null = null;
   #sweepTimer: Timer | null = null;

@@ -24,7 +24,7 @@ export interface PendingCall {
   readonly startedAt: MonotonicMs;
   readonly deadlineAt: MonotonicMs;
   state: 'waiting' | 'sent' | 'settled';
-  /** Removes the call from the queue or connection that holds it. Set by that holder. */
+  /** Removes the call from the queue or connection that currently holds it. */
   release: (isExpired: boolean) => void;
   readonly resolve: (outcome: CallOutcome<RequestKind>) => void;
 }
@@ -90,7 +90,6 @@ export class CallDeadlines {
     return Math.max(1, Math.floor(elapsedMs(this.#deps.clock.monotonicNow(), call.deadlineAt)));
   }
 
-  /** Fails all pending calls. */
   stop(): void {
     this.#timer?.cancel();
     for (const call of this.#open.values()) this.#expire(call, 'the node is stopping');

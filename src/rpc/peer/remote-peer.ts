@@ -122,7 +122,6 @@ export class RemotePeer {
     this.#dial(pool);
   }
 
-  /** Returns false during backoff. */
   #mayDial(): boolean {
     return this.#dialNotBefore === null || elapsedMs(this.#deps.clock.monotonicNow(), this.#dialNotBefore) <= 0;
   }
@@ -180,7 +179,10 @@ export class RemotePeer {
   }
 }
 
-/** Body connections respect backpressure. The other channels buffer their small messages in the send queue. */
+/**
+ * Calls on a body connection wait while it applies backpressure. Other channels buffer their small messages in the send
+ * queue.
+ */
 function canAcceptCall({ channel }: ConnectionPool, connection: ClientConnection): boolean {
   return channel !== 'body' || !connection.isBlocked;
 }

@@ -41,7 +41,7 @@ const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as con
 export const CAPACITY_MESSAGES = {
   capacity: request<CapacityRequest, CapacityReply>({
     channel: 'data',
-    since: 5,
+    minVersion: 5,
     replies: { 'capacity-reply': true },
     ...HEAD_ONLY,
     type: 0xb0,
@@ -49,7 +49,7 @@ export const CAPACITY_MESSAGES = {
     read: () => ({ kind: 'capacity' }),
   }),
   'capacity-reply': reply<CapacityReply>({
-    since: 5,
+    minVersion: 5,
     ...HEAD_ONLY,
     type: 0xb1,
     write: (w, m) => {

@@ -1,6 +1,7 @@
 /**
- * Framing of the peer protocol. A frame is a 40-byte big-endian header, a head (the message's small fields) and a body
- * (object data, layouts or long lists). The header fields, with sizes in bytes, are:
+ * Framing of the peer protocol. A frame has three parts: a fixed 40-byte big-endian header, a "head" that holds the
+ * message's small fields, and a body that holds object data, layouts or long lists. The header fields, with sizes in
+ * bytes, are:
  *
  * magic(2) ver(1) type(1) flags(2) reserved(2) reqId(8) epoch(8) deadlineMs(4) headLen(4) bodyLen(4) crc32(4)
  *
@@ -8,11 +9,7 @@
  * without TLS nothing else would detect it. `flags` and `reserved` are written as 0 and ignored on read.
  *
  * The decoder accepts input split at any offset and never throws. It validates the lengths before allocating. After an
- * invalid frame it rejects all further input, because it cannot safely resynchronize.
- *
- * A body is copied once, out of the stream's read buffer. A head is copied only if it spans chunks.
- *
- * Source: protocol#frames, I24.
+ * invalid frame it rejects all further input, because it cannot safely resynchronize. Source: protocol#frames, I24.
  */
 import { copyToPooledBuffer, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
 import { combineChecksum } from '../../common/encoding/checksum.ts';
@@ -27,7 +24,6 @@ const BODY_LENGTH_OFFSET = 32;
 const CRC_OFFSET = 36;
 const EMPTY = Buffer.alloc(0);
 
-/** Size limits for one frame type. */
 export interface FrameLimits {
   readonly headBytesMax: number;
   readonly bodyBytesMax: number;
@@ -61,7 +57,6 @@ export type InvalidReason = 'magic' | 'version' | 'type' | 'number' | 'head-leng
 
 export type FrameResult =
   | Frame
-  /** No complete frame is buffered. */
   | { readonly kind: 'need-more' }
   /** The input is invalid and the connection must be closed. */
   | { readonly kind: 'invalid'; readonly reason: InvalidReason; readonly detail: string };
@@ -113,7 +108,6 @@ export class FrameDecoder {
     this.#limits = limits;
   }
 
-  /** Number of unprocessed input bytes. */
   get bufferedBytes(): number {
     return this.#bufferedBytes;
   }
@@ -133,7 +127,6 @@ export class FrameDecoder {
     this.#isBorrowed = false;
   }
 
-  /** Returns the next complete frame, `need-more` or `invalid`. */
   next(): FrameResult {
     if (this.#failure !== null) return this.#failure;
     for (;;) {

@@ -43,17 +43,16 @@ export interface Hello {
   readonly versionMax: number;
   /** Bit mask of optional features. None are defined yet. */
   readonly features: number;
-  /** Null for an empty node that has not joined a cluster. */
+  /** Null if the node has not joined a cluster. */
   readonly clusterId: ClusterId | null;
   readonly identity: PeerIdentity;
-  /** The current incarnation and its fsynced log position (R16). */
+  /** The node's incarnation number and the position up to which its log is fsynced (R16). */
   readonly position: BootPosition;
   readonly epoch: Epoch;
   /** The channel for which the client opened the connection. */
   readonly channel: Channel;
 }
 
-/** The reason why a HELLO was rejected. */
 export interface HelloRejection {
   readonly code: ErrorCode;
   readonly detail: string;

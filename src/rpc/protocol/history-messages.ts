@@ -7,7 +7,7 @@ import { NO_BODY, readName } from './message-fields.ts';
 import { reply, request } from './message-entry.ts';
 import type { OpResult } from '../../common/domain/stored-object.ts';
 
-/** Requests the recent operations that no longer fit in the key's record (R9). Valid in any epoch. */
+/** Requests a replica's in-memory operation history for an object, which is longer than the one in its record (R9). */
 export interface HistoryRequest {
   readonly kind: 'history';
   readonly name: string;
@@ -25,7 +25,7 @@ export const MAX_HISTORY_OPS = 16_384;
 export const HISTORY_MESSAGES = {
   history: request<HistoryRequest, HistoryReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'history-reply': true },
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
@@ -37,7 +37,7 @@ export const HISTORY_MESSAGES = {
     read: (r) => ({ kind: 'history', name: readName(r) }),
   }),
   'history-reply': reply<HistoryReply>({
-    since: 3,
+    minVersion: 3,
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0xa1,

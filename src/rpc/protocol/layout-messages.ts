@@ -1,4 +1,4 @@
-/** Messages for layout consensus. Layouts go in the frame body and ballots in the head. */
+/** Messages of the Paxos instance that agrees on each new cluster layout, and of forced recovery. */
 import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -20,7 +20,9 @@ export interface LayoutFetchRequest {
   readonly kind: 'layout-fetch';
 }
 
-/** Also the reply to `layout-announce`, and to a consensus request for a different epoch. */
+/**
+ * The receiver's current layout. Replies to `layout-fetch`, `layout-announce`, and Paxos requests from another epoch.
+ */
 export interface LayoutReply {
   readonly kind: 'layout-reply';
   readonly layout: Layout | null;
@@ -53,8 +55,8 @@ export interface LayoutAcceptRequest {
 }
 
 /**
- * Phase 1 of an operator-initiated recovery (see RecoveryCoordinator). The survivors agree on a proposer, a base layout
- * and the lost nodes. A node that promises temporarily stops voting on successors of that layout.
+ * Phase 1 of a forced recovery, which an operator starts after a quorum is lost. The surviving nodes agree on a
+ * proposer, a base layout and the list of lost nodes. A node that promises temporarily stops voting on new layouts.
  */
 export interface RecoverPrepareRequest {
   readonly kind: 'recover-prepare';
@@ -101,7 +103,7 @@ const decodeLayout = (body: Buffer): Layout => readLayout(new BinaryReader(body)
 export const LAYOUT_MESSAGES = {
   'layout-fetch': request<LayoutFetchRequest, LayoutReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x30,
@@ -110,7 +112,7 @@ export const LAYOUT_MESSAGES = {
     read: () => ({ kind: 'layout-fetch' }),
   }),
   'layout-reply': reply<LayoutReply>({
-    since: 3,
+    minVersion: 3,
     ...SMALL_HEAD,
     type: 0x31,
     write: (_w, m) => (m.layout === null ? NO_BODY : encodeLayouts(m.layout)),
@@ -118,7 +120,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'layout-announce': request<LayoutAnnounceRequest, LayoutReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x32,
@@ -127,7 +129,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'layout-prepare': request<LayoutPrepareRequest, LayoutPrepareReply | LayoutReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'layout-prepare-reply': true, 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x33,
@@ -138,7 +140,7 @@ export const LAYOUT_MESSAGES = {
     read: (r, body) => ({ kind: 'layout-prepare', layout: decodeLayout(body), ballot: r.ballot() }),
   }),
   'layout-prepare-reply': reply<LayoutPrepareReply>({
-    since: 3,
+    minVersion: 3,
     ...SMALL_HEAD,
     type: 0x34,
     write: (w, m) => {
@@ -158,7 +160,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'layout-accept': request<LayoutAcceptRequest, LayoutAcceptReply | LayoutReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'layout-accept-reply': true, 'layout-reply': true },
     ...SMALL_HEAD,
     type: 0x35,
@@ -173,7 +175,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'recover-prepare': request<RecoverPrepareRequest, RecoverPrepareReply | LayoutReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'recover-prepare-reply': true, 'layout-reply': true },
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
@@ -191,7 +193,7 @@ export const LAYOUT_MESSAGES = {
     }),
   }),
   'recover-prepare-reply': reply<RecoverPrepareReply>({
-    since: 3,
+    minVersion: 3,
     ...SMALL_HEAD,
     type: 0x91,
     bodyBytesMax: 0,
@@ -210,7 +212,7 @@ export const LAYOUT_MESSAGES = {
   }),
   'recover-adopt': request<RecoverAdoptRequest, RecoverAdoptReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'recover-adopt-reply': true },
     ...SMALL_HEAD,
     type: 0x92,
@@ -221,7 +223,7 @@ export const LAYOUT_MESSAGES = {
     read: (r, body) => ({ kind: 'recover-adopt', layout: decodeLayout(body), ballot: r.ballot() }),
   }),
   'recover-adopt-reply': reply<RecoverAdoptReply>({
-    since: 3,
+    minVersion: 3,
     ...SMALL_HEAD,
     type: 0x93,
     bodyBytesMax: 0,
@@ -233,7 +235,7 @@ export const LAYOUT_MESSAGES = {
     read: (r) => ({ kind: 'recover-adopt-reply', state: readEnum(r, ADOPT_STATES), detail: r.text() }),
   }),
   'layout-accept-reply': reply<LayoutAcceptReply>({
-    since: 3,
+    minVersion: 3,
     ...SMALL_HEAD,
     type: 0x36,
     bodyBytesMax: 0,

@@ -13,7 +13,7 @@ import { readRecord, writeRecord } from '../../common/encoding/record-encoding.t
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 
-/** Lists the registers that the receiver replicates in this epoch, by object key in UTF-8 byte order. */
+/** Lists the object keys that the receiver replicates in this epoch, including tombstones, in UTF-8 byte order. */
 export interface ListRequest {
   readonly kind: 'list';
   readonly epoch: Epoch;
@@ -106,7 +106,7 @@ function readEntry(reader: BinaryReader): ListedEntry {
 export const LIST_MESSAGES = {
   list: request<ListRequest, ListReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'list-reply': true, 'stale-epoch': true },
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
@@ -135,7 +135,7 @@ export const LIST_MESSAGES = {
     }),
   }),
   'list-reply': reply<ListReply>({
-    since: 3,
+    minVersion: 3,
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x67,
@@ -161,7 +161,7 @@ export const LIST_MESSAGES = {
   }),
   describe: request<DescribeRequest, DescribeReply>({
     channel: 'data',
-    since: 4,
+    minVersion: 4,
     replies: { 'describe-reply': true },
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
@@ -183,7 +183,7 @@ export const LIST_MESSAGES = {
     }),
   }),
   'describe-reply': reply<DescribeReply>({
-    since: 4,
+    minVersion: 4,
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x69,

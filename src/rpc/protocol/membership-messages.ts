@@ -39,7 +39,10 @@ export interface GossipEntry {
   readonly advertise: string;
   readonly incarnation: number;
   readonly state: GossipState;
-  /** The nodes that reported it as suspect or down. Marking a node down takes two, if the cluster is large enough. */
+  /**
+   * The nodes that reported this node as suspect or down. Two reports are needed to mark it down, except in very small
+   * clusters.
+   */
   readonly accusers: readonly NodeId[];
   /**
    * How long the sender has considered the node down at this incarnation; 0 in other states. Sent as a duration because
@@ -49,11 +52,11 @@ export interface GossipEntry {
 }
 
 export interface NodeHealth {
-  /** Lifeguard's local health score, from 0 (healthy) to 8. */
+  /** The local health score from the Lifeguard extension of SWIM, from 0 (healthy) to 8. */
   readonly awareness: number;
   /**
-   * Client latency relative to the baseline: 0 is normal and `SLOWDOWN_UNIT` is double. Older builds send their
-   * event-loop delay in milliseconds, which has a comparable scale.
+   * Increase in client latency over its baseline: 0 means none, and `SLOWDOWN_UNIT` means that latency has doubled.
+   * Older builds send their event-loop delay in milliseconds, which has a comparable scale.
    */
   readonly slowdown: number;
   /** Used fraction of the disk, from 0 to 1. */
@@ -109,11 +112,11 @@ export interface WhoAreYouReply {
   readonly kind: 'who-are-you-reply';
   readonly from: NodeRef;
   readonly state: 'empty' | 'member';
-  /** Null for an empty node. */
+  /** Null if the node has not joined a cluster. */
   readonly clusterId: ClusterId | null;
-  /** The bootstrap node that this empty node has durably promised to follow. */
+  /** The bootstrap node whose new cluster this node has durably promised to join. */
   readonly promisedBootstrapNode: NodeId | null;
-  /** This node's settings for the initial layout. `keyBits` (M) must match on all initial nodes. */
+  /** This node's settings for the initial layout. `keyBits` must match on all initial nodes. */
   readonly zone: string;
   readonly weight: number;
   readonly keyBits: number;
@@ -136,7 +139,7 @@ export interface JoinRequest {
   readonly node: NodeRef;
   readonly zone: string;
   readonly weight: number;
-  /** The joining node's M, which must match the cluster's. */
+  /** The number of bits in a ring position on the joining node, which must match the cluster's. */
   readonly keyBits: number;
 }
 
@@ -169,8 +172,8 @@ export interface NotifyReply {
 }
 
 /**
- * Reports that the sender has caught up on the token ranges with these end tokens in this epoch (L5). The kind `caught`
- * is a public metric label value.
+ * Reports the end tokens of the ranges that the sender has finished streaming in this epoch (L5). The message kind
+ * `caught` (caught up) is a public metric label value.
  */
 export interface CaughtUpRequest {
   readonly kind: 'caught';
@@ -183,7 +186,10 @@ export interface CaughtUpReply {
   readonly kind: 'caught-reply';
 }
 
-/** Checks that the sender's recovered log position is not behind the one that the receiver recorded for it (R16). */
+/**
+ * Detects a rolled-back disk: the receiver checks that the sender's log position after a restart is not behind the last
+ * position that the sender reported (R16).
+ */
 export interface PositionCheckRequest {
   readonly kind: 'position-check';
   readonly nodeId: NodeId;
@@ -253,7 +259,7 @@ function readWeight(reader: BinaryReader): number {
 export const MEMBERSHIP_MESSAGES = {
   ping: request<PingRequest, PingReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'ping-reply': true },
     ...HEAD_ONLY,
     type: 0x10,
@@ -273,7 +279,7 @@ export const MEMBERSHIP_MESSAGES = {
     }),
   }),
   'ping-reply': reply<PingReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x11,
     write: (w, m) => {
@@ -297,7 +303,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   probe: request<ProbeRequest, ProbeReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'probe-reply': true },
     ...HEAD_ONLY,
     type: 0x12,
@@ -308,7 +314,7 @@ export const MEMBERSHIP_MESSAGES = {
     read: (r) => ({ kind: 'probe', target: readNodeRef(r) }),
   }),
   'probe-reply': reply<ProbeReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x13,
     write: (w, m) => {
@@ -319,7 +325,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   'who-are-you': request<WhoAreYouRequest, WhoAreYouReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'who-are-you-reply': true },
     ...HEAD_ONLY,
     type: 0x14,
@@ -330,7 +336,7 @@ export const MEMBERSHIP_MESSAGES = {
     read: (r) => ({ kind: 'who-are-you', from: readNodeRef(r) }),
   }),
   'who-are-you-reply': reply<WhoAreYouReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x15,
     write: (w, m) => {
@@ -356,7 +362,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   'find-successor': request<FindSuccessorRequest, FindSuccessorReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'find-successor-reply': true },
     ...HEAD_ONLY,
     type: 0x16,
@@ -368,7 +374,7 @@ export const MEMBERSHIP_MESSAGES = {
     read: (r) => ({ kind: 'find-successor', position: readPosition(r), hops: r.u16() }),
   }),
   'find-successor-reply': reply<FindSuccessorReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x17,
     write: (w, m) => {
@@ -380,7 +386,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   join: request<JoinRequest, JoinReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'join-reply': true },
     ...HEAD_ONLY,
     type: 0x18,
@@ -398,7 +404,7 @@ export const MEMBERSHIP_MESSAGES = {
     },
   }),
   'join-reply': reply<JoinReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x19,
     write: (w, m) => {
@@ -410,7 +416,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   leave: request<LeaveRequest, LeaveReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'leave-reply': true },
     ...HEAD_ONLY,
     type: 0x1a,
@@ -421,7 +427,7 @@ export const MEMBERSHIP_MESSAGES = {
     read: (r) => ({ kind: 'leave', nodeId: readNodeId(r) }),
   }),
   'leave-reply': reply<LeaveReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x1b,
     write: (w, m) => {
@@ -432,7 +438,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   notify: request<NotifyRequest, NotifyReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'notify-reply': true },
     ...HEAD_ONLY,
     type: 0x1c,
@@ -444,7 +450,7 @@ export const MEMBERSHIP_MESSAGES = {
     read: (r) => ({ kind: 'notify', leavingNode: readNodeRef(r), successor: readNodeRef(r) }),
   }),
   'notify-reply': reply<NotifyReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x1d,
     write: () => NO_BODY,
@@ -452,7 +458,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   caught: request<CaughtUpRequest, CaughtUpReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'caught-reply': true },
     ...HEAD_ONLY,
     type: 0x1e,
@@ -470,7 +476,7 @@ export const MEMBERSHIP_MESSAGES = {
     }),
   }),
   'caught-reply': reply<CaughtUpReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x1f,
     write: () => NO_BODY,
@@ -478,7 +484,7 @@ export const MEMBERSHIP_MESSAGES = {
   }),
   'position-check': request<PositionCheckRequest, PositionCheckReply>({
     channel: 'control',
-    since: 3,
+    minVersion: 3,
     replies: { 'position-check-reply': true },
     ...HEAD_ONLY,
     type: 0x20,
@@ -490,7 +496,7 @@ export const MEMBERSHIP_MESSAGES = {
     read: (r) => ({ kind: 'position-check', nodeId: readNodeId(r), boot: readBoot(r) }),
   }),
   'position-check-reply': reply<PositionCheckReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x21,
     write: (w, m) => {

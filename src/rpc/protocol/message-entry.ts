@@ -14,13 +14,16 @@ export type Channel = 'control' | 'data' | 'body';
 export interface MessageEntry<M> {
   /** Frame type on the wire. Never reuse a number. */
   readonly type: number;
-  /** The lowest supported protocol version that includes this message (domain/protocol-versions.ts). */
-  readonly since: number;
+  /** The oldest supported protocol version that includes this message (domain/protocol-versions.ts). */
+  readonly minVersion: number;
   readonly headBytesMax: number;
   readonly bodyBytesMax: number;
-  /** The receiver frees the body buffer: for a request after any reply but `fault`, and for a reply after use. */
+  /**
+   * If set, the receiver frees the body buffer explicitly. It frees a request's body after sending any reply except
+   * `fault`, and a reply's body after using it.
+   */
   readonly freesBody?: true;
-  /** Writes the head and returns the body. */
+  /** Writes the message's small fields (the frame head) and returns the frame body. */
   readonly write: (head: BinaryWriter, message: M) => Uint8Array;
   /**
    * Decodes the message, which may retain `body`.
@@ -34,7 +37,7 @@ export interface RequestEntry<M, R extends { readonly kind: string }> extends Me
   readonly channel: Channel;
   /** The allowed reply kinds, in addition to `fault`. */
   readonly replies: { readonly [K in R['kind']]: true };
-  /** Returns an ordering key. Requests in the same lane share a connection and arrive in call order. */
+  /** Returns an ordering key. Requests with the same key share a connection and arrive in call order. */
   readonly lane?: (message: M) => string;
   /** Phantom field that carries the reply type. Never set. */
   readonly replyType?: R;

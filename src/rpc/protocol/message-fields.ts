@@ -1,8 +1,8 @@
 /**
  * Encoders and decoders for fields that several messages share.
  *
- * A message head is a fixed sequence of fields. Newer builds may append fields, which older readers ignore. Any other
- * change requires a new protocol version.
+ * A message's small fields (the frame head) have a fixed order. Newer builds may append fields, which older readers
+ * ignore. Any other change requires a new protocol version.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';

@@ -98,7 +98,7 @@ export function getChannel(kind: RequestKind): Channel {
 
 /** Returns the lowest supported protocol version that includes this message kind. */
 export function getMinProtocolVersion(kind: MessageKind): number {
-  return MESSAGES[kind].since;
+  return MESSAGES[kind].minVersion;
 }
 
 /** Whether the request body can be freed once the request has been handled. */

@@ -1,6 +1,6 @@
 /**
- * Register messages: PREPARE, ACCEPT and READ. These are on the hot path of every put and get, so the codecs avoid
- * intermediate objects and do not copy the inline body.
+ * Messages of the per-key Paxos protocol: PREPARE, ACCEPT and READ. These are on the hot path of every put and get, so
+ * the codecs avoid intermediate objects and do not copy the inline body.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import {
@@ -37,7 +37,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 
-/** Identifies an inline body that is staged together with PREPARE. */
+/** Identifies a small body that is sent with PREPARE, so that the replica has stored it before the ACCEPT arrives. */
 export interface StagedBody {
   readonly bodyId: BodyId;
   readonly sha256: string;
@@ -48,7 +48,7 @@ export interface PrepareRequest {
   readonly epoch: Epoch;
   readonly name: string;
   readonly ballot: Ballot;
-  /** Describes `body`. Null if there is nothing to stage, as in a delete or write-back. */
+  /** Describes `body`. Null if the request has no body, as in a delete. */
   readonly staged: StagedBody | null;
   readonly body: Buffer | null;
 }
@@ -114,7 +114,8 @@ export interface BallotsReply {
   readonly kind: 'ballots-reply';
   readonly epoch: Epoch;
   /**
-   * In key order. The zero ballot means that nothing was accepted. Null means that the caller must fall back to READ.
+   * One ballot per requested key. The zero ballot means that nothing was accepted. Null means that the caller must fall
+   * back to READ.
    */
   readonly accepted: readonly (Ballot | null)[];
 }
@@ -143,7 +144,7 @@ const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'rejected', 
 export const REGISTER_MESSAGES = {
   prepare: request<PrepareRequest, PrepareReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'prepare-reply': true, 'stale-epoch': true },
     ...WITH_INLINE_BODY,
     type: 0x40,
@@ -175,7 +176,7 @@ export const REGISTER_MESSAGES = {
     },
   }),
   'prepare-reply': reply<PrepareReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x41,
     write: (w, m) => {
@@ -199,7 +200,7 @@ export const REGISTER_MESSAGES = {
   }),
   accept: request<AcceptRequest, AcceptReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'accept-reply': true, 'stale-epoch': true },
     ...HEAD_ONLY,
     type: 0x42,
@@ -221,7 +222,7 @@ export const REGISTER_MESSAGES = {
     }),
   }),
   'accept-reply': reply<AcceptReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x43,
     write: (w, m) => {
@@ -240,7 +241,7 @@ export const REGISTER_MESSAGES = {
   }),
   read: request<ReadRequest, ReadReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'read-reply': true, 'stale-epoch': true },
     ...HEAD_ONLY,
     type: 0x44,
@@ -253,7 +254,7 @@ export const REGISTER_MESSAGES = {
     read: (r) => ({ kind: 'read', epoch: r.u64(), name: readName(r), wantBody: r.bool() }),
   }),
   'read-reply': reply<ReadReply>({
-    since: 3,
+    minVersion: 3,
     ...WITH_INLINE_BODY,
     type: 0x45,
     write: (w, m) => {
@@ -274,7 +275,7 @@ export const REGISTER_MESSAGES = {
   }),
   ballots: request<BallotsRequest, BallotsReply | StaleEpochReply>({
     channel: 'data',
-    since: 6,
+    minVersion: 6,
     replies: { 'ballots-reply': true, 'stale-epoch': true },
     ...HEAD_ONLY,
     type: 0x47,
@@ -286,7 +287,7 @@ export const REGISTER_MESSAGES = {
     read: (r) => ({ kind: 'ballots', epoch: r.u64(), keys: r.list(MAX_BALLOT_KEYS, KEY_BYTES, readKey) }),
   }),
   'ballots-reply': reply<BallotsReply>({
-    since: 6,
+    minVersion: 6,
     ...HEAD_ONLY,
     type: 0x48,
     write: (w, m) => {
@@ -301,7 +302,7 @@ export const REGISTER_MESSAGES = {
     }),
   }),
   'stale-epoch': reply<StaleEpochReply>({
-    since: 3,
+    minVersion: 3,
     headBytesMax: 1024,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x46,

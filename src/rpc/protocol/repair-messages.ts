@@ -27,7 +27,10 @@ export interface DigestsRequest {
   readonly epoch: Epoch;
   /** XOR of the sender's digests, as 8 bytes of hex. If the receiver's root matches, it returns no digests. */
   readonly root: string;
-  /** The hash tree pages whose bucket digests are requested. Null requests one digest per page. */
+  /**
+   * The Merkle tree pages (children of the root) whose leaf digests are requested. Null requests the digests of the
+   * pages themselves.
+   */
   readonly pages: readonly number[] | null;
 }
 
@@ -36,7 +39,7 @@ export interface DigestsReply {
   readonly epoch: Epoch;
   /** Whether the roots match. */
   readonly isEqual: boolean;
-  /** 256 digests of 8 bytes, or 256 per requested page in request order. Null if the roots match. */
+  /** The 8-byte digests of all 256 pages, or of the 256 leaves of each requested page. Null if the roots match. */
   readonly body: Buffer | null;
 }
 
@@ -60,7 +63,7 @@ export interface MissedReply {
 const BALLOT_BYTES = 32;
 const ROOT_BYTES = 8;
 const PAGE_COUNT = 256;
-/** Maximum pages per request, chosen so that their bucket digests fit in the reply. */
+/** Maximum pages per request, chosen so that their leaf digests fit in the reply. */
 export const MAX_DIGEST_PAGES = Math.min(PAGE_COUNT, MAX_FRAME_BODY_BYTES / (256 * 8));
 /** Maximum hints per message (52 KiB). Kept small so that a busy receiver rejects only a few at a time. */
 export const MAX_HINTS_PER_MESSAGE = 1024;
@@ -69,7 +72,7 @@ const CAUSES: readonly MissedRequest['cause'][] = ['write', 'read'];
 export const REPAIR_MESSAGES = {
   digests: request<DigestsRequest, DigestsReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'digests-reply': true, 'stale-epoch': true },
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
@@ -92,7 +95,7 @@ export const REPAIR_MESSAGES = {
     }),
   }),
   'digests-reply': reply<DigestsReply>({
-    since: 3,
+    minVersion: 3,
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x71,
@@ -105,7 +108,7 @@ export const REPAIR_MESSAGES = {
   }),
   missed: request<MissedRequest, MissedReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'missed-reply': true },
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
@@ -129,7 +132,7 @@ export const REPAIR_MESSAGES = {
     },
   }),
   'missed-reply': reply<MissedReply>({
-    since: 3,
+    minVersion: 3,
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: 0,
     type: 0x73,

@@ -57,7 +57,7 @@ const STAGE_END_STATES: readonly StageEndReply['state'][] = ['held', 'mismatch',
 export const STAGE_MESSAGES = {
   stage: request<StageRequest, StageReply>({
     channel: 'body',
-    since: 3,
+    minVersion: 3,
     replies: { 'stage-reply': true },
     lane: (m) => m.bodyId,
     freesBody: true,
@@ -72,7 +72,7 @@ export const STAGE_MESSAGES = {
     read: (r, body) => ({ kind: 'stage', name: readName(r), bodyId: r.hex(16) as BodyId, offset: r.u64(), body }),
   }),
   'stage-reply': reply<StageReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x61,
     write: (w, m) => {
@@ -84,7 +84,7 @@ export const STAGE_MESSAGES = {
   }),
   'stage-end': request<StageEndRequest, StageEndReply>({
     channel: 'body',
-    since: 3,
+    minVersion: 3,
     replies: { 'stage-end-reply': true },
     lane: (m) => m.bodyId,
     ...HEAD_ONLY,
@@ -105,7 +105,7 @@ export const STAGE_MESSAGES = {
     }),
   }),
   'stage-end-reply': reply<StageEndReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x63,
     write: (w, m) => {
@@ -116,7 +116,7 @@ export const STAGE_MESSAGES = {
   }),
   'stage-abort': request<StageAbortRequest, StageAbortReply>({
     channel: 'body',
-    since: 3,
+    minVersion: 3,
     replies: { 'stage-abort-reply': true },
     lane: (m) => m.bodyId,
     ...HEAD_ONLY,
@@ -129,7 +129,7 @@ export const STAGE_MESSAGES = {
     read: (r) => ({ kind: 'stage-abort', name: readName(r), bodyId: r.hex(16) as BodyId }),
   }),
   'stage-abort-reply': reply<StageAbortReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x65,
     write: () => NO_BODY,

@@ -24,8 +24,8 @@ export interface TombstonesReply {
 }
 
 /**
- * Purges tombstones that matched on all replicas. The receiver skips any that have changed since. The kind `erase` is a
- * public metric label value.
+ * Purges tombstones that matched on all replicas. The receiver skips any that have changed since. The message kind is
+ * named `erase` because that is a public metric label value.
  */
 export interface PurgeRequest {
   readonly kind: 'erase';
@@ -67,7 +67,7 @@ function readEntries(body: Buffer): readonly Entry[] {
 export const TOMBSTONE_GC_MESSAGES = {
   tombstones: request<TombstonesRequest, TombstonesReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'tombstones-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x80,
@@ -78,7 +78,7 @@ export const TOMBSTONE_GC_MESSAGES = {
     read: (r, body) => ({ kind: 'tombstones', epoch: r.u64(), entries: readEntries(body) }),
   }),
   'tombstones-reply': reply<TombstonesReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x81,
     write: (w, m) => {
@@ -92,7 +92,7 @@ export const TOMBSTONE_GC_MESSAGES = {
   }),
   erase: request<PurgeRequest, PurgeReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'erase-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x82,
@@ -103,7 +103,7 @@ export const TOMBSTONE_GC_MESSAGES = {
     read: (r, body) => ({ kind: 'erase', epoch: r.u64(), entries: readEntries(body) }),
   }),
   'erase-reply': reply<PurgeReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x83,
     write: (w, m) => {

@@ -1,6 +1,6 @@
 /**
- * Messages that transfer data between replicas: bodies, catch-up pages, records and acknowledgments (`receipts`). Long
- * lists go in the frame body, whose limit is 16 times that of the head.
+ * Messages that transfer data between replicas: bodies, pages of keys, records and acknowledgments (named `receipts` in
+ * the protocol). Long lists go in the frame body, which has a larger size limit than the other fields.
  */
 import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -30,7 +30,7 @@ import type { Epoch } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 
-/** Summary of one register, sufficient to determine which replica has the newest record. */
+/** Summary of one key's Paxos state, sufficient to determine which replica has the newest record. */
 export interface PageEntry {
   readonly key: ObjectKey;
   readonly promised: Ballot;
@@ -73,7 +73,7 @@ export interface PageReply {
   readonly epoch: Epoch;
   readonly entries: readonly PageEntry[];
   readonly isLast: boolean;
-  /** The highest watermark among the hash buckets of the token range. */
+  /** The highest ballot of any purged tombstone in the token range. */
   readonly watermark: Ballot;
 }
 
@@ -106,7 +106,8 @@ export interface RecordsReply {
 }
 
 /**
- * Sent by a previous replica to verify that the receiver holds these records, or newer ones, with their bodies (R15).
+ * Sent by a node before it deletes records that it no longer replicates. Verifies that the receiver holds these
+ * records, or newer ones, with their bodies (R15).
  */
 export interface ReceiptsRequest {
   readonly kind: 'receipts';
@@ -118,13 +119,13 @@ export interface ReceiptsReply {
   readonly kind: 'receipts-reply';
   readonly epoch: Epoch;
   /**
-   * One state per entry, in order. `purged` means that there is no value and the watermark is at or above the record's
-   * ballot.
+   * One state per entry, in order. `purged` means that the key has no value and that tombstone GC has passed the
+   * record's ballot.
    */
   readonly states: readonly ('missing' | 'held' | 'purged')[];
 }
 
-/** Requests a replica's stored state for an object key, for `explain`. */
+/** Requests a replica's stored state for an object key, for diagnostics. */
 export interface InspectRequest {
   readonly kind: 'inspect';
   readonly name: string;
@@ -213,7 +214,7 @@ function readReceiptEntry(reader: BinaryReader): ReceiptsRequest['entries'][numb
 export const TRANSFER_MESSAGES = {
   'body-fetch': request<BodyFetchRequest, BodyFetchReply>({
     channel: 'body',
-    since: 3,
+    minVersion: 3,
     replies: { 'body-fetch-reply': true },
     ...HEAD_ONLY,
     type: 0x50,
@@ -233,7 +234,7 @@ export const TRANSFER_MESSAGES = {
     }),
   }),
   'body-fetch-reply': reply<BodyFetchReply>({
-    since: 3,
+    minVersion: 3,
     ...WITH_BODY,
     freesBody: true,
     type: 0x51,
@@ -246,7 +247,7 @@ export const TRANSFER_MESSAGES = {
   }),
   page: request<PageRequest, PageReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'page-reply': true, 'stale-epoch': true },
     ...HEAD_ONLY,
     type: 0x52,
@@ -268,7 +269,7 @@ export const TRANSFER_MESSAGES = {
     }),
   }),
   'page-reply': reply<PageReply>({
-    since: 3,
+    minVersion: 3,
     ...WITH_BODY,
     type: 0x53,
     write: (w, m) => {
@@ -292,7 +293,7 @@ export const TRANSFER_MESSAGES = {
   }),
   records: request<RecordsRequest, RecordsReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'records-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x54,
@@ -307,7 +308,7 @@ export const TRANSFER_MESSAGES = {
     }),
   }),
   'records-reply': reply<RecordsReply>({
-    since: 3,
+    minVersion: 3,
     ...WITH_BODY,
     type: 0x55,
     write: (w, m) => {
@@ -329,7 +330,7 @@ export const TRANSFER_MESSAGES = {
   }),
   receipts: request<ReceiptsRequest, ReceiptsReply | StaleEpochReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'receipts-reply': true, 'stale-epoch': true },
     ...WITH_BODY,
     type: 0x56,
@@ -347,7 +348,7 @@ export const TRANSFER_MESSAGES = {
     }),
   }),
   'receipts-reply': reply<ReceiptsReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x57,
     write: (w, m) => {
@@ -365,7 +366,7 @@ export const TRANSFER_MESSAGES = {
   }),
   inspect: request<InspectRequest, InspectReply>({
     channel: 'data',
-    since: 3,
+    minVersion: 3,
     replies: { 'inspect-reply': true },
     ...HEAD_ONLY,
     type: 0x58,
@@ -376,7 +377,7 @@ export const TRANSFER_MESSAGES = {
     read: (r) => ({ kind: 'inspect', name: readName(r) }),
   }),
   'inspect-reply': reply<InspectReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x59,
     write: (w, m) => {
@@ -399,7 +400,7 @@ export const TRANSFER_MESSAGES = {
     }),
   }),
   fault: reply<FaultReply>({
-    since: 3,
+    minVersion: 3,
     ...HEAD_ONLY,
     type: 0x5f,
     write: (w, m) => {

@@ -33,7 +33,7 @@ import { asVersion2 } from './directory-version.ts';
 interface Golden {
   /** Maps relative file paths to hex contents, without trailing zeros. */
   readonly files: Readonly<Record<string, string>>;
-  /** An encoded name block. Present since version 2. */
+  /** An encoded block of prefix-compressed object keys. Present since version 2. */
   readonly names?: string;
   /** Encoded compaction records. Only in the version 1 fixture, as they have not changed. */
   readonly records: Readonly<Record<string, string>>;

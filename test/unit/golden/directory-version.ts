@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 
 /**
- * Converts a version 1 data directory (path to hex contents) to version 2. Only the version in `node.json` differs,
- * because these fixtures contain no promise ceiling records.
+ * Converts a version 1 data directory (a map from path to hex contents) to version 2. For these fixtures, only the
+ * version number in `node.json` differs.
  */
 export function asVersion2(files: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
   const [line = ''] = Buffer.from(files['node.json'] ?? '', 'hex')

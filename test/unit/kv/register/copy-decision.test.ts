@@ -12,12 +12,12 @@ const state = (promised: Ballot, accepted: Ballot, watermark: Ballot): AcceptorS
   watermark,
 });
 
-describe('repair in a stable layout', () => {
+describe('repair outside a rebalance', () => {
   test.each([
     ['copies a record for an absent key', state(ZERO_BALLOT, ZERO_BALLOT, ZERO_BALLOT), 'object', { kind: 'copy' }],
     ['copies a record above the watermark', state(ZERO_BALLOT, ZERO_BALLOT, ballot(4)), 'object', { kind: 'copy' }],
     [
-      'writes back an object below the watermark, since it may have been deleted and purged',
+      're-proposes instead of copying an object below the tombstone GC watermark, since it may have been deleted',
       state(ZERO_BALLOT, ZERO_BALLOT, ballot(7)),
       'object',
       { kind: 'write-back', above: ballot(7) },
@@ -35,7 +35,7 @@ describe('repair in a stable layout', () => {
       { kind: 'copy' },
     ],
     [
-      'writes back a record that is blocked by a promise',
+      're-proposes instead of copying if a higher ballot was promised',
       state(ballot(6), ballot(3), ballot(7)),
       'object',
       { kind: 'write-back', above: ballot(7) },
@@ -73,31 +73,31 @@ describe('catch-up in epoch 2', () => {
   });
   test.each([
     [
-      'copies a record at the highest promise regardless of the watermark',
+      'copies a record if no higher ballot was promised, regardless of the watermark',
       EMPTY_REGISTER,
       remoteState(OFFERED, OFFERED),
       { kind: 'copy' },
     ],
     [
-      'writes back a record below a remote promise',
+      're-proposes if the source promised a higher ballot',
       EMPTY_REGISTER,
       remoteState(ballot(6), OFFERED),
       { kind: 'write-back', above: ballot(6) },
     ],
     [
-      'writes back a record below a local promise',
+      're-proposes if this node promised a higher ballot',
       state(ballot(8), ballot(3), ZERO_BALLOT),
       remoteState(ballot(6), OFFERED),
       { kind: 'write-back', above: ballot(8) },
     ],
     [
-      'writes back a local record below a remote promise',
+      're-proposes a local record if the source promised a higher ballot',
       state(OFFERED, OFFERED, ZERO_BALLOT),
       remoteState(ballot(6), OFFERED),
       { kind: 'write-back', above: ballot(6) },
     ],
     [
-      'copies a record of the current epoch, which a joint quorum promised',
+      'copies a record that was written during this rebalance',
       EMPTY_REGISTER,
       remoteState(ballot(9, 2), ballot(8, 2)),
       { kind: 'copy' },
@@ -109,7 +109,7 @@ describe('catch-up in epoch 2', () => {
       { kind: 'already-higher' },
     ],
     [
-      'copies a promise without a record',
+      'copies only the promise if there is no record',
       EMPTY_REGISTER,
       remoteState(ballot(6), ZERO_BALLOT),
       { kind: 'promise', ballot: ballot(6) },

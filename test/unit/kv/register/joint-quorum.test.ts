@@ -35,7 +35,7 @@ describe('JointQuorum', () => {
     ['aa', false],
     ['ad', false],
     ['abc', true],
-  ])('replica set abc with votes from %s: %p', (voters, isMet) => {
+  ])('with replicas a, b and c, votes from %s form a quorum: %p', (voters, isMet) => {
     expect(isQuorum(sets('abc'), voters)).toBe(isMet);
   });
   test.each([
@@ -45,7 +45,7 @@ describe('JointQuorum', () => {
     ['ac', false],
     ['ace', true],
     ['bcd', true],
-  ])('replica set abc moving to cde with votes from %s: %p', (voters, isMet) => {
+  ])('while replicas a, b, c are replaced by c, d, e, votes from %s form a quorum: %p', (voters, isMet) => {
     expect(isQuorum(sets('abc', 'cde'), voters)).toBe(isMet);
   });
   test('intersects every quorum of the old set and every quorum of the new set', () => {

@@ -202,7 +202,7 @@ describe('hybrid logical clock', () => {
     expect(clock.next(now, conflictingHlc)).toBe(conflictingHlc + 1);
     expect(clock.next(now, 0)).toBe(conflictingHlc + 2);
   });
-  test('exceeds a far-future ballot once without advancing the clock', () => {
+  test('outranks a far-future ballot without advancing the clock itself', () => {
     const clock = new HybridClock();
     const conflictingHlc = (now + 61_000) * HLC_STEPS_PER_MS;
     expect(clock.next(now, conflictingHlc)).toBe(conflictingHlc + 1);
@@ -222,7 +222,7 @@ describe('read', () => {
     expect(tally.add(nodeId('b'), at(5))).toBe('settled');
     expect(tally.holders).toEqual([nodeId('a'), nodeId('b')]);
   });
-  test('is split by different ballots of the same version until a third replica agrees', () => {
+  test('is undecided if two replicas hold the same version at different ballots, until a third matches', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.add(nodeId('a'), at(5, 5));
     expect(tally.add(nodeId('b'), at(8, 5))).toBe('split');

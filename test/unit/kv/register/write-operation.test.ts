@@ -142,7 +142,7 @@ describe('a write that the client may have sent through another node', () => {
   ])('is proposed if the history %s', (_, accepted, firstSent, kind) => {
     expect(runPrepare(accepted, firstSent)[1].kind).toBe(kind);
   });
-  test("fetches extended histories if the record's is too short, and is unknown if those are also too short", () => {
+  test('fetches longer histories from the replicas if needed, and ends as unknown if they are still too short', () => {
     const [operation, step] = runPrepare(valueWithHistory(otherOps(5)), sentAt(4));
     expect(step).toEqual({ kind: 'fetch-history' });
     expect(operation.onPrepareReply(C, promiseReport())).toEqual({ kind: 'wait' });
@@ -182,7 +182,7 @@ describe('a write that the client may have sent through another node', () => {
     const [operation] = runPrepare(valueWithHistory(otherOps(5)), sentAt(4), intent({ kind: 'absent' }));
     expect(operation.onHistories([])).toEqual({ kind: 'finished', result: { kind: 'earlier-attempt-unknown' } });
   });
-  test('fetches extended histories if the first-sent time is uncertain, and is proposed if none contains it', () => {
+  test('checks longer histories before proposing if the client supplied no timestamp', () => {
     const [operation, step] = runPrepare(valueWithHistory(otherOps(5)), { hlc: 99, isCertain: false });
     expect(step).toEqual({ kind: 'fetch-history' });
     expect(operation.onHistories([otherOps(5)]).kind).toBe('accept');
@@ -264,7 +264,7 @@ describe('a retry after an ACCEPT was sent', () => {
       record: { version: ballot(20) },
     });
   });
-  test('is unknown if it is missing from a full history', () => {
+  test('ends as unknown if the operation may have been evicted from the history', () => {
     const operation = startRetry();
     const otherOps = live(
       ballot(15),

@@ -37,7 +37,7 @@ test('retries after a delay if the volume is full', async () => {
   expect(catchUp.progress()).toBe(null);
 });
 
-/** Moves replica set abc to acd, with d catching up. */
+/** Sets up a rebalance in which node d replaces node b and must catch up. */
 function createFixture() {
   const cluster = new ReplicaRing(4, (ids) =>
     createSingleRangeLayout(

@@ -21,7 +21,7 @@ interface SyncResult {
 
 type Prepare = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
 
-/** Moves replica set abc to acd. After `prepare` seeds the stores, d syncs from a and b, a majority of the old set. */
+/** Sets up a rebalance in which node d replaces node b. After `prepare` fills the stores, d syncs from a and b. */
 const syncToD = (prepare: Prepare, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
   syncTo(3, [0, 1], prepare, options);
 
@@ -88,7 +88,7 @@ async function syncTo(
   return { cluster, outcome: await sync.run(), writeBacks, requests };
 }
 
-test('copies a record at the highest promise', async () => {
+test('copies a record if no source promised a higher ballot', async () => {
   const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
     for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
   });
@@ -96,7 +96,7 @@ test('copies a record at the highest promise', async () => {
   expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
 });
 
-test("writes back a record that is below another source's promise instead of copying it", async () => {
+test('re-proposes a record instead of copying it if another source promised a higher ballot', async () => {
   const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
     await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
     await b?.store.accept(KEY, 'n', ballot(3), tombstone(ballot(3)));
@@ -179,7 +179,7 @@ describe('with a source that may have lost promises in a crash', () => {
   };
 
   test.each([['nothing', null] as const, ['an older record', 3] as const])(
-    'writes back above the promise ceiling if that source has %s',
+    're-proposes above every ballot that the source may have promised, if it holds %s',
     async (_title, olderHlc) => {
       const { writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
         simulateCrash(b);
@@ -207,7 +207,7 @@ describe('with a source that may have lost promises in a crash', () => {
     expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
   });
 
-  test('passes the promise ceiling to the new replica', async () => {
+  test('passes the upper bound on those promises to the new replica', async () => {
     const { cluster } = await syncToD(({ nodes: [a] }) => {
       simulateCrash(a);
       return Promise.resolve();
@@ -216,7 +216,7 @@ describe('with a source that may have lost promises in a crash', () => {
   });
 });
 
-test("writes back a local record that is below a source's promise", async () => {
+test('re-proposes a local record if a source promised a higher ballot', async () => {
   const { writeBacks } = await syncTo(0, [1], async ({ nodes: [a, b] }) => {
     await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
     await b?.store.promise(KEY, 'n', ballot(6), null);

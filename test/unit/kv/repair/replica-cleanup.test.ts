@@ -154,14 +154,14 @@ describe('cleanup on a previous replica', () => {
   test.each<readonly [string, RecordKind, number, 'kept' | 'deleted']>([
     ['deletes a tombstone that some replicas have purged', 'tombstone', 2, 'deleted'],
     ['deletes an object that all replicas have purged', 'object', 3, 'deleted'],
-    ['keeps an object that is below the watermark on only some replicas', 'object', 1, 'kept'],
+    ['keeps an object that only some replicas report as purged', 'object', 1, 'kept'],
   ])('%s', async (_, kind, purgedCount, expected) => {
     const fixture = new Fixture(kind);
     for (const replica of fixture.replicas.slice(0, purgedCount)) await fixture.purge(replica);
     expect(await fixture.runPass()).toBe(expected);
   });
 
-  test('deletes a promise without a record and needs no acknowledgment', async () => {
+  test('deletes a key that has only a promise without requesting acknowledgments', async () => {
     const fixture = new Fixture();
     await fixture.previousReplica.store.release([{ key: KEY }]);
     await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);

@@ -367,8 +367,8 @@ describe('retries', () => {
       cluster.clock.step();
       await flushMicrotasks();
     }
-    // A burst of 100, then 100 per second, plus one per operation for each 2 s maximum wait. Without the budget there
-    // would be about 1,000.
+    // The budget allows a burst of 100 retries and then 100 per second. In addition, each operation may retry once
+    // every 2 s, which is the maximum wait. Without the budget there would be about 1,000 retries.
     expect(cluster.retried.length).toBeLessThan(100 + 3 * 100 + 2 * 90);
     cluster.interfere = () => undefined;
     for (const result of puts) expect(await cluster.clock.until(result)).toMatchObject({ kind: 'stored' });
@@ -512,14 +512,14 @@ describe('reads', () => {
     expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readGraceMs);
     expect(cluster.countSent('body-fetch')).toBe(2);
   });
-  test('at consistency one need a single replica and are marked as possibly stale', async () => {
+  test('with consistency=one need only one replica and are marked as possibly stale', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'x');
     cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
     expect(await get(cluster, cluster.node(0), 'one')).toMatchObject({ kind: 'found', isStalePossible: true });
     expect(getBodyText(await get(cluster, cluster.node(3), 'one'))).toBe('x');
   });
-  test('at consistency one never return a corrupt body', async () => {
+  test('with consistency=one never return a corrupt body', async () => {
     const cluster = createCluster();
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();

@@ -78,7 +78,7 @@ describe('a large get', () => {
     expect(await reader.next()).toBe(null);
   });
 
-  test('streams from the nearest replica at consistency one', async () => {
+  test('streams from the nearest replica with consistency=one', async () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();

@@ -156,7 +156,7 @@ describe('replica failure during an upload', () => {
 });
 
 describe('upload flow control', () => {
-  test('follows the second fastest replica, and drops and repairs one that exceeds the lag limit', async () => {
+  test('matches the second fastest replica, and drops and later repairs one that lags too far', async () => {
     const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     cluster.node(2).store.beforeAppend = () => disk.promise;

@@ -279,7 +279,7 @@ describe('a listing', () => {
 });
 
 describe('ListSource', () => {
-  test('replies only in its own epoch, after the layout gate opens and the log is flushed', async () => {
+  test('replies only in its own epoch, and only after any new layout and the log are durable', async () => {
     const { cluster, first } = createCluster(['a']);
     const request = { kind: 'list' as const, epoch: 2, prefix: '', from: null, limit: 5, grouping: null };
     expect(await first.source.list(request)).toEqual({ kind: 'stale-epoch', epoch: 1, layout: null });
@@ -332,7 +332,7 @@ describe('cursors', () => {
       expect(parseCursor(encodeCursor(point))).toEqual(point);
   });
 
-  test('have no successor after the highest prefix, and resume exclusively after a maximum-length prefix', () => {
+  test('cannot resume after the highest possible prefix, and exclude a maximum-length prefix when resuming', () => {
     expect(getResumeBound({ kind: 'prefix', text: '\u{10ffff}' })).toBeNull();
     const longest = '\x7f'.repeat(MAX_NAME_BYTES);
     expect(getResumeBound({ kind: 'prefix', text: longest })).toEqual({ name: longest, isInclusive: false });

@@ -93,7 +93,7 @@ describe('the epoch fence', () => {
       code: 'DHT_ERR_CONFLICT',
     });
   });
-  test('holds requests while the layout gate is closed and checks the epoch after it opens', async () => {
+  test('holds requests while a new layout is being persisted, then checks the epoch', async () => {
     const cluster = createCluster();
     const { replica, views } = cluster.node(0);
     let open = (): void => undefined;
@@ -125,14 +125,14 @@ describe('the epoch fence', () => {
       (cluster: ReplicaRing) =>
         cluster.node(0).replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000),
     ],
-  ])('drops a %s that expired at the layout gate before it reaches the store', async (_kind, send) => {
+  ])('drops a %s that expired while a new layout was being persisted', async (_kind, send) => {
     for (const [waitedMs, isExpired] of [
       [999, false],
       [1_000, true],
     ] as const) {
       const cluster = createCluster();
       const { replica, store, views } = cluster.node(0);
-      // Stage the body first, so that only the gate delays the ACCEPT.
+      // Store the body first, so that only the layout change delays the ACCEPT.
       await replica.prepare(prepare(4), 1_000);
       let open = (): void => undefined;
       views.closed = new Promise((resolve) => {
@@ -146,7 +146,7 @@ describe('the epoch fence', () => {
       if (isExpired) expect(store.head(KEY)).toMatchObject({ promised: ballot(4, 2) });
     }
   });
-  test('keeps waiting if the gate closes again right after opening', async () => {
+  test('keeps waiting if a second layout arrives right after the first is persisted', async () => {
     const cluster = createCluster();
     const { replica, views } = cluster.node(0);
     let openFirst = (): void => undefined;
@@ -158,7 +158,8 @@ describe('the epoch fence', () => {
     const first = new Promise<void>((resolve) => {
       openFirst = resolve;
     });
-    // The gate is open for a single check, as if another request then closed it.
+    // `gate()` returns a promise while a layout is being persisted. Return null only once, as if another layout
+    // followed.
     const gates = [first, first, null, second, second, null, null];
     jest.spyOn(views, 'gate').mockImplementation(() => gates[Math.min(checkCount++, gates.length - 1)] ?? null);
     const reply = replica.prepare(prepare(5), 1_000);

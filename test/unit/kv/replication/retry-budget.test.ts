@@ -14,7 +14,7 @@ describe('RetryBudget', () => {
     expect(takeMany(new RetryBudget(toMonotonicMs(0), OPTIONS), 8, 0)).toEqual([0, 0, 0, 0, 0, 100, 200, 300]);
   });
 
-  test('caps both the wait and the token debt', () => {
+  test('caps the wait, however many retries are over budget', () => {
     const budget = new RetryBudget(toMonotonicMs(0), OPTIONS);
     expect(Math.max(...takeMany(budget, 1_000, 0))).toBe(1_000);
     expect(takeMany(budget, 1, 1_100)).toEqual([0]);

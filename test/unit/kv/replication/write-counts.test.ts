@@ -28,7 +28,7 @@ async function remove(cluster: ReplicaRing): Promise<string> {
   ).kind;
 }
 
-test('counts fully acknowledged puts and deletes as full, and ignores a delete of an absent key', async () => {
+test('counts writes that all replicas acknowledged as "full", and ignores a delete of an absent key', async () => {
   const cluster = createCluster();
   expect(await remove(cluster)).toBe('deleted');
   await flushMicrotasks();
@@ -41,7 +41,7 @@ test('counts fully acknowledged puts and deletes as full, and ignores a delete o
 });
 
 describe('with one of three replicas down', () => {
-  test('counts a write as quorum', async () => {
+  test('counts a write as "quorum"', async () => {
     const cluster = createCluster();
     cluster.interfere = (_from, to) => (to === cluster.node(2).id ? 'lose-request' : undefined);
     expect(await put(cluster)).toBe('stored');
@@ -68,7 +68,7 @@ describe('without a quorum', () => {
     expect(cluster.writes).toEqual(['not_applied']);
   });
 
-  test('counts a proposed write as unknown, and does not count its resolution', async () => {
+  test('counts a proposed write as "unknown", and does not count it again when it is resolved', async () => {
     const cluster = createCluster();
     cluster.interfere = (_from, to, { kind }) =>
       to !== cluster.node(0).id && kind === 'accept' ? 'lose-request' : undefined;

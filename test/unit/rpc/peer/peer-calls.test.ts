@@ -208,7 +208,7 @@ describe('a successful call', () => {
 });
 
 describe('a failed call', () => {
-  test('is not-sent if the connection is refused, and fails immediately during backoff', async () => {
+  test('reports "not-sent" if the connection is refused, and fails immediately during backoff', async () => {
     await runPeerSimulation(7, {}, async ({ node, sim }) => {
       const a = await node(A, '1');
       expect(await a.client.call(target(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
@@ -220,7 +220,7 @@ describe('a failed call', () => {
     });
   });
 
-  test('is not-sent if the address is invalid', async () => {
+  test('reports "not-sent" if the address is invalid', async () => {
     await runPeerSimulation(8, {}, async ({ node }) => {
       const a = await node(A, '1');
       expect(await a.client.call(target('nonsense'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
@@ -228,7 +228,7 @@ describe('a failed call', () => {
     });
   });
 
-  test('is not-sent if it times out before connecting', async () => {
+  test('reports "not-sent" if it times out before connecting', async () => {
     await runPeerSimulation(9, {}, async ({ node, network, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       network.block(A, B);
@@ -240,7 +240,7 @@ describe('a failed call', () => {
     });
   });
 
-  test('is no-reply if it times out after being sent', async () => {
+  test('reports "no-reply" if it times out after being sent', async () => {
     await runPeerSimulation(10, {}, async ({ node, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
@@ -259,7 +259,7 @@ describe('a failed call', () => {
     });
   });
 
-  test('is no-reply if the connection breaks after it was sent', async () => {
+  test('reports "no-reply" if the connection breaks after it was sent', async () => {
     await runPeerSimulation(11, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
@@ -271,7 +271,7 @@ describe('a failed call', () => {
     });
   });
 
-  test('is never not-sent if the request was delivered', async () => {
+  test('never reports "not-sent" if the request was delivered', async () => {
     const counts = { reply: 0, 'no-reply': 0, 'not-sent': 0, 'wrong-node': 0 };
     for (let seed = 100; seed < 140; seed++) {
       await runPeerSimulation(

@@ -52,9 +52,9 @@ describe('HELLO', () => {
 
   test.each([
     ['the same cluster', CLUSTER_A, CLUSTER_A, 'accepted'],
-    ['an empty node and a member', null, CLUSTER_A, 'accepted'],
-    ['a member and an empty node', CLUSTER_A, null, 'accepted'],
-    ['two empty nodes', null, null, 'accepted'],
+    ['an unjoined node and a member', null, CLUSTER_A, 'accepted'],
+    ['a member and an unjoined node', CLUSTER_A, null, 'accepted'],
+    ['two unjoined nodes', null, null, 'accepted'],
     ['different clusters', CLUSTER_A, CLUSTER_B, 'rejected'],
   ])('checks cluster IDs for %s', (_title, local, remote, result) => {
     expect(negotiateHello(hello({ clusterId: local }), hello({ clusterId: remote })).kind).toBe(result);
