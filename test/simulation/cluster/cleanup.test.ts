@@ -1,6 +1,6 @@
 /**
- * A leaving node holds a record with a higher ballot than any new replica. It must still finish cleanup and exit,
- * without the loss of a chosen value.
+ * A leaving node holds a record with a higher ballot than any new replica has. The node must still delete its data and
+ * exit, and no committed value may be lost.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -10,7 +10,7 @@ import type { SimNode } from '../harness/sim-node.ts';
 import { KEY_BITS, Scenario, SYNC_MS, TRANSIT_MS } from '../../support/scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
-/** Time from the start of a put until its ACCEPT is in flight: a PREPARE round trip, one fsync and half a transit. */
+/** Time from the start of a put until its Paxos ACCEPT is halfway to the other replicas. */
 const ACCEPT_IN_FLIGHT_MS = 2 * TRANSIT_MS + SYNC_MS + TRANSIT_MS / 2;
 
 interface Fixture {
@@ -80,8 +80,8 @@ async function runScenario(steps: (fixture: Fixture) => Promise<void>): Promise<
   ).toEqual([]);
 }
 
-describe('a leaving node that holds an accepted but unchosen write', () => {
-  test('exits once the previously chosen value is written back at a higher ballot', async () => {
+describe('a leaving node that is the only replica to have accepted a write', () => {
+  test('exits after the last committed value is rewritten at a higher ballot', async () => {
     await runScenario(async (fixture) => {
       const {
         scenario,

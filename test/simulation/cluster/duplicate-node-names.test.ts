@@ -196,36 +196,39 @@ describe('a cloned disk', () => {
   test.each([
     ['original still running', true],
     ['original and clone started together', false],
-  ])('%s: one process exits with a reason and the cluster stays intact', async (_label, keepsRunning) => {
-    await runScenario(async (cluster) => {
-      const {
-        machines,
-        nodes: [a, b, c, last],
-      } = await cluster.bootstrap();
-      await cluster.put(a, 'first');
-      await cluster.sim.clock.sleep(3_000);
-      const machine = machines[3] as Machine;
-      const clone = cluster.createMachine('other', 7403);
-      if (!keepsRunning) await last.stop();
-      await cluster.copyDisk(machine.disk, clone.disk);
-      const first = keepsRunning ? last : await cluster.start(machine, ['localhost:7400']);
-      const second = await cluster.start(clone, ['localhost:7400']);
-      const exitReasons: string[] = [];
-      for (const node of [first, second])
-        void node.ended.then((end) => {
-          exitReasons.push(end.kind === 'identity-lost' ? end.detail : end.kind);
-        });
-      await cluster.until('one of the two processes has exited', () => exitReasons.length > 0);
-      expect(exitReasons).toHaveLength(1);
-      expect(exitReasons[0]).toMatch(/another process has this node's identity|acknowledged state was lost/);
-      const loser = first.readiness().isOk ? second : first;
-      const winner = loser === first ? second : first;
-      await loser.stop();
-      await cluster.until('the remaining process is ready', () => winner.readiness().isOk);
-      await cluster.put(b, 'second');
-      await cluster.expectAll(winner, 'second');
-      expect(listMemberIds(a)).toHaveLength(4);
-      await Promise.all([a, b, c, winner].map((node) => node.stop()));
-    });
-  });
+  ])(
+    '%s: one of the two processes exits with an error, and the cluster loses no data',
+    async (_label, keepsRunning) => {
+      await runScenario(async (cluster) => {
+        const {
+          machines,
+          nodes: [a, b, c, last],
+        } = await cluster.bootstrap();
+        await cluster.put(a, 'first');
+        await cluster.sim.clock.sleep(3_000);
+        const machine = machines[3] as Machine;
+        const clone = cluster.createMachine('other', 7403);
+        if (!keepsRunning) await last.stop();
+        await cluster.copyDisk(machine.disk, clone.disk);
+        const first = keepsRunning ? last : await cluster.start(machine, ['localhost:7400']);
+        const second = await cluster.start(clone, ['localhost:7400']);
+        const exitReasons: string[] = [];
+        for (const node of [first, second])
+          void node.ended.then((end) => {
+            exitReasons.push(end.kind === 'identity-lost' ? end.detail : end.kind);
+          });
+        await cluster.until('one of the two processes has exited', () => exitReasons.length > 0);
+        expect(exitReasons).toHaveLength(1);
+        expect(exitReasons[0]).toMatch(/another process has this node's identity|acknowledged state was lost/);
+        const loser = first.readiness().isOk ? second : first;
+        const winner = loser === first ? second : first;
+        await loser.stop();
+        await cluster.until('the remaining process is ready', () => winner.readiness().isOk);
+        await cluster.put(b, 'second');
+        await cluster.expectAll(winner, 'second');
+        expect(listMemberIds(a)).toHaveLength(4);
+        await Promise.all([a, b, c, winner].map((node) => node.stop()));
+      });
+    },
+  );
 });

@@ -6,7 +6,7 @@ import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
 import { runOnNodes } from './run-scenario.ts';
 
-/** Time for a change in disk usage level to be sampled and propagated by pings. */
+/** Time for a node to measure its disk usage and report it to its peers. */
 const PROPAGATION_MS = 6_000;
 
 function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead: () => void): Promise<PutOutcome> {
@@ -33,7 +33,7 @@ describe('a cluster with nearly full volumes', () => {
   test('accepts writes and replicates to all nodes when one of three volumes is nearly full', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
-      // Write enough data that one checkpoint cannot change the usage level.
+      // Write enough data that the size of a checkpoint is negligible in the disk usage.
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(0.93);
       await scenario.sleep(PROPAGATION_MS);
@@ -91,7 +91,7 @@ describe('a cluster with nearly full volumes', () => {
     });
   });
 
-  test('fails writes promptly at the replicas before the usage levels have propagated', async () => {
+  test('fails writes promptly even if the coordinator has not yet learned that two volumes are full', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
       await scenario.put(a, 'file', 'x'.repeat(50_000));

@@ -1,7 +1,7 @@
 /**
- * Idempotency-Key guarantees. A retried write is not applied twice: it returns its original result, or "unknown" if the
- * operation history no longer covers it. This requires a key with a timestamp. A key without one is deduplicated only
- * while it remains in the history.
+ * Tests the Idempotency-Key guarantees. Replicas keep a bounded history of each object's recent writes. A retried write
+ * returns its original result while it is in that history. After that, the retry returns "unknown" if its idempotency
+ * key has a timestamp, and is applied again if it has none.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -14,7 +14,7 @@ import { Scenario } from '../../support/scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const RETRIED_OP_ID = 'a'.repeat(32) as OpId;
-/** Operations stored in each record. Replicas cache more in memory until they restart. */
+/** Number of recent writes stored in each record. Replicas cache more in memory until they restart. */
 const RECORD_HISTORY_LENGTH = 8;
 const UNCONDITIONAL: WriteCondition = { kind: 'none' };
 const IF_ABSENT: WriteCondition = { kind: 'absent' };
@@ -126,7 +126,7 @@ describe('a write retried with the same idempotency key', () => {
     });
   });
 
-  test("returns unknown once it has left every replica's history, while a new write succeeds", async () => {
+  test('returns unknown once every replica has evicted the original write from its history', async () => {
     await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
       const sentAt = scenario.sim.clock.wallNow();
@@ -145,7 +145,7 @@ describe('a write retried with the same idempotency key', () => {
     });
   });
 
-  test("is applied as a new write if the key has no timestamp and has left every replica's history", async () => {
+  test('is applied again if the idempotency key has no timestamp and the original write was evicted', async () => {
     await runScenario(async (clients) => {
       const { scenario, nodes } = clients;
       const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original');

@@ -1,4 +1,4 @@
-/** Bounds timer wakeups in an idle cluster, where waking the process costs more CPU than the work it then does. */
+/** Limits timer wakeups in an idle cluster, because wakeups dominate its CPU usage. */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { Scenario } from '../../support/scenario.ts';
@@ -7,7 +7,7 @@ const SECONDS = 60;
 /** Per node, in a three-node cluster. Covers four pings, their replies and background maintenance. */
 const MAX_WAKEUPS_PER_SECOND = 7;
 
-test('an idle cluster wakes its nodes for little more than pings', async () => {
+test('each node of an idle cluster has fewer than seven timer wakeups per second', async () => {
   const scenario = new Scenario(ALL_RULES);
   const wakeups = new Set<number>();
   const violations = await scenario.run(async () => {

@@ -85,7 +85,7 @@ describe('a healthy cluster', () => {
 });
 
 describe('a crashed member', () => {
-  test('is suspected, then marked down, and counts no refutation on restart', async () => {
+  test('is suspected and then marked down, and its restart is not counted as a refutation', async () => {
     const cluster = new MeteredRing();
     await cluster.run(async ([a, b, c]) => {
       // Detection time is measured from the last contact, so let one happen first.
@@ -154,7 +154,7 @@ test.each([
   ['suspected', SUSPECT_MS],
   ['down', DOWN_MS],
 ])(
-  'a member marked %s during a partition refutes it once, and the refutation reaches peers that are still partitioned',
+  'a partitioned member that is marked %s refutes it once, and a peer relays the refutation',
   async (_state, partitionMs) => {
     const cluster = new MeteredRing();
     await cluster.run(async ([a, b, c]) => {
@@ -164,10 +164,10 @@ test.each([
       await cluster.scenario.sleep(partitionMs);
       cluster.scenario.heal(b, c);
       await cluster.scenario.sleep(SUSPECT_MS);
-      // Node a cannot reach c but b can, so c stays at the suspect level on a.
+      // Node a can reach c only through b, so a still reports c as suspect.
       expect(cluster.value(a, 'dht_peer_suspicion_level', { peer: cluster.nodeId(c) })).toBe(1);
       for (const node of [a, b]) {
-        // Up to two each: one for c, and one for the other peer, which c suspected while isolated.
+        // Each node counts at most two events. One is about c, and one is about the peer that c suspected.
         for (const name of ['suspicions_total', 'refutations_total'])
           expect([node.name, name, cluster.value(node, `${DETECTOR}_${name}`) <= 2]).toEqual([node.name, name, true]);
         expect(cluster.value(node, `${DETECTOR}_refutations_total`)).toBeGreaterThanOrEqual(1);

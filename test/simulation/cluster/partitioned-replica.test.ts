@@ -10,7 +10,6 @@ const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Two 20 ms hedging delays and two 10 ms round trips, plus a margin. */
 const MAX_READ_MS = 100;
 
-/** Asserts that the object is found, and that the body is returned if it is stored inline. */
 async function read(scenario: Scenario, reader: SimNode, i: number, bytes: number): Promise<void> {
   const result = await scenario
     .program(reader)

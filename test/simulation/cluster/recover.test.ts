@@ -15,7 +15,6 @@ function recover(scenario: Scenario, node: SimNode, acceptDataLoss = true): Prom
   return scenario.program(node).service.recover(acceptDataLoss);
 }
 
-/** Returns whether the node's local store holds the object. */
 function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
   const program = scenario.program(node);
   const { keyBits } = must(program.layout(), 'a layout');
@@ -73,7 +72,7 @@ describe('recovery after permanent quorum loss', () => {
   test('two of three nodes lost: every object on the survivor is readable', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = [must(nodes[0], 'a node'), must(nodes[1], 'a node'), must(nodes[2], 'a node')];
-      // The survivor holds every object. The second half is replicated to only one other node.
+      // Node c will survive with every object. Node b misses the second half of them.
       for (const name of OBJECT_KEYS.slice(0, 12)) await scenario.put(a, name, `body of ${name}`);
       scenario.partition(a, b);
       for (const name of OBJECT_KEYS.slice(12)) await scenario.put(a, name, `body of ${name}`);

@@ -73,7 +73,7 @@ test('a joined node reports its streaming throughput, including large objects', 
   ).toEqual([]);
 });
 
-test('rejects the second of two concurrent removals that are each safe only on their own', async () => {
+test('rejects the second of two concurrent removals if removing both members would be unsafe', async () => {
   const scenario = new Scenario(ALL_RULES);
   expect(
     await scenario.run(async () => {

@@ -1,6 +1,6 @@
 /**
- * The effective replication factor is min(replicas, members) as the cluster grows and shrinks. Every object stays
- * readable and no surplus replica remains.
+ * The effective replication factor is min(replicas, members) as the cluster grows and shrinks. In the node state API,
+ * `files` lists the objects of which a node is the primary, and `backUpFiles` lists its other replicas.
  */
 import { expect, test } from '@jest/globals';
 import { Simulation } from '../harness/simulation.ts';

@@ -7,7 +7,7 @@ const WRITES = 'dht_replication_writes_total';
 const OPERATIONS = 'dht_storage_operations_total';
 const WRITE_RESULTS = ['full', 'quorum', 'not_applied', 'unknown'];
 
-test('counts writes by acknowledgment level, and under-replicated time until repair completes', async () => {
+test('counts writes by how many replicas acknowledged them, and measures the time spent under-replicated', async () => {
   const cluster = new MeteredRing();
   await cluster.run(async ([a, b, c]) => {
     const { scenario } = cluster;
@@ -53,7 +53,7 @@ test('counts writes by acknowledgment level, and under-replicated time until rep
   });
 });
 
-test('counts range transfers, and bytes on both sender and receiver, during a rebalance', async () => {
+test('a rebalance counts its range transfers, and both sender and receiver count the bytes', async () => {
   const cluster = new MeteredRing();
   await cluster.run(async (nodes) => {
     const { scenario } = cluster;

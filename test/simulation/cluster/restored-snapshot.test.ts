@@ -1,6 +1,7 @@
 /**
- * R16: peers detect a node whose disk was restored from an old snapshot. The node serves nothing under its old ID,
- * rejoins as a new member and is repopulated.
+ * Peers detect a node whose disk was restored from an old snapshot (R16). The node serves nothing under its old ID,
+ * rejoins as a new member and is repopulated. In the node API, `files` lists the objects of which a node is the
+ * primary, and `backUpFiles` lists its other replicas.
  */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';

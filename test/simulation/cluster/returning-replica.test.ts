@@ -34,7 +34,7 @@ async function putAll(scenario: Scenario, coordinator: SimNode, count: number, b
   }
 }
 
-/** Writes so that `c` misses the writes, during a partition too short for the failure detector to notice. */
+/** Writes the objects while `c` is partitioned, too briefly for the failure detector to notice. */
 async function putWithout(
   scenario: Scenario,
   coordinator: SimNode,

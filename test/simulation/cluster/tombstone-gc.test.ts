@@ -1,4 +1,7 @@
-/** A tombstone is purged only after every replica holds it, and the deleted value never reappears. */
+/**
+ * A tombstone is purged only after every replica holds it, and the deleted value never reappears. Each replica keeps a
+ * watermark, which is the highest ballot that it has purged.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -99,7 +102,7 @@ describe('a tombstone', () => {
     });
   });
 
-  test('does not block cleanup on a leaving node after the other replicas have purged it', async () => {
+  test('does not prevent a leaving node from exiting after the other replicas have purged it', async () => {
     await runScenario(async (scenario, nodes) => {
       const d = scenario.add('node:4', NODE_NAMES, 1);
       await scenario.until(
@@ -118,7 +121,7 @@ describe('a tombstone', () => {
           scenario.program(nodes[0]).layout()?.members.length === 3,
         () => 'the node is removed from the layout',
       );
-      // Partition the leaving node before it has all acknowledgments, until its peers have purged the tombstones.
+      // Partition the leaving node before it can finish its cleanup, so that only its peers purge the tombstones.
       for (const node of nodes) scenario.partition(node, d);
       await scenario.until(arePurged(scenario, nodes), () => 'the other nodes have purged the tombstones');
       expect(scenario.program(d).store.totals().tombstones).toBeGreaterThan(0);

@@ -1,6 +1,6 @@
 /**
- * Runs many seeds of a single-component simulation (registers, layouts, membership or S3) in this process. Most omit
- * framing and files, so they are much faster than whole-node runs.
+ * Runs many seeds of a single-component simulation in this process. Most components omit the wire protocol and the
+ * filesystem, so they run much faster than a full-node simulation.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';

@@ -14,7 +14,7 @@ export interface DhtProgramOptions {
   readonly outAfterMs: number;
   /** Returns the protocol versions for each new process of the named node, using that process's `random`. */
   readonly getVersions: (name: string, random: Random) => VersionSpan;
-  /** ALL_RULES, except in must-fail tests. */
+  /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
   readonly rules: Rules;
 }
 
@@ -52,7 +52,7 @@ export function createDhtProgram(options: DhtProgramOptions): StartProgram {
       service: node,
       store: node.store,
       status: () => node.summary(),
-      // The store exposes a newer layout before it is durable and active.
+      // Return the store's layout only after it is durable and the node has activated it.
       layout: () => {
         const layout = node.store.layout();
         return layout?.epoch === node.summary().epoch ? layout : null;

@@ -46,7 +46,7 @@ const RECOVERY_TIMEOUT_MS = 120_000;
 const QUIESCE_TIMEOUT_MS = 120_000;
 const START_TIMEOUT_MS = 30_000;
 
-/** The survivors' value for a key. `tag` is the tag used in the history. */
+/** The newest value of a key on the surviving nodes. `tag` identifies the write that produced it. */
 interface SurvivingValue {
   readonly tag: string | null;
   readonly isCertain: boolean;
@@ -92,7 +92,7 @@ export class DisasterRun {
     if (recoveryNode.program()?.layout()?.epoch !== epoch) sim.fail('a recovery dry run changed the layout');
     const survivingValues = new Map<string, SurvivingValue>();
     for (const name of names) survivingValues.set(name, await this.#findSurvivingValue(name, before, survivors));
-    // A large cluster may already have removed some of them automatically.
+    // A large cluster may already have removed some of the lost nodes automatically.
     const members = new Set(
       recoveryNode
         .program()
@@ -237,7 +237,7 @@ export class DisasterRun {
 const isMajority = (ids: readonly NodeId[], available: ReadonlySet<NodeId>): boolean =>
   2 * ids.filter((id) => available.has(id)).length > ids.length;
 
-/** Selects nodes, starting at `first`, until the rest lack a voter or replica majority. At least one node survives. */
+/** Selects consecutive nodes from index `first` until losing them breaks a quorum. At least one node survives. */
 function selectNodesToLose(layout: Layout, nodes: readonly SimNode[], first: number): readonly SimNode[] {
   const lost: SimNode[] = [];
   while (lost.length < nodes.length - 1) {

@@ -1,11 +1,10 @@
 /**
- * Faults that destroy disk contents. They stay within the durability guarantee: at most one disk per replica set is
- * lost or corrupt until repair completes. Each fault therefore waits until all nodes serve in one layout and the
- * previous loss is repaired. A corrupt body counts as repaired once it is rewritten. A corrupt segment never does, so
- * no further loss follows it.
+ * Injects faults that destroy disk contents. The cluster tolerates one lost or corrupt disk per replica set, so each
+ * fault waits until the previous loss is repaired and all nodes serve in the same layout. A corrupt body file counts as
+ * repaired once it is rewritten. A corrupt log segment is never rewritten, so no further loss is injected after it.
  *
- * Restoring a snapshot also requires that peers have recorded the node's later log position (see R16), so it happens
- * only after the log has grown and the cluster has been quiescent for a while.
+ * Peers detect a restored snapshot only if they have recorded a later log position for the node (R16). A snapshot is
+ * therefore restored only after the log has grown and the cluster has been quiescent for a while.
  */
 import type { FaultByKind } from './fault.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -20,7 +19,7 @@ const MIN_MEMBERS_FOR_DISK_LOSS = 3;
 const PRECONDITION_TIMEOUT_MS = 15_000;
 /** Virtual milliseconds until every peer has durably recorded a node's log position. */
 const POSITION_GOSSIP_MS = 4000;
-/** Smallest cluster that still has n replicas after permanently losing a node. */
+/** Smallest cluster that still has three replicas after permanently losing a node. */
 const MIN_MEMBERS_FOR_NODE_LOSS = 4;
 /** Virtual milliseconds to wait for a loss to be repaired. */
 const REPAIR_TIMEOUT_MS = 30_000;
@@ -48,7 +47,6 @@ export class DiskLosses {
     this.#deps = deps;
   }
 
-  /** Whether a disk loss is still unrepaired. */
   hasUnrepairedLoss(): boolean {
     return this.#hasUnrepairedLoss;
   }
@@ -65,7 +63,7 @@ export class DiskLosses {
         );
       case 'wipe-during-rebalance':
         return await this.#injectLoss(
-          () => this.#isMoving(),
+          () => this.#isRebalancing(),
           fault.victim,
           onInject,
           (node) => this.#wipe(node, fault.downMs),
@@ -194,7 +192,6 @@ export class DiskLosses {
     );
   }
 
-  /** Flips one bit in a body file. */
   #corruptBody(node: SimNode, position: number): Promise<boolean> {
     const bodies = node.disk.files().filter(([path, bytes]) => path.includes('/bodies/') && bytes > 0);
     const file = bodies[position % Math.max(1, bodies.length)];
@@ -223,10 +220,10 @@ export class DiskLosses {
   }
 
   /**
-   * Whether all nodes are serving during a range movement with at least three replicas before and after. A two-node
-   * cluster has a single voter, whose loss needs an operator.
+   * Whether a rebalance is in progress, all nodes are serving, and every range has at least three replicas both before
+   * and after it. A smaller cluster has a single layout voter, and losing it would require manual recovery.
    */
-  #isMoving(): boolean {
+  #isRebalancing(): boolean {
     const { cluster } = this.#deps;
     if (this.#hasUnrepairedLoss) return false;
     const nodes = cluster.nodes();

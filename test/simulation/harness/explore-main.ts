@@ -1,6 +1,6 @@
 /**
- * Entry point of `npm run sim:explore`. Exhaustively searches the register and layout chain scopes, and prints state
- * counts, throughput and the trace of any violation.
+ * Entry point of `npm run sim:explore`. Model checks small configurations (scopes) of the register and layout Paxos
+ * protocols, and prints state counts, throughput and the trace of any violation.
  */
 import { search } from './explorer/search.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
@@ -30,7 +30,7 @@ function explore(
 
 const USAGE = `Usage: npm run sim:explore -- [OPTION...]
 
-Exhaustively searches small register and layout chain scopes. Exits with code 1 on a violation.
+Exhaustively searches small register and layout Paxos scopes. Exits with code 1 on a violation.
   --large            include the large scopes (takes minutes)
   --only TEXT        search only scopes whose name contains TEXT
   --states ${MAX_STATES}  maximum states per scope`;

@@ -19,7 +19,7 @@ export interface PlannedFault {
   readonly fault: Fault;
 }
 
-/** Permanent fault of a node outside the core. */
+/** A fault that is never healed in liveness mode. */
 export type PermanentFault = 'down' | 'partitioned' | 'inbound-blocked' | 'outbound-blocked' | 'paused' | 'disk-full';
 export const PERMANENT_FAULTS: readonly PermanentFault[] = [
   'down',
@@ -30,7 +30,7 @@ export const PERMANENT_FAULTS: readonly PermanentFault[] = [
   'disk-full',
 ];
 
-/** Liveness mode: the faults of consecutive nodes, starting at index `first` modulo the node count. */
+/** In liveness mode, `states` are applied to consecutive nodes, starting at index `first` modulo the node count. */
 export interface LivenessPlan {
   readonly first: number;
   readonly states: readonly PermanentFault[];
@@ -62,7 +62,7 @@ export interface FaultPlan {
   readonly livenessMode: LivenessPlan | null;
   /** Null if a majority always survives. */
   readonly disaster: Disaster | null;
-  /** Add a crash and a join if the planned ones were skipped. */
+  /** Whether to inject an extra crash and join if the planned ones could not be injected. */
   readonly addsFallbackFaults: boolean;
 }
 
@@ -160,7 +160,7 @@ function drawNetworkFaults(random: Random): NetworkFaults {
   };
 }
 
-/** A fault duration, either below or above the failure detector's threshold. */
+/** Draws a fault duration, which may be too short for the failure detector to notice. */
 const drawDuration = (random: Random): number =>
   Math.floor(chance(random, 0.3) ? between(random, 50, 1000) : between(random, 1000, 8000));
 

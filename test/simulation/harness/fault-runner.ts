@@ -16,9 +16,9 @@ import { HEALTHY_NETWORK } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 
-/** Virtual milliseconds to wait for the triggering disk operation before skipping a crash. */
+/** Virtual milliseconds to wait for the disk operation that triggers a crash. After that, the crash is skipped. */
 const OPERATION_WAIT_MS = 15_000;
-/** Downtime of the fallback crash, in virtual milliseconds. */
+/** Downtime of the extra crash that is injected if no planned crash happened, in virtual milliseconds. */
 const FALLBACK_DOWNTIME_MS = 1000;
 
 export interface FaultRunnerDeps {

@@ -17,7 +17,7 @@ export type Fault =
   | { readonly kind: 'crash'; readonly victim: number; readonly downMs: number }
   /** SIGKILL: unsynced writes stay in the page cache and are visible after the restart. */
   | { readonly kind: 'kill'; readonly victim: number; readonly downMs: number }
-  /** Power failure right after an operation on a body file, between the file and its log record. */
+  /** Power failure after an operation on an object's data file, before its log record is written. */
   | { readonly kind: 'body-crash'; readonly victim: number; readonly operation: FileOperation; readonly downMs: number }
   /** Power failure right after an operation on a log file, leaving a torn batch or an unlinked segment. */
   | { readonly kind: 'log-crash'; readonly victim: number; readonly operation: FileOperation; readonly downMs: number }
@@ -82,7 +82,7 @@ export type Fault =
   | { readonly kind: 'disk-full'; readonly victim: number; readonly freeBytes: number; readonly durationMs: number }
   /** Flips a bit in a body file. Waits until earlier losses are repaired. */
   | { readonly kind: 'body-corruption'; readonly victim: number; readonly position: number }
-  /** Flips a bit in a log segment, below the position recorded by peers. Waits until earlier losses are repaired. */
+  /** Flips a bit in an older part of a log segment. Waits until earlier losses are repaired. */
   | { readonly kind: 'log-corruption'; readonly victim: number; readonly position: number }
   /** Suspends the process, as in a frozen container or a long GC pause. */
   | { readonly kind: 'pause'; readonly victim: number; readonly durationMs: number };

@@ -1,9 +1,6 @@
 /**
  * The history of client operations, which is the input to the checkers. An entry is one logical operation, including
- * all retries with the same operation ID.
- *
- * A value is identified by the operation that wrote it, taken from the record's operation history. This also works for
- * unacknowledged writes and for empty bodies, whose digests are identical.
+ * all of its retries. Each put has a unique tag that identifies its value, even if the body is empty.
  */
 import type { HistoryEntry } from './checkers/linearizability.ts';
 import type { ModelOp, ModelResult } from './checkers/object-model.ts';

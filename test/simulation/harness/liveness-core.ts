@@ -125,7 +125,7 @@ export class LivenessCore {
       if (node.isGone()) continue;
       if (program === null) return `${node.name} is not up`;
       const { state } = program.status();
-      // A removed node stays in `leaving` until all new replicas acknowledge, which nodes outside the core never do.
+      // A removed node stays in `leaving` until all new replicas acknowledge its data, and faulty replicas never do.
       if (state === 'leaving' && !layout.members.some(({ nodeId }) => nodeId === node.currentId())) continue;
       if (state !== 'serving' && state !== 'left')
         return `${node.name} is ${state}: ${program.service.view().stateDetail}`;

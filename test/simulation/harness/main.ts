@@ -1,5 +1,5 @@
 /**
- * Entry point of `npm run sim`. Replays one whole-node run from a seed or case file and prints its transcript, counters
+ * Entry point of `npm run sim`. Replays one full-node run from a seed or case file and prints its transcript, counters
  * and digest. `--shrink` first minimizes a failing run, saves it as a case file, and prints its message chart.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -19,7 +19,7 @@ const CHART_ROWS = '150';
 
 const USAGE = `Usage: npm run sim -- [--seed 1] [OPTION...]
 
-Deterministically replays one whole-node run. Exits with code 1 on a violation.
+Deterministically replays one full-node run. Exits with code 1 on a violation.
   --seed 1          seed to run
   --case FILE       run a case file instead of a seed
   --lines 20000     maximum transcript lines to print

@@ -151,7 +151,7 @@ const isBallot = (value: object): value is Ballot => 'hlc' in value && 'epoch' i
 /** Formats a ballot as epoch, milliseconds since the start of the run, logical counter and node. */
 function formatShortBallot({ epoch, hlc, nodeId }: Ballot): string {
   if (hlc === 0) return '0';
-  // Layout chain ballots use round numbers instead of timestamps.
+  // Layout Paxos ballots hold a round number in the hybrid logical clock field (`hlc`).
   if (hlc < WALL_START_MS) return `${epoch}#${hlc}@${nodeId.slice(0, ID_CHARS)}`;
   const ms = Math.floor(hlc / HLC_STEPS_PER_MS) - WALL_START_MS;
   return `${epoch}+${ms}.${hlc % HLC_STEPS_PER_MS}@${nodeId.slice(0, ID_CHARS)}`;

@@ -1,4 +1,4 @@
-/** Routes disk operations through a process's gate. */
+/** Wraps a disk so that operations complete only while their simulated process is running (see ProcessGate). */
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../../src/common/ports/disk.ts';
 import type { ProcessGate } from './process-gate.ts';
 

@@ -1,9 +1,8 @@
 /**
- * Gates all external events (timers, network data, disk completions) to a simulated process. Events are queued while
- * the process is paused and dropped once it is dead, so a dead process never runs again or touches its successor's
- * disk.
+ * Delivers all external events (timers, network data, disk completions) to a simulated process. Events are queued while
+ * the process is paused and dropped once it is dead, so a dead process cannot touch the disk after a restart.
  *
- * Also counts open resources, which must all be zero after a graceful shutdown.
+ * Also counts open resources. Every count must be zero after a graceful shutdown.
  */
 import type { SimClock } from './sim-clock.ts';
 

@@ -1,4 +1,4 @@
-/** Routes a node's network endpoint through a process's gate. */
+/** Wraps a network endpoint so that events arrive only while their simulated process is running (see ProcessGate). */
 import type { NodeAddress } from '../../../src/common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
 import type { ProcessGate } from './process-gate.ts';

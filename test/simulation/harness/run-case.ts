@@ -18,7 +18,7 @@ export interface RunCase {
   readonly plan: FaultPlan;
   /** Null means all operations. */
   readonly operations: readonly OperationId[] | null;
-  /** Disabled rules, for must-fail cases only. */
+  /** Protocol rules to disable in order to inject a bug. `dropped` is the field name in case files. */
   readonly dropped: readonly (keyof Rules)[];
 }
 

@@ -1,4 +1,4 @@
-/** Shrinks a whole-node case, executing one run per attempt. */
+/** Minimizes a failing full-node simulation by removing faults and operations and running it again. */
 import type { OperationId, RunCase } from './run-case.ts';
 import { Shrinker, type ShrinkOptions } from './shrink.ts';
 import { createCaseRun } from './swarm-run.ts';

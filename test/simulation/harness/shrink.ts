@@ -1,10 +1,11 @@
 /**
- * Minimizes a failing case by delta debugging: removes ever smaller groups of items while the run still fails in the
- * same way. Shrinks faults, then background faults, then operations, then faults again.
+ * Minimizes a failing case by delta debugging. It removes ever smaller groups of faults and client operations while the
+ * run still fails in the same way.
  *
  * Two failures are the same if their first violations match, ignoring names, numbers and IDs. Removing an item shifts
- * later timing and may hide a race, so each attempt tries several salts. The search is bounded by run count instead of
- * wall time, to stay deterministic. Source: [DeltaDebugging] "Simplifying and isolating failure-inducing input".
+ * later timing and may hide a race, so each attempt tries several timing variations (salts). The search is bounded by
+ * run count instead of wall time, to stay deterministic. Source: [DeltaDebugging] "Simplifying and isolating
+ * failure-inducing input".
  */
 import type { OperationId, RunCase } from './run-case.ts';
 import { HEALTHY_NETWORK } from './sim-network.ts';
@@ -67,7 +68,7 @@ export class Shrinker {
       ...runCase,
       plan: { ...runCase.plan, faults, addsFallbackFaults: false },
     });
-    // Disable the fallback crash and join, which would otherwise replace the removed faults.
+    // Disable the crash and join that a run adds when its plan has none, or they would replace the removed faults.
     const withoutFallback = (await this.#reproduce(withFaults(start, start.plan.faults))) ?? start;
     if (withoutFallback === start && start.plan.addsFallbackFaults) return start;
     return await this.#reduce(withoutFallback, withoutFallback.plan.faults, withFaults, 'faults');
@@ -78,7 +79,6 @@ export class Shrinker {
     return await this.#reduce(start, operations, (runCase, kept) => ({ ...runCase, operations: kept }), 'operations');
   }
 
-  /** Removes ever smaller groups of items while the case still fails. */
   async #reduce<T>(
     start: RunCase,
     all: readonly T[],

@@ -157,7 +157,7 @@ export class SimCluster {
     const before = this.#lastSamples.get(node);
     const isChanged =
       before === undefined || before.program !== program || before.layout !== layout || before.changes !== changes;
-    // A restored snapshot has regressed epochs and registers until the node detects the rollback.
+    // After a snapshot restore, the node's state is expected to be stale until it detects the rollback.
     if (isChanged && layout !== null && !node.isRolledBack()) {
       this.#lastSamples.set(node, { program, layout, changes });
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
@@ -168,7 +168,7 @@ export class SimCluster {
     const maxConnections = CONNECTIONS_PER_NODE * (this.#nodes.length + 1);
     if (connections > maxConnections)
       this.#deps.sim.fail(`${node.name} has ${connections} connections, more than ${maxConnections}`);
-    // The node may have left while a newer layout was still being persisted.
+    // Check this even if `layout` is null, because a node can finish leaving while it persists a newer layout.
     if (state === 'left') void node.stopIfLeft();
   }
 }

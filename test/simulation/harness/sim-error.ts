@@ -1,6 +1,4 @@
-/**
- * Creates an operating system error. Runs produce thousands of these, and omitting the stack trace is ten times faster.
- */
+/** Creates an operating system error without a stack trace, which is ten times faster. Runs create thousands. */
 export function systemError(code: string, detail: string): Error {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;

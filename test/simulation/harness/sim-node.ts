@@ -73,7 +73,6 @@ export interface NodeProgram {
 
 export type StartProgram = (adapters: NodeAdapters, nodeConfig: SimNodeConfig) => Promise<NodeProgram>;
 
-/** The machine's network attachment. */
 export interface NetworkAttachment {
   readonly endpoint: ByteNetwork;
   /** Closes all of the machine's connections and listeners. */
@@ -111,7 +110,7 @@ const AREA_PATHS: Readonly<Record<FileArea, string>> = {
 const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
 
 interface NodeProcess {
-  /** Disk fault count at process start. Any later fault makes an exit expected. */
+  /** Number of disk faults before this process started. The process may exit only if a further fault occurs. */
   readonly faultsBefore: number;
   readonly gate: ProcessGate;
   readonly exited: Promise<void>;
@@ -235,7 +234,7 @@ export class SimNode {
       (program) => {
         if (this.#process !== process) return;
         process.program = program;
-        // A corrupt final batch is truncated like a torn write, so only peers can detect the rollback.
+        // Recovery truncates a corrupt final log batch as if it were a torn write, so only peers can detect the loss.
         const { nodeId } = program.status();
         const isShorter = nodeId === this.#lastNodeId && program.logPosition() < this.#durableBefore;
         if (isShorter && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
@@ -250,7 +249,7 @@ export class SimNode {
     );
   }
 
-  /** Adds newer nodes to the seed list, unless the node bootstraps alone. */
+  /** Adds all current nodes to the join addresses, unless this node bootstraps a cluster alone. */
   #resolveConfig(): SimNodeConfig {
     const { seeds } = this.#config;
     if (seeds.length === 0) return this.#config;
@@ -258,7 +257,6 @@ export class SimNode {
     return { ...this.#config, seeds: [...seeds, ...others] };
   }
 
-  /** Simulates a power failure. */
   crash(): void {
     if (this.#process === null) return;
     this.#deps.sim.note(this.name, 'power failure');

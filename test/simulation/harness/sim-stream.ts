@@ -142,7 +142,7 @@ export class SimStream implements ByteStream {
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
     this.#link.clock.after(this.#link.transitMs(), () => {
-      // If the reset is dropped, the peer gets another on its next send.
+      // If the reset packet is dropped, the peer receives another one the next time it sends.
       if (!this.#link.isBlocked(this.node, peer.node)) peer.#close(error);
     });
   }

@@ -1,6 +1,6 @@
 /**
- * Entry point of `npm run sim:swarm`. Runs a range of seeds, each with its own fault mix, on whole nodes or a single
- * component. Prints progress, failing seeds with replay commands, and counters. `--twice N` reruns every Nth whole-node
+ * Entry point of `npm run sim:swarm`. Runs a range of seeds, each with its own fault mix, on full nodes or a single
+ * component. Prints progress, failing seeds with replay commands, and counters. `--twice N` reruns every Nth full-node
  * seed and compares digests to detect nondeterminism.
  */
 import { spawn } from 'node:child_process';
@@ -35,7 +35,7 @@ interface BatchResult {
 
 const EMPTY_RESULT: BatchResult = { failed: 0, totals: NO_TOTALS, component: NO_COMPONENT_TOTALS };
 
-/** Runs whole-node seeds in this process. */
+/** Runs full-node seeds in this process. */
 async function runSeeds(from: number, seeds: number, twice: number): Promise<BatchResult> {
   let totals = NO_TOTALS;
   let failed = 0;

@@ -1,7 +1,7 @@
 /**
- * Configures swarm runs: small enough for hundreds of seeds in two minutes, yet each has several keys and body sizes, a
- * crash and a layout change. Node limits are scaled down so that segments, pages and chunks roll over quickly. On one
- * seed in four, a staged body may expire before its record is accepted.
+ * Configures full-node simulation runs for swarm testing, in which each seed enables a random subset of faults. Size
+ * limits are scaled down so that log segments, pages and chunks fill up quickly. On one seed in four, an uploaded body
+ * may expire before its write commits.
  */
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
@@ -24,7 +24,7 @@ const SIM_BODIES: BodyLimits = {
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
 };
-/** Shorter than PREPARE plus ACCEPT on the slowest network. */
+/** Shorter than one Paxos round on the slowest simulated network. */
 const SHORT_STAGING_TTL_MS = 400;
 
 /** Automatic removal delays. On half of the seeds, removal happens within the run. */
@@ -34,7 +34,7 @@ const REMOVAL_DELAYS_MS: readonly number[] = [500, SHORT_REMOVAL_DELAY_MS, 600_0
 const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.tombstoneGc.ageMs];
 const FAST_TOMBSTONE_GC = { settledMs: 100, staggerMs: 500, passMs: 250, stepMs: 5, scanBatchSize: 3 };
 
-/** A ballast of a few blocks. */
+/** Shrinks the ballast file (disk space reserved for emergencies) to a few kilobytes. */
 const SIM_SPACE: SpaceTuning = {
   sampleMs: 500,
   ballastBytes: 4096,
@@ -51,7 +51,6 @@ export interface SwarmRunOptions {
   readonly rules: Rules;
 }
 
-/** Expands a seed into an explicit case. */
 export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
   return {
     seed,
@@ -62,7 +61,6 @@ export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
   };
 }
 
-/** Creates the run for an explicit case. */
 export function createCaseRun(runCase: RunCase, linesMax: number): WholeNodeRun {
   return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase) }, runCase);
 }

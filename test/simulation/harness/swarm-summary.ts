@@ -1,10 +1,8 @@
-/**
- * Aggregates swarm results: runs, faults and operation outcomes. A zero count for an expected event is a coverage gap.
- */
+/** Aggregates the counters of many simulation runs. A zero count for an expected event is a coverage gap. */
 import { FAULT_KINDS } from './fault.ts';
 import type { WholeNodeRunResult } from './whole-node-run.ts';
 
-/** Operation outcomes that any sizable swarm must produce. */
+/** Operation outcomes that must each occur at least once in a large set of runs. */
 const EXPECTED_OUTCOMES: readonly string[] = [
   'get value',
   'put stored',

@@ -7,7 +7,7 @@
 import { createHash } from 'node:crypto';
 
 export interface TranscriptOptions {
-  /** Maximum lines to keep. Swarms use 0. */
+  /** Maximum lines to keep. */
   readonly linesMax: number;
 }
 

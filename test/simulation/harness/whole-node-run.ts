@@ -1,5 +1,5 @@
 /**
- * One whole-node simulation run, in five phases.
+ * One full-node simulation run, in five phases.
  *
  * 1. Boot: all initial nodes start serving.
  *
@@ -73,9 +73,9 @@ const UPGRADE_DOWNTIME_MS = 300;
 const MAX_SEARCH_STEPS = 1_000_000;
 /** The orphaned file check is skipped if the staging TTL exceeds this. */
 const MAX_SHORT_TTL_MS = 5_000;
-/** A partitioned sender aborts after 10 s without progress, and its retry times out after another 5 s. */
+/** A partitioned sender keeps a partial file alive for up to 15 s (a 10 s stall timeout and a 5 s retry). */
 const ORPHAN_GRACE_MS = 25_000;
-/** Attempts at checking bodies when the check itself uncovers corruption. Repair starts a second after detection. */
+/** The body check is retried if it is the first to detect a corruption, because repair starts a second later. */
 const MAX_BODY_CHECK_ATTEMPTS = 5;
 const REPAIR_WAIT_MS = 5_000;
 /** Key prefixes. The last two sort differently in UTF-8 and UTF-16. */
@@ -93,7 +93,7 @@ export class WholeNodeRun {
   readonly #workload: Workload;
   readonly #names: readonly string[];
   #nextPort = 1;
-  /** The healed nodes during liveness mode. */
+  /** In liveness mode, the core is the healed majority that must make progress while the other nodes stay faulty. */
   #core: LivenessCore | null = null;
   #upgrades = 0;
   #livenessRuns = 0;
@@ -232,7 +232,6 @@ export class WholeNodeRun {
     return this.#cluster.add({ host: 'node', port: this.#nextPort++, seeds, bootstrapExpect: 1 });
   }
 
-  /** Runs liveness mode: the core must make progress while the other nodes stay faulty. */
   async #runLivenessMode(end: LivenessPlan): Promise<void> {
     const { bootMsMax, quiesceMsMax } = this.#options;
     const isUp = (): boolean => this.#cluster.nodes().every((node) => node.program() !== null);
@@ -326,7 +325,6 @@ export class WholeNodeRun {
       this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);
   }
 
-  /** Retries because this check may be the first to detect a corrupt record, which must then be repaired. */
   async #findBodyViolations(node: SimNode, program: NodeProgram): Promise<readonly string[]> {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -343,7 +341,6 @@ export class WholeNodeRun {
     }
   }
 
-  /** Checks the steady-state invariants. */
   async #check(): Promise<void> {
     const arePointersCorrect = (): boolean => checkPointers(this.#cluster.views()).length === 0;
     if (!(await this.#sim.waitUntil(arePointersCorrect, 5000, 50)))

@@ -31,7 +31,7 @@ import type { OperationId } from './run-case.ts';
 import type { SimClock } from './sim-clock.ts';
 import { chance, pick } from './sim-random.ts';
 
-/** Weighted body sizes, concentrated around the inline, chunk and lag limits. */
+/** Returns weighted body sizes, concentrated around the size limits at which the storage path changes. */
 function getBodySizes({
   inlineBytesMax,
   chunkBytes,
@@ -116,7 +116,7 @@ interface KnownVersion {
 type WriteIdentity = { readonly opId: OpId; readonly firstSentMs: number } | { readonly opId: null };
 
 const NO_IDENTITY: WriteIdentity = { opId: null };
-/** Metadata key that holds the write's tag. */
+/** Metadata key that holds the write's tag, a unique ID by which the checkers identify its value. */
 const TAG = 'op';
 
 /** A write in progress. `entryId` is its history entry and `label` is its counter name. */
@@ -132,7 +132,6 @@ interface Write {
 
 export class Workload {
   readonly counts: WorkloadCounts = new Map();
-  /** All completed listings. */
   readonly listings: Listing[] = [];
   /** Operations in the order started. */
   readonly operations: OperationId[] = [];
@@ -146,7 +145,6 @@ export class Workload {
     this.#options = options;
   }
 
-  /** Runs all clients to completion. */
   async run(): Promise<void> {
     const clients = Array.from({ length: this.#options.clients }, (_, i) => this.#runClient(i));
     await Promise.all(clients);
@@ -433,15 +431,16 @@ export class Workload {
     return { tag: getOperationPrefix(opId), initialIdentity: { opId, firstSentMs: this.#deps.clock.wallNow() } };
   }
 
-  /** Draws the number of attempts for a write. */
   #drawMaxAttempts(random: Random): number {
     return 1 + random.below(this.#options.attemptsMax);
   }
 
   /**
-   * Performs a write, retrying with the same idempotency key. If a node rejects the key's timestamp before any attempt
-   * may have been applied, the write continues with that node's time or without a key. A write without a key is not
-   * retried after an unknown outcome. Returns false if there was no definite outcome.
+   * Performs a write, retrying with the same idempotency key. Returns false if there was no definite outcome.
+   *
+   * A node may reject the timestamp in the idempotency key. If no attempt can have been applied yet, the client then
+   * retries with that node's time or without an idempotency key. A write without one is not retried after an unknown
+   * outcome.
    */
   async #write<T extends PutOutcome | DeleteOutcome>(
     { clientName, entryId, name, label, random, maxAttempts, initialIdentity }: Write,

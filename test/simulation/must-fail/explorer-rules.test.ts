@@ -1,10 +1,13 @@
-/** With one rule disabled, the model checker must find a violation in a scope that has none with all rules enabled. */
+/**
+ * Disables one protocol rule at a time. The model checker must then find a violation in a small configuration (scope)
+ * that otherwise has none. R and L numbers refer to protocol#rules.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import { ALL_CHAIN_RULES, type ChainRules } from '../harness/explorer/chain-rules.ts';
-import type { ChainScope } from '../harness/explorer/chain-scope.ts';
-import { SMALL_CHAIN_SCOPES } from '../harness/explorer/chain-scopes.ts';
-import { ChainSpace } from '../harness/explorer/chain-space.ts';
+import { ALL_LAYOUT_PAXOS_RULES, type LayoutPaxosRules } from '../harness/explorer/layout-paxos-rules.ts';
+import type { LayoutPaxosScope } from '../harness/explorer/layout-paxos-scope.ts';
+import { SMALL_LAYOUT_PAXOS_SCOPES } from '../harness/explorer/layout-paxos-scopes.ts';
+import { LayoutPaxosSpace } from '../harness/explorer/layout-paxos-space.ts';
 import { toNodeId, type RegisterScope } from '../harness/explorer/register-scope.ts';
 import { get, MOVEMENT_SCOPE, BASE_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
 import { RegisterSpace } from '../harness/explorer/register-space.ts';
@@ -33,7 +36,7 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: Regist
     'promiseStrictlyAbove',
     { ...BASE_SCOPE, actors: [put('none', 10), put('none', 10), get()] },
   ],
-  ['R6, an ACCEPT below the watermark', 'watermarkStopsAccept', PURGE_SCOPE],
+  ['R6, a replica accepts a ballot below that of a purged tombstone', 'watermarkStopsAccept', PURGE_SCOPE],
   ['R8, a read without write-back', 'readWriteBack', { ...BASE_SCOPE, actors: [put('none', 10), get()] }],
   [
     'R8, a one-round read compares versions instead of ballots',
@@ -46,7 +49,7 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: Regist
     { ...BASE_SCOPE, actors: [put('none', 10, 12), put('none', 11), get()] },
   ],
   [
-    'R9, a retry after its history was purged',
+    'R9, a write is retried after tombstone GC purged the record of its first attempt',
     'retryChecksPurgedHistory',
     { ...BASE_SCOPE, initial: 'absent', hasTombstoneGc: true, actors: [put('none', 10, 12), remove('none', 11)] },
   ],
@@ -55,19 +58,31 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: Regist
     'repairRespectsPromise',
     { ...BASE_SCOPE, maxRepairs: 1, actors: [put('none', 10), put('first', 11), get()] },
   ],
-  ['R12, anti-entropy below the watermark', 'watermarkStopsRepair', { ...PURGE_SCOPE, maxRepairs: 1 }],
-  ['R13, a tombstone is purged with only a majority', 'purgeRequiresAllReplicas', PURGE_SCOPE],
   [
-    'R13, a purge without a recheck',
+    'R12, anti-entropy restores a value older than a purged tombstone',
+    'watermarkStopsRepair',
+    { ...PURGE_SCOPE, maxRepairs: 1 },
+  ],
+  ['R13, a tombstone is purged when only a majority holds it', 'purgeRequiresAllReplicas', PURGE_SCOPE],
+  [
+    'R13, a replica purges a key without rechecking that it is still a tombstone',
     'purgeRechecksTombstone',
     { ...BASE_SCOPE, hasTombstoneGc: true, actors: [remove('none', 11), put('none', 12)] },
   ],
-  ['R13, a purge that does not raise the watermark', 'purgeRaisesWatermark', PURGE_SCOPE],
-  ['L7, a quorum of the new replica set only', 'jointQuorum', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
-  ['L7, no epoch fence', 'epochFence', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
-  ["L8, retained replicas don't catch up", 'retainedCatchUp', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
+  ['R13, a replica does not record the ballot of a purged tombstone', 'purgeRaisesWatermark', PURGE_SCOPE],
   [
-    'L10, stale registers are kept',
+    'L7, a write during a rebalance needs only a quorum of the new replicas',
+    'jointQuorum',
+    { ...MOVEMENT_SCOPE, actors: [put('none', 10)] },
+  ],
+  ['L7, a replica serves requests from another epoch', 'epochFence', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
+  [
+    'L8, replicas that stay in the replica set do not catch up during a rebalance',
+    'retainedCatchUp',
+    { ...MOVEMENT_SCOPE, actors: [put('none', 10)] },
+  ],
+  [
+    'L10, a node keeps stale data when it regains a token range',
     'discardsStaleRanges',
     { ...MOVEMENT_SCOPE, initial: 'purged', staleNodes: [toNodeId('d')] },
   ],
@@ -135,21 +150,21 @@ test('the register model checker finds a violation when ballots omit the epoch (
   expect(faulty.violation?.message).toMatch('would return');
 }, 60_000);
 
-const [CHANGE_SCOPE, , COMPLETION_SCOPE, , LEAVE_SCOPE] = SMALL_CHAIN_SCOPES as readonly [
-  ChainScope,
-  ChainScope,
-  ChainScope,
-  ChainScope,
-  ChainScope,
+const [CHANGE_SCOPE, , COMPLETION_SCOPE, , LEAVE_SCOPE] = SMALL_LAYOUT_PAXOS_SCOPES as readonly [
+  LayoutPaxosScope,
+  LayoutPaxosScope,
+  LayoutPaxosScope,
+  LayoutPaxosScope,
+  LayoutPaxosScope,
 ];
-const CHAIN_CASES: readonly (readonly [
+const LAYOUT_PAXOS_CASES: readonly (readonly [
   title: string,
-  change: Partial<ChainRules>,
-  scope: ChainScope,
+  change: Partial<LayoutPaxosRules>,
+  scope: LayoutPaxosScope,
   violation: RegExp,
 ])[] = [
   [
-    'L1, the slot is read before the carried layout is adopted',
+    'L1, an acceptor reads its Paxos state before it adopts the layout in the request',
     { adoptBeforeSlot: false },
     COMPLETION_SCOPE,
     /next epoch/,
@@ -165,11 +180,14 @@ const CHAIN_CASES: readonly (readonly [
   ],
 ];
 
-describe('the layout chain model checker finds a violation with a rule disabled:', () => {
-  test.each(CHAIN_CASES)(
+describe('the layout Paxos model checker finds a violation with a rule disabled:', () => {
+  test.each(LAYOUT_PAXOS_CASES)(
     '%s',
     (_title, change, scope, violation) => {
-      const faulty = search(new ChainSpace({ ...scope, rules: { ...ALL_CHAIN_RULES, ...change } }), MAX_STATES);
+      const faulty = search(
+        new LayoutPaxosSpace({ ...scope, rules: { ...ALL_LAYOUT_PAXOS_RULES, ...change } }),
+        MAX_STATES,
+      );
       console.log(`${JSON.stringify(change)}: caught after ${faulty.states} states: ${faulty.violation?.message}`);
       expect(faulty.violation?.message).toMatch(violation);
     },
@@ -177,7 +195,7 @@ describe('the layout chain model checker finds a violation with a rule disabled:
   );
 });
 
-describe('the model checker for `since` finds a violation with L10 disabled:', () => {
+describe('the model checker finds a violation if the epoch at which a node gained a range is wrong (L10):', () => {
   test.each([{ since: 'ignored' }, { since: 'stable' }, { since: 'per-range' }] as const)(
     '%p',
     (change) => {

@@ -11,7 +11,7 @@ describe('the layout simulation finds a violation with a rule disabled:', () => 
     ['a proposer ignores previously accepted values', 'adoptHighest', /fork/],
     ['a rebalance completes before any replica has caught up', 'rebalanceWaitsForCatchUp', /not linearizable|stuck/],
     ['catch-up status is not reset when a layout is adopted', 'catchUpResetsOnNewEpoch', /not linearizable|stuck/],
-    ['a rebalance without a live majority is not aborted', 'abortsWithoutMajority', /stuck/],
+    ['a rebalance is not aborted when most of its new replicas are down', 'abortsWithoutMajority', /stuck/],
     ['a leaving node exits before the next voters have the layout', 'leavingNodeAwaitsQuorum', /stuck/],
   ];
   test.each(cases)(

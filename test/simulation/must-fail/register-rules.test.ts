@@ -17,21 +17,21 @@ const MAX_SEEDS = 1000;
 
 describe('the register simulation finds a violation with a rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules])[] = [
-    ['acknowledge before fsync', 'replyAfterFsync'],
-    ['a retry after its history was purged', 'retryChecksPurgedHistory'],
+    ['a replica acknowledges before fsync', 'replyAfterFsync'],
+    ['a write is retried after tombstone GC purged the record of its first attempt', 'retryChecksPurgedHistory'],
     ['a wiped node keeps its node ID', 'emptyDiskGetsNewId'],
-    ['read without write-back', 'readWriteBack'],
-    ['non-idempotent retry', 'idempotentRetry'],
-    ['only joining nodes catch up', 'retainedCatchUp'],
+    ['a read does not write back the value that it returns', 'readWriteBack'],
+    ['a retry is applied twice', 'idempotentRetry'],
+    ['only joining nodes catch up during a rebalance', 'retainedCatchUp'],
     ['stale registers are kept when a range is regained', 'discardsStaleRanges'],
-    ['registers discarded after the layout was adopted', 'discardWithLayout'],
-    ['accept without a body', 'acceptNeedsBody'],
-    ['no epoch fence', 'epochFence'],
-    ['no joint quorum', 'jointQuorum'],
-    ['a quorum of the old replica set only', 'requiresNewSetQuorum'],
-    ['tombstones are purged with only a quorum', 'purgeRequiresAllReplicas'],
-    ['tombstones are purged without a recheck', 'purgeRechecksTombstone'],
-    ['no write-back of divergent tombstones', 'purgeReconcilesReplicas'],
+    ['a node does not discard stale data atomically with adopting a layout', 'discardWithLayout'],
+    ['a replica accepts a record without its body', 'acceptNeedsBody'],
+    ['a replica serves requests from another epoch', 'epochFence'],
+    ['a write during a rebalance needs only a quorum of the new replicas', 'jointQuorum'],
+    ['a write during a rebalance needs only a quorum of the previous replicas', 'requiresNewSetQuorum'],
+    ['a tombstone is purged when only a majority holds it', 'purgeRequiresAllReplicas'],
+    ['a replica purges a key without rechecking that it is still a tombstone', 'purgeRechecksTombstone'],
+    ['tombstone GC does not repair replicas whose tombstones differ', 'purgeReconcilesReplicas'],
   ];
   test.each(cases)(
     '%s',
@@ -45,9 +45,9 @@ describe('the register simulation finds a violation with a rule disabled:', () =
 });
 
 /**
- * Hand-written trace for one-round reads that compare versions; random search does not find it. Only A accepts v at b1,
- * and only B accepts v at b3, so two replicas hold the same version although it is not chosen. In between, C accepts x,
- * which is based on w, at b2.
+ * Shows why a one-round read must compare ballots instead of versions. Random search does not find this trace. Replica
+ * a accepts v at ballot b1 and replica b accepts v at b3, so two replicas hold the same version although it is not
+ * chosen. Meanwhile, replica c accepts x, a conditional write over the initial value w, at b2.
  */
 function readAtTwoBallots(rules: Rules): {
   readonly decision: ReadDecision;
@@ -104,9 +104,9 @@ describe('a one-round read of one version accepted at two ballots', () => {
 });
 
 /**
- * Hand-written trace for catch-up that omits promises; random search does not find it. The replica set changes from abc
- * to acd. Only a accepts v at b1. b and c have promised b2, at which only c accepted a read's write-back of w. d then
- * catches up from a and b.
+ * Shows why catch-up must transfer promises. Random search does not find this trace. The replica set changes from {a,
+ * b, c} to {a, c, d}. Only replica a accepts v, at ballot b1. Replicas b and c have promised b2, and only c accepts the
+ * initial value w again at b2. Replica d then catches up from a and b.
  */
 function readAfterMove(rules: Rules): {
   readonly decision: string;
@@ -198,11 +198,11 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
 }
 
 describe('a promise lost in a crash before it was durable', () => {
-  test('lets two clients create the same key without the promise ceiling', async () => {
+  test('lets two clients create the same key if the restarted replica accepts lower ballots', async () => {
     const history = await createTwice({ ...ALL_RULES, enforcesPromiseCeiling: false });
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
-  test('is still honored with the rule enabled', async () => {
+  test('still prevents the second create when the rule is enabled', async () => {
     const history = await createTwice(ALL_RULES);
     expect(history.map(({ result }) => result)).toEqual([null, null]);
   });

@@ -14,7 +14,7 @@ describe('the S3 simulation finds a violation with a rule disabled:', () => {
     ['the bucket is not rechecked after a write', 'writeConfirmsBucket'],
     ['a multipart upload is both completed and aborted', 'multipartFinalizedOnce'],
     ['a version is overwritten before it is saved as noncurrent', 'savesNoncurrentVersionFirst'],
-    ['parts are garbage collected after a single scan', 'partGcChecksTwice'],
+    ['a part is garbage collected after only one scan finds it unreferenced', 'partGcChecksTwice'],
   ];
   test.each(cases)(
     '%s',
@@ -87,7 +87,7 @@ async function deleteBoth(rules: Rules): Promise<readonly string[]> {
 }
 
 describe('a version deleted while it is being promoted to current', () => {
-  test('is resurrected if the promotion is not marked', async () => {
+  test('is resurrected if the promotion does not first mark the version as being promoted', async () => {
     expect(await deleteBoth({ ...ALL_RULES, marksVersionBeforePromotion: false })).toEqual(['kept/a']);
   });
   test('stays deleted with the rule enabled', async () => {

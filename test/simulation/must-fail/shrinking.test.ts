@@ -1,4 +1,4 @@
-/** The shrinker reduces a failing whole-node run with an injected bug to a few faults and operations. */
+/** The shrinker reduces a failing full-node run with an injected bug to a few faults and operations. */
 import { expect, test } from '@jest/globals';
 import { MessageChart } from '../harness/message-chart.ts';
 import { serializeCase, parseCase } from '../harness/run-case.ts';

@@ -1,6 +1,6 @@
 /**
- * The whole-node swarm must find a violation when an object body rule is disabled. Body files exist only on whole
- * nodes; register-rules.test.ts covers the other register rules in memory.
+ * The randomized full-node simulation must find a violation when a protocol rule about object bodies is disabled. These
+ * rules need real files, so the in-memory simulation in register-rules.test.ts cannot cover all of them.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
@@ -16,7 +16,7 @@ async function findFirstViolation(rules: Rules): Promise<{ readonly seed: number
   return null;
 }
 
-describe('the whole-node simulation finds a violation with a body rule disabled:', () => {
+describe('the full-node simulation finds a violation with a body rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     [
       'R6, a record is accepted without its body',
@@ -29,7 +29,7 @@ describe('the whole-node simulation finds a violation with a body rule disabled:
       /without holding its body|can't be read|different bytes/,
     ],
     [
-      'R10, a replicated record is accepted without its body or despite a promise',
+      'R10, repair stores a record without its body or below the promised ballot',
       'repairRespectsPromise',
       /without holding its body|can't be read|linearizable|at the end|regressed on/,
     ],

@@ -35,7 +35,7 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
 }
 
 describe('repair', () => {
-  test('updates a replica whose promise is far in the future only if anti-entropy raises the ballot', async () => {
+  test('updates a replica with a far-future promise only if anti-entropy uses a higher ballot', async () => {
     expect(await runWithFuturePromise(ALL_RULES)).toEqual([]);
     expect((await runWithFuturePromise({ ...ALL_RULES, antiEntropyRaisesBallot: false })).join('\n')).toMatch(
       /still lacks the record/,

@@ -1,5 +1,5 @@
 /**
- * Directed whole-node scenarios that pass with all rules and fail with one rule disabled. This shows that the node
+ * Directed full-node scenarios that pass with all rules and fail with one rule disabled. This shows that the node
  * enforces the rule and that the checkers detect its absence.
  */
 import { describe, expect, test } from '@jest/globals';
@@ -95,7 +95,7 @@ const retryAfterLostReplies: Script = async (scenario) => {
   await scenario.get(b, 'file');
 };
 
-/** A client retries a write after it has left the eight-entry operation history on every replica. */
+/** A client retries a write after every replica has evicted it from the history of the last eight writes. */
 const lateRetry: Script = async (scenario) => {
   const nodes = await startThreeNodes(scenario);
   const [a, b, c] = nodes;
@@ -124,7 +124,7 @@ const joiningNodeCrashes: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const joiningNode = 'node:4';
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
-  // In preference order. The joining node will come first, displacing the last replica.
+  // Replicas are listed in preference order. The joining node will come first and displace the last one.
   const [first, second] = scenario.findReplicas(name, a).map((replica) =>
     must(
       [a, b, c].find((node) => node.name === replica),
@@ -305,8 +305,8 @@ function findKeyOwnedBy(members: readonly string[], joiningNode: string): string
 }
 
 const CASES: readonly (readonly [title: string, rule: keyof Rules, script: Script, violation: RegExp])[] = [
-  ['acknowledge before fsync', 'replyAfterFsync', powerFailureAfterAck, /not linearizable/],
-  ['read without write-back', 'readWriteBack', readFromTwoQuorums, /not linearizable/],
+  ['a replica acknowledges before fsync', 'replyAfterFsync', powerFailureAfterAck, /not linearizable/],
+  ['a read does not write back the value that it returns', 'readWriteBack', readFromTwoQuorums, /not linearizable/],
   ['a retry is applied twice', 'idempotentRetry', retryAfterLostReplies, /not linearizable/],
   ['a late retry is applied twice', 'retryChecksHistoryCoverage', lateRetry, /not linearizable/],
   ['only joining nodes catch up', 'retainedCatchUp', joiningNodeCrashes, /not linearizable/],
@@ -317,7 +317,7 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, script: Scrip
     /kept a record of epoch/,
   ],
   [
-    'a previous replica cleans up without acknowledgments',
+    'a previous replica deletes its data before the new replicas confirm that they have it',
     'cleanupRequiresAllAcks',
     prematureCleanup,
     /cleaned up its replica before/,
@@ -334,10 +334,10 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, script: Scrip
     oneReplicaSurvives,
     /not linearizable/,
   ],
-  ['accept without a body', 'acceptNeedsBody', recordWithoutItsBody, /without holding its body/],
+  ['a replica accepts a record without its body', 'acceptNeedsBody', recordWithoutItsBody, /without holding its body/],
 ];
 
-describe('directed whole-node scenarios', () => {
+describe('directed full-node scenarios', () => {
   test.each(CASES)('fail only with the rule disabled: %s', async (_title, rule, script, violation) => {
     const withRule = new Scenario(ALL_RULES);
     expect(await withRule.run(() => script(withRule))).toEqual([]);

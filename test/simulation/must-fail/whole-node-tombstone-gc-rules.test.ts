@@ -1,6 +1,7 @@
 /**
- * The whole-node swarm must find a violation when a tombstone GC or node identity rule is disabled. The rule that a
- * purge raises the watermark atomically fails only once in several hundred seeds, so explorer-rules.test.ts covers it.
+ * The randomized full-node simulation must find a violation when a tombstone GC or node identity rule is disabled. The
+ * rule that a replica records the ballot of each purged tombstone is covered by explorer-rules.test.ts instead, because
+ * only one seed in several hundred detects its absence.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
@@ -8,14 +9,18 @@ import { createSwarmRun } from '../harness/swarm-run.ts';
 
 const MAX_SEEDS = 200;
 
-describe('the whole-node simulation finds a violation with a tombstone GC or identity rule disabled:', () => {
+describe('the full-node simulation finds a violation with a tombstone GC or identity rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     [
-      'R13, a tombstone is purged with only a quorum',
+      'R13, a tombstone is purged when only a majority holds it',
       'purgeRequiresAllReplicas',
       /not linearizable|was absent|never purged|at the end|not repaired/,
     ],
-    ['R13, a replica purges without a recheck', 'purgeRechecksTombstone', /regressed on/],
+    [
+      'R13, a replica purges a key without rechecking that it is still a tombstone',
+      'purgeRechecksTombstone',
+      /regressed on/,
+    ],
     ['R16, a wiped node keeps its node ID', 'emptyDiskGetsNewId', /regressed on|data directory was probably cloned/],
     ['R13, divergent tombstones are not reconciled', 'purgeReconcilesReplicas', /never purged/],
   ];

@@ -129,7 +129,7 @@ describe('safety', () => {
     const step = acceptors.prepare(reader, ballot(50), [0, 2]);
     expect(step.kind === 'accept' && step.record.ops.map((op) => op.version.hlc)).toEqual([1, 2, 3, 4, 5]);
   });
-  test('a write-back makes a value accepted by a minority chosen', () => {
+  test('a read commits a value that only a minority had accepted', () => {
     const acceptors = new AcceptorSet();
     const partialWrite = new WriteOperation(put('1'), ALL_RULES);
     acceptors.accept(partialWrite, ballot(5), acceptors.prepare(partialWrite, ballot(5), [0, 1]), [0]);

@@ -1,4 +1,7 @@
-/** The worked examples from [Chord], with the same identifier sizes and node positions. */
+/**
+ * The worked examples from [Chord]. As in the paper, m is the number of identifier bits, N14 is the node at position
+ * 14, and K10 is the key at position 10.
+ */
 import { describe, expect, test } from '@jest/globals';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import { NO_OVERLOAD } from '../../../src/cluster/ring/cluster-view.ts';

@@ -1,4 +1,7 @@
-/** Checks replica placement against the "Replication" and "Partitioning Algorithm" sections of [Dynamo]. */
+/**
+ * Checks replica placement against the "Replication" and "Partitioning Algorithm" sections of [Dynamo]. No rebalance is
+ * in progress, so `old` is the current replica set.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { findRangesHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';

@@ -238,7 +238,7 @@ export class FakeCluster {
         return delimiterIndex < 0 ? name : name.slice(0, delimiterIndex + 1);
       }),
     );
-    // Skip the page size of the final listing, so that only the history check can detect this bug.
+    // The final listing uses a page size of 3. Leave it correct, so that only the history check can detect this bug.
     if (this.#bug === 'unlisted key' && limit !== 3) entries.delete('a/file 1');
     const all = [...entries].sort(order);
     const isAfterCursor = (name: string): boolean =>
@@ -319,6 +319,7 @@ export class FakeCluster {
       port: nodeConfig.port,
       httpPort: null,
       adminPort: null,
+      // Chord names: `M` is the number of key bits, `N` is the ring size, and `key` is the ring position.
       M: KEY_BITS,
       N: 2 ** KEY_BITS,
       key: nodeKey(nodeConfig, KEY_BITS),

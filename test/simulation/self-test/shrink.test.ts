@@ -58,7 +58,7 @@ describe('shrinking', () => {
     expect(hasFaults(must(minimized), 3)).toBe(true);
   });
 
-  test('tries other salts before rejecting a candidate', async () => {
+  test('tries other timing variations before it concludes that a smaller case passes', async () => {
     const minimized = await shrink((runCase) =>
       hasFaults(runCase, 3) && (runCase.plan.faults.length === 12 || runCase.salt % 2 === 1) ? 'lost' : null,
     );

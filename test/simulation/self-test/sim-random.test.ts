@@ -9,7 +9,7 @@ describe('SimRandom', () => {
     expect(drawWords(new SimRandom('seed 1'), 4)).not.toEqual(drawWords(new SimRandom('seed 2'), 4));
   });
 
-  test('forks depend only on the label, not on earlier drawWords', () => {
+  test('a forked generator depends only on its label, not on earlier draws from its parent', () => {
     const fresh = new SimRandom('seed 7');
     const used = new SimRandom('seed 7');
     drawWords(used, 1000);
@@ -17,7 +17,7 @@ describe('SimRandom', () => {
     expect(drawWords(fresh.fork('disk'), 10)).not.toEqual(drawWords(fresh.fork('network'), 10));
   });
 
-  test('drawWords uniformly below a bound, including bounds above 32 bits', () => {
+  test('draws integers uniformly below a bound, including bounds above 32 bits', () => {
     const random = new SimRandom('seed 3');
     const counts = new Array<number>(8).fill(0);
     for (let i = 0; i < 80_000; i++) counts[random.below(8)]! += 1;

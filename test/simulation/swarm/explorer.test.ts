@@ -1,4 +1,4 @@
-/** Exhaustively model checks small scopes of the register protocol and the layout chain. */
+/** Exhaustively model checks small configurations (scopes) of the register and layout Paxos protocols. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { search } from '../harness/explorer/search.ts';
@@ -25,7 +25,7 @@ describe('no reachable state violates an invariant:', () => {
   );
 });
 
-test.each(['register: two cond', 'layout chain: the only', 'since: two'])(
+test.each(['register: two cond', 'layout Paxos: the only', 'stale ranges: two'])(
   'the search is deterministic: %s',
   (start) => {
     const { createSpace } = must(

@@ -1,13 +1,11 @@
-/**
- * Runs the layout simulation on many seeds with all rules enabled. See must-fail/layout-rules for the negative tests.
- */
+/** Runs the randomized simulation of layout consensus, which decides membership and replica placement. */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
 
 const SEEDS = 250;
 
-test('random changes and faults never fork a layout, lose or resurrect data, or block convergence', async () => {
+test('each epoch has one layout, no data is lost or resurrected, and the cluster converges after faults', async () => {
   const start = performance.now();
   const totals = new Map<string, number>();
   const failures: string[] = [];
@@ -36,6 +34,6 @@ test('random changes and faults never fork a layout, lose or resurrect data, or 
     expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
 }, 120_000);
 
-test('a seed is deterministic', async () => {
+test('the same seed produces the same result', async () => {
   expect(await runLayouts(7, ALL_RULES)).toEqual(await runLayouts(7, ALL_RULES));
 });

@@ -4,7 +4,7 @@ import { runRegisters } from '../harness/memory/register-run.ts';
 
 const SEEDS = 250;
 
-test('with all rules enabled, every history is linearizable and every key is readable afterward', async () => {
+test("each key's history is linearizable, and every key is readable after the faults stop", async () => {
   const start = performance.now();
   const totals = new Map<string, number>();
   const failures: string[] = [];
@@ -30,6 +30,6 @@ test('with all rules enabled, every history is linearizable and every key is rea
     expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
 }, 120_000);
 
-test('a seed is deterministic', async () => {
+test('the same seed produces the same result', async () => {
   expect(await runRegisters(7, ALL_RULES)).toEqual(await runRegisters(7, ALL_RULES));
 });

@@ -4,10 +4,10 @@ import { runS3Ring } from '../harness/s3/s3-ring-run.ts';
 import { runS3 } from '../harness/s3/s3-run.ts';
 
 const SEEDS = 100;
-/** A whole-node seed takes about 15 times as long as an in-memory seed. */
+/** A full-node simulation takes about 15 times as long as an in-memory one. */
 const FULL_NODE_SEEDS = 5;
 
-test('with all rules enabled, every key matches a serial order of operations and nothing is orphaned', async () => {
+test("each key's history is linearizable, and garbage collection leaves no orphaned data", async () => {
   const totals = new Map<string, number>();
   const failures: string[] = [];
   for (let seed = 1; seed <= SEEDS; seed++) {
@@ -32,7 +32,7 @@ test('with all rules enabled, every key matches a serial order of operations and
     expect(totals.get(name)).toBeGreaterThan(0);
 }, 120_000);
 
-test('the S3 invariants hold on whole nodes under crashes and partitions', async () => {
+test('the S3 invariants hold on full nodes under crashes and partitions', async () => {
   const failures: string[] = [];
   for (let seed = 1; seed <= FULL_NODE_SEEDS; seed++) {
     const { violation } = await runS3Ring(seed, ALL_RULES);
@@ -41,6 +41,6 @@ test('the S3 invariants hold on whole nodes under crashes and partitions', async
   expect(failures).toEqual([]);
 }, 120_000);
 
-test('a seed is deterministic', async () => {
+test('the same seed produces the same result', async () => {
   expect(await runS3(7, ALL_RULES)).toEqual(await runS3(7, ALL_RULES));
 });

@@ -1,6 +1,6 @@
 /**
- * Runs the whole-node swarm in two child processes. Every seed includes several keys and body sizes, a crash and a
- * layout change. Event counts are printed and checked so that the run cannot pass vacuously.
+ * Runs the randomized full-node simulation on many seeds in two child processes. The event counts are checked so that
+ * the test cannot pass vacuously.
  */
 import { spawn } from 'node:child_process';
 import path from 'node:path';
@@ -41,7 +41,7 @@ function runProgram(
   });
 }
 
-describe('the whole-node simulation', () => {
+describe('the full-node simulation', () => {
   test(
     `satisfies every invariant on ${SEEDS} seeds`,
     async () => {

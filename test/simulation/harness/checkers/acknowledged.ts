@@ -1,7 +1,7 @@
 /**
- * Checks I14 when a write is acknowledged: a majority of the key's replicas hold that version (or a newer one) and its
- * body. A node that is down counts as holding it, because its data is checked after restart. The caller may also count
- * a body that was corrupted during the write, since it was durable when the replica acknowledged.
+ * Checks that, when a write is acknowledged, a majority of the key's replicas hold that version (or a newer one) and
+ * its body (I14). A node that is down counts as holding it, because its data is checked after it restarts. During a
+ * rebalance, the check uses the replica set from before the rebalance (`old`).
  */
 import { compareBallots, parseBallot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';

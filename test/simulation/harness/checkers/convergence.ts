@@ -1,9 +1,9 @@
 /**
- * Checks I20: after faults stop, all replicas of a key converge and no repair work remains. Runs before any read,
- * because read repair would hide divergence.
+ * Checks that, after faults stop, all replicas of a key converge and no repair work remains (I20). Runs before any
+ * read, because read repair would hide divergence.
  *
- * Each replica purges a tombstone by its own clock, so with clock skew one replica may keep it for hours. On the
- * others, the watermark shows that it was purged.
+ * Each replica purges a tombstone by its own clock, so with clock skew one replica may keep it for hours. A replica
+ * whose watermark (its highest purged ballot) is at or above the tombstone counts as having purged it.
  */
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';

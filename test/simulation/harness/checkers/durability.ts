@@ -1,7 +1,7 @@
 /**
- * Checks that acknowledged writes survive: a key's final value must come from a write that no acknowledged write
- * strictly follows. Weaker than linearizability, but independent of that search, and it identifies the lost write.
- * Source: invariants I14, I17.
+ * Checks that acknowledged writes survive (I14, I17). The write that produced a key's final value must not have
+ * completed before another acknowledged write started. This is weaker than the linearizability check, but it identifies
+ * the lost write. Each put has a unique tag that identifies its value.
  */
 import type { ObjectEntry } from '../history.ts';
 

@@ -1,7 +1,7 @@
 /**
- * Checks I14: right after a read in a quiescent cluster, a majority of the key's replicas hold the same version.
- * Accepted ballots may differ, because a write-back changes the ballot but not the version, and a minority may hold a
- * newer value that was never chosen. A replica whose watermark covers a tombstone counts as holding it.
+ * Checks that, right after a read in a quiescent cluster, a majority of the key's replicas hold the same version (I14).
+ * Their ballots may differ, because read repair rewrites a version at a higher ballot. A minority may hold a newer
+ * value that was never committed. A replica that has purged a tombstone counts as holding it.
  */
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';

@@ -1,6 +1,6 @@
 /**
- * Checks I20 on disk: once staged bodies have expired, `staging/` is empty and every file in `bodies/` is referenced by
- * a record.
+ * Checks that no object data is orphaned on disk (I20). After uncommitted uploads have expired, `staging/` must be
+ * empty and a record must reference every file in `bodies/`.
  */
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';

@@ -1,6 +1,6 @@
 /**
- * Checks I4 and I5 in a quiescent cluster: each node's predecessor and successors match the sorted node keys, so the
- * intervals (predecessor, self] cover the ring exactly once.
+ * Checks the Chord pointers of a quiescent cluster (I4, I5). Each node's predecessor and successors must match the
+ * order of the nodes on the ring. `key` is Chord's name for a node's ring position.
  */
 import type { NodeView } from '../../../../src/node/status/node-service.ts';
 import { MAX_SUCCESSORS } from '../../../../src/common/domain/limits.ts';

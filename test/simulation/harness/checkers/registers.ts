@@ -1,13 +1,12 @@
 /**
- * Checks register invariants between consecutive samples of each node.
+ * Samples each node periodically and checks the invariants of its per-key Paxos registers.
  *
- * I8: a key's promised and accepted ballots never regress, even across restarts. The protocol's exceptions are a token
- * range discarded on layout adoption (L10), cleanup on a previous replica (R15), and a purged tombstone covered by the
- * watermark (R13).
+ * I8: A key's promised and accepted ballots never decrease, even across restarts. The exceptions are when the node
+ * discards a token range after a layout change (L10), stops replicating the key (R15), or purges its tombstone (R13).
  *
- * I9: all replicas accept the same value under a given ballot.
+ * I9: All replicas accept the same value under a given ballot.
  *
- * I11: no node holds a ballot from an epoch that it has not reached.
+ * I11: No node holds a ballot from an epoch that it has not reached.
  *
  * A sample becomes the baseline only once it is durable, because a crash may roll it back.
  */
@@ -24,7 +23,7 @@ import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-/** More than any run creates. */
+/** Exceeds the number of keys in any run. */
 const MAX_KEYS = 1000;
 
 interface Sample {
@@ -44,7 +43,6 @@ export class RegisterChecker {
     this.#report = report;
   }
 
-  /** @param layout - The node's current layout. */
   observe(name: string, nodeId: NodeId, layout: Layout, store: CheckedStore): void {
     const { epoch } = layout;
     const { entries } = store.scan(FULL_RING, null, MAX_KEYS);

@@ -1,7 +1,10 @@
-/** Checks I3: every token range has distinct replicas. In a stable layout they are exactly min(n, members) members. */
+/**
+ * Checks that every token range has distinct replicas (I3). Outside a rebalance, they must all be members, and their
+ * number must be the replication factor or the member count, whichever is smaller. `old` and `new` are a range's
+ * replica sets before and after a rebalance.
+ */
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 
-/** Returns one violation per invalid token range. */
 export function checkReplicaSets({ epoch, phase, replicas, members, ranges }: Layout): readonly string[] {
   const ids = new Set(members.map(({ nodeId }) => nodeId));
   return ranges.flatMap(({ end, old, new: next }) => {

@@ -1,10 +1,10 @@
 /**
- * Acceptor model for the register search. A cell is the interned state of one key on one replica; transitions use
- * register/acceptor.ts and register/copy-decision.ts. Everything except a promise is durable immediately (the register
- * simulation covers other unsynced state), and bodies are always available.
+ * Models a Paxos acceptor for the register model checker, using the production decision functions. A cell is the state
+ * of one key on one replica. Every change except a promise is durable immediately, and object bodies are always
+ * available.
  *
- * Each transition asserts I8: promised and accepted never decrease, except on a purge, which raises the watermark, or
- * on a discard during layout adoption.
+ * Each transition asserts that the promised and accepted ballots never decrease (I8). The exceptions are purging a
+ * tombstone, which raises the watermark (the highest purged ballot), and discarding data after a layout change.
  */
 import { assert } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -69,7 +69,8 @@ export class AcceptorCells {
   }
 
   /**
-   * Applies catch-up in the given epoch, ignoring the watermark (R11). Returns null if a write-back is needed first.
+   * Applies the state streamed from other replicas during a rebalance (R11). Returns null if the value must first be
+   * rewritten at a higher ballot.
    */
   merge(cell: AcceptorCell, { value, isChosen, promised, watermark }: MergedPages, epoch: Epoch): AcceptorCell | null {
     const decision = decideCatchUp(

@@ -1,11 +1,10 @@
 /**
- * Client operations in the register search, driven by the production state machines (WriteOperation, ReadTally). These
- * cannot be cloned, so a cell stores its inputs and each step replays them plus one more. The caller memoizes each
- * (cell, event) pair.
+ * Models client operations (actors) for the register model checker. A cell is the state of one actor. The production
+ * state machines (WriteOperation, ReadTally) cannot be cloned, so a cell stores its inputs, and each step replays them
+ * before applying the next one.
  *
- * Cells are equal if their future behavior is equal. The inputs of a decided round are therefore excluded from a cell's
- * identity unless the operation can retry, since a retry depends on earlier proposals. The decision itself is captured
- * by the record sent and the expected result.
+ * To keep the state space small, two cells compare equal if they will behave identically from now on. The replies of a
+ * completed phase are therefore ignored in the comparison, unless the operation can still retry.
  */
 import { assert, must } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -53,7 +52,7 @@ export interface ActorCell {
   readonly repliedMask: number;
   readonly replies: readonly { readonly replica: number; readonly text: string }[];
   readonly sent: readonly SentAccept[];
-  /** The read quorum disagreed, so the read may start a write-back round. */
+  /** The replicas returned different values, so the read may start a Paxos round to write one back. */
   readonly isSplit: boolean;
   /** The operation's result if its ACCEPT reaches a quorum. */
   readonly expected: string;
@@ -130,13 +129,12 @@ export class ActorCells {
     return { ...cell, phase: 'reading', layout };
   }
 
-  /** Handles a promise reply. */
   onPromise(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
     const updated = this.#withInput(cell, { kind: 'promise', replica, observed });
     const step = this.#replay(updated).last;
     if (step.kind === 'wait') return { cell: updated, result: null };
     if (step.kind === 'finished') return this.#finish(updated, step.result);
-    // Blocked by a watermark. Ballots are fixed in a search, so the actor stops.
+    // The ballot is below that of a purged tombstone. The model checker cannot pick a higher one, so the actor stops.
     if (step.kind === 'retry')
       return { cell: { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent }, result: null };
     assert(step.kind === 'accept', 'rejections are never delivered in a search');
@@ -144,7 +142,7 @@ export class ActorCells {
     const ballot = this.ballotAt(cell.actor, cell.round - 1, cell.layout);
     const sent = [...cell.sent, { layout: cell.layout, value: { ballot, record } }];
     const accepting = { ...updated, phase: 'accepting', sent } as const;
-    // The deciding replies matter only if the operation can retry.
+    // The promises affect later behavior only if the operation can retry.
     const decidingReplies =
       cell.round < this.plan(cell).rounds.length
         ? updated.replies

@@ -1,6 +1,7 @@
 /**
- * Maintenance state in the register search: an in-flight anti-entropy transfer, tombstone GC, and each replica's
- * catch-up during a range movement. The transitions are in register-space.ts.
+ * Background task state for the register model checker: anti-entropy, tombstone GC, and catch-up (streaming to new
+ * replicas during a rebalance). A cell is the state of one task. `old` is the replica set from before the rebalance.
+ * The transitions are in register-space.ts.
  */
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -93,8 +94,8 @@ export interface MergedPages {
 }
 
 /**
- * Returns the highest record, promise and watermark, or null unless the pages are from a majority of old replicas
- * (R11).
+ * Merges the source replicas' replies by taking the highest record, promise and watermark. Returns null until a
+ * majority of the previous replica set has replied (R11).
  */
 export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: ReplicaSets): MergedPages | null {
   const quorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });

@@ -1,8 +1,8 @@
 /**
- * Defines a register search: its actors, layouts and rules. Concrete scopes are in register-scopes.ts.
+ * Defines a scope (a small, finite configuration) for the register model checker. An actor is one client operation.
  *
- * Each round has a fixed ballot timestamp. The search tries every interleaving of actors, which covers every order of
- * ballots and messages. Two rounds with the same timestamp and node model a restart with the clock set back.
+ * Each Paxos round has a fixed ballot timestamp (`hlc`, a hybrid logical clock value). Two rounds with the same
+ * timestamp and node model a coordinator that restarts with its clock set back.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
@@ -23,17 +23,17 @@ export type PlannedCondition = 'none' | 'absent' | 'first' | number;
 export interface ActorPlan {
   readonly kind: 'put' | 'delete' | 'get';
   readonly condition: PlannedCondition;
-  /** For a get, its write-back round, if any. */
+  /** The Paxos rounds that the actor may run. A get runs one only to write back a value. */
   readonly rounds: readonly PlannedRound[];
 }
 
 /** Layout i has epoch i + 1. All replicas start in the first layout. */
 export interface PlannedLayout extends ReplicaSets {
-  /** Replicas added by this layout, which must discard their older data (`since`). */
+  /** Replicas added by this layout. They must discard any data left from an earlier time as a replica. */
   readonly joiningNodes: readonly NodeId[];
 }
 
-/** Initial state of the first layout's replicas. `purged` means absent, with the watermark of a purged tombstone. */
+/** Initial state of the key. `purged` means that it was deleted and its tombstone was garbage collected. */
 export type InitialValue = 'absent' | 'value' | 'tombstone' | 'purged';
 
 export interface RegisterScope {
@@ -115,7 +115,7 @@ export function createStableScopeLayout(letters: string): PlannedLayout {
   return { old: set, new: set, isMoving: false, joiningNodes: [] };
 }
 
-/** Returns the stable, transitional and stable layouts of a range movement from `from` to `to`. */
+/** Returns the layouts before, during and after a rebalance from the replicas `from` to the replicas `to`. */
 export function createMovementLayouts(from: string, to: string): readonly PlannedLayout[] {
   const joiningNodes = [...to].filter((letter) => !from.includes(letter)).map(toNodeId);
   const moving = { old: [...from].map(toNodeId), new: [...to].map(toNodeId), isMoving: true, joiningNodes };

@@ -1,7 +1,7 @@
 /**
- * Register search scopes. Tests run the small ones in seconds; `npm run sim:explore -- --large` adds the large ones.
- * Each is searched exhaustively, so a pass proves that the scope has no violation. Any two interacting rules in
- * protocol#rules should share a scope.
+ * Small configurations (scopes) for the register model checker. Tests run the small scopes, and `npm run sim:explore --
+ * --large` adds the large ones. Any two rules in protocol#rules that interact should be covered by the same scope. Each
+ * number passed to `put`, `remove` or `get` is the ballot timestamp of one attempt.
  */
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
@@ -43,7 +43,7 @@ export function remove(condition: PlannedCondition, ...timestamps: readonly numb
   return { kind: 'delete', condition, rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
 }
 
-/** A read. With a timestamp it may run a write-back round; without one it returns only if the quorum agrees. */
+/** Without a timestamp, this is a fast read, which returns only if a quorum agrees. With one, it may write back. */
 export function get(...timestamps: readonly number[]): ActorPlan {
   return { kind: 'get', condition: 'none', rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
 }

@@ -1,15 +1,13 @@
 /**
- * State space of one register: replicas, client operations, anti-entropy, tombstone GC and range movement, in every
- * order of events.
+ * State space of one key's Paxos register. It covers every order of client operations (actors), anti-entropy, tombstone
+ * GC and rebalancing. A cell is the state of one replica, actor or background task.
  *
  * Messages may be lost, delayed or reordered. A request and its reply form one action, because a reply changes only the
- * requester: a slow reply is equivalent to another reply arriving first, and a lost one to no action. Only ACCEPT is
- * also modeled with a lost reply, for operations that can retry. A crashed coordinator takes no further steps, but its
- * messages stay in flight.
+ * requester. A lost reply is modeled separately only for the ACCEPT of an operation that can retry. A crashed
+ * coordinator takes no further steps, but its messages stay in flight.
  *
- * Every state is checked for what a fresh read of each possible quorum would return, which detects lost and resurrected
- * values (I17) without a reader actor. Also checks I9 (one value per ballot), I8 (acceptor-cells.ts), and
- * linearizability with conditions (I7, I13).
+ * In every state, the checker computes what each quorum would return to a new read, which detects lost and resurrected
+ * values (I17). It also checks that each ballot has one value (I9) and that the history is linearizable (I7, I13).
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
@@ -69,7 +67,6 @@ export class RegisterSpace implements StateSpace {
   readonly #catchUpStates = createCatchUpCells();
   readonly #monitor: LinearizabilityMonitor;
   readonly #permutations: readonly (readonly number[])[];
-  /** The inverse of each permutation. */
   readonly #inversePermutations: readonly (readonly number[])[];
   readonly #permutedActors: readonly Memo<number>[];
   readonly #permutedOthers: readonly Memo<number>[];
@@ -496,7 +493,7 @@ export class RegisterSpace implements StateSpace {
     return best;
   }
 
-  /** Whether the permuted replica cells, which lead the string, sort at or before those of `best`. */
+  /** Returns false if the replica cells alone show that the permuted state sorts after `best`. */
   #mayBeLess(packed: string, from: readonly number[], best: string): boolean {
     for (let i = 0; i < from.length; i++) {
       const order = packed.charCodeAt(from[i] as number) - best.charCodeAt(i);
@@ -575,7 +572,6 @@ function toLetter(replica: number): string {
   return 'ABCDEF'.charAt(replica);
 }
 
-/** Returns the minimal quorums of the layout. */
 function findMinimalQuorums(layout: PlannedLayout, scope: RegisterScope): readonly (readonly number[])[] {
   const quorums: number[][] = [];
   for (let bits = 1; bits < 1 << scope.replicas; bits++) {

@@ -1,10 +1,10 @@
 /**
- * State space of `since`. A small cluster goes through a sequence of layouts. Each node may adopt or skip any of them,
- * and the proposer may have the current epoch of any subset of nodes. Layouts and discards are computed by production
- * code.
+ * Model checks how a node discards stale data when it skips layouts. For each token range, a layout stores `since`, the
+ * epoch from which each node has continuously replicated that range. In this model, the cluster goes through a sequence
+ * of layouts, and each node may adopt or skip any of them.
  *
- * Checks L10 on every adoption: a replica discards a position if and only if it did not replicate that position in some
- * layout since its previous one. Discarding less lets stale state vote; discarding more loses acknowledged data.
+ * A node that adopts a layout must discard a range if and only if it did not replicate the range in some layout in
+ * between (L10). Discarding less would let stale state vote, and discarding more would lose acknowledged data.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -12,7 +12,7 @@ import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.t
 import { isInTokenRange, type Position } from '../../../../src/common/domain/ring-position.ts';
 import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { createScopeLayout, planScopeLayout, type LayoutChange } from './chain-scope.ts';
+import { createScopeLayout, planScopeLayout, type LayoutChange } from './layout-paxos-scope.ts';
 import { Interner, Memo } from './interner.ts';
 import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
 import { replicaId } from './register-scope.ts';
@@ -20,7 +20,9 @@ import type { StateSpace } from './search.ts';
 
 export interface SinceScope {
   readonly name: string;
-  /** `moving` is correct (L10): per member, from the transitional epoch. The other values are injected bugs. */
+  /**
+   * How `since` is computed. `moving` is correct and uses the epoch in which the rebalance began. The rest are bugs.
+   */
   readonly since: 'moving' | 'per-range' | 'stable' | 'ignored';
   readonly nodes: number;
   readonly members: number;
@@ -31,7 +33,7 @@ export interface SinceScope {
 
 /** The layouts so far, and the index of each node's current layout (-1 for none). */
 interface SinceState {
-  readonly chain: readonly number[];
+  readonly history: readonly number[];
   readonly adopted: readonly number[];
 }
 
@@ -39,7 +41,7 @@ export class SinceSpace implements StateSpace {
   readonly #scope: SinceScope;
   readonly #nodes: readonly NodeId[];
   readonly #layouts = new Interner<Layout>(serializeLayout);
-  readonly #chainIds = new Interner<readonly number[]>((ids) => ids.join(' '));
+  readonly #historyIds = new Interner<readonly number[]>((ids) => ids.join(' '));
   readonly #nextLayoutCache = new Map<string, readonly number[]>();
   readonly #violationCache = new Memo<string | null>();
   readonly initial: string;
@@ -48,33 +50,33 @@ export class SinceSpace implements StateSpace {
     this.#scope = scope;
     this.#nodes = Array.from({ length: scope.nodes }, (_, i) => replicaId(i));
     const first = this.#layouts.id(createScopeLayout(scope.members, scope.replicas));
-    this.initial = pack({ chain: [first], adopted: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)) });
+    this.initial = pack({ history: [first], adopted: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)) });
   }
 
   successors(packed: string, visit: (next: string, action: () => string) => void): void {
-    const { chain, adopted } = this.#unpack(packed);
+    const { history, adopted } = this.#unpack(packed);
     for (let node = 0; node < adopted.length; node++) {
-      for (let at = (adopted[node] as number) + 1; at < chain.length; at++) {
+      for (let at = (adopted[node] as number) + 1; at < history.length; at++) {
         visit(
-          pack({ chain, adopted: adopted.with(node, at) }),
+          pack({ history, adopted: adopted.with(node, at) }),
           () => `${this.#formatNode(node)} adopts layout ${at + 1}`,
         );
       }
     }
-    if (chain.length >= this.#scope.epochMax) return;
-    for (const next of this.#findNextLayouts(chain, adopted))
+    if (history.length >= this.#scope.epochMax) return;
+    for (const next of this.#findNextLayouts(history, adopted))
       visit(
-        pack({ chain: [...chain, next], adopted }),
+        pack({ history: [...history, next], adopted }),
         () => `${formatLayoutLabel(this.#layouts.value(next))} is decided: ${formatSince(this.#layouts.value(next))}`,
       );
   }
 
-  /** Returns every possible next layout, for every subset of epochs reported to the proposer. */
-  #findNextLayouts(chain: readonly number[], adopted: readonly number[]): readonly number[] {
-    const key = `${chain.at(-1)} ${adopted.join(' ')}`;
+  /** Returns every possible next layout. The proposer may know the current epoch of any subset of the nodes. */
+  #findNextLayouts(history: readonly number[], adopted: readonly number[]): readonly number[] {
+    const key = `${history.at(-1)} ${adopted.join(' ')}`;
     const cached = this.#nextLayoutCache.get(key);
     if (cached !== undefined) return cached;
-    const current = this.#layouts.value(must(chain.at(-1), 'a layout'));
+    const current = this.#layouts.value(must(history.at(-1), 'a layout'));
     const layoutIds = new Set<number>();
     for (let reportedMask = 0; reportedMask < 1 << adopted.length; reportedMask++) {
       const seen = new Map(
@@ -117,11 +119,11 @@ export class SinceSpace implements StateSpace {
 
   /** Checks every adoption possible in this state. */
   violation(packed: string): string | null {
-    const { chain, adopted } = this.#unpack(packed);
+    const { history, adopted } = this.#unpack(packed);
     for (let node = 0; node < adopted.length; node++) {
       const from = adopted[node] as number;
-      for (let to = Math.max(from, 0) + 1; from >= 0 && to < chain.length; to++) {
-        const violation = this.#checkAdoption(chain.slice(from, to + 1), node);
+      for (let to = Math.max(from, 0) + 1; from >= 0 && to < history.length; to++) {
+        const violation = this.#checkAdoption(history.slice(from, to + 1), node);
         if (violation !== null) return violation;
       }
     }
@@ -130,7 +132,7 @@ export class SinceSpace implements StateSpace {
 
   /** Checks an adoption that skips from the first of these layouts to the last. */
   #checkAdoption(ids: readonly number[], node: number): string | null {
-    return this.#violationCache.get(this.#chainIds.id(ids), node, () => {
+    return this.#violationCache.get(this.#historyIds.id(ids), node, () => {
       const layouts = ids.map((id) => this.#layouts.value(id));
       const self = must(this.#nodes[node], 'a node');
       const [current, next] = [must(layouts[0], 'a layout'), must(layouts.at(-1), 'a layout')];
@@ -157,7 +159,7 @@ export class SinceSpace implements StateSpace {
   #unpack(packed: string): SinceState {
     const count = this.#scope.nodes;
     const codes = Array.from({ length: packed.length }, (_, i) => packed.charCodeAt(i));
-    return { adopted: codes.slice(0, count).map((code) => code - 1), chain: codes.slice(count) };
+    return { adopted: codes.slice(0, count).map((code) => code - 1), history: codes.slice(count) };
   }
 
   #formatNode(node: number): string {
@@ -165,8 +167,8 @@ export class SinceSpace implements StateSpace {
   }
 }
 
-function pack({ chain, adopted }: SinceState): string {
-  return String.fromCharCode(...adopted.map((at) => at + 1), ...chain);
+function pack({ history, adopted }: SinceState): string {
+  return String.fromCharCode(...adopted.map((at) => at + 1), ...history);
 }
 
 function isReplica(layout: Layout, position: Position, self: NodeId): boolean {
@@ -182,7 +184,7 @@ function formatSince(layout: Layout): string {
     .join(' ');
 }
 
-/** Injected bug: counts `since` from the stable epoch instead of the transitional one. */
+/** Injected bug that sets `since` to the epoch in which a rebalance ends, instead of the one in which it begins. */
 function sinceFromStable(current: Layout, next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
   const isMove = next.phase === 'moving';
   const ends = [...new Set([...current.ranges, ...next.ranges].map((range) => range.end))].sort((a, b) => a - b);

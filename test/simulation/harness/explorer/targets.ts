@@ -1,7 +1,10 @@
-/** Named search targets for registers, the layout chain and `since`. */
-import { LARGE_CHAIN_SCOPES, SMALL_CHAIN_SCOPES } from './chain-scopes.ts';
-import type { ChainScope } from './chain-scope.ts';
-import { ChainSpace } from './chain-space.ts';
+/**
+ * Model checker targets for the register protocol, layout Paxos, and the discarding of stale token ranges
+ * (`SinceSpace`). A scope is a small, finite configuration.
+ */
+import { LARGE_LAYOUT_PAXOS_SCOPES, SMALL_LAYOUT_PAXOS_SCOPES } from './layout-paxos-scopes.ts';
+import type { LayoutPaxosScope } from './layout-paxos-scope.ts';
+import { LayoutPaxosSpace } from './layout-paxos-space.ts';
 import type { RegisterScope } from './register-scope.ts';
 import { LARGE_SCOPES, SMALL_SCOPES } from './register-scopes.ts';
 import { RegisterSpace } from './register-space.ts';
@@ -13,7 +16,7 @@ export interface SearchTarget {
   readonly createSpace: () => StateSpace;
 }
 
-/** Three members with two replicas, so each node holds only some token ranges. D joins and leaves. */
+/** With three members and two replicas, each node holds only some token ranges. A fourth node joins and leaves. */
 export const SINCE_SCOPE: SinceScope = {
   name: 'three members and a joining node, two replicas, five epochs',
   since: 'moving',
@@ -41,26 +44,27 @@ const LARGE_SINCE_SCOPES: readonly SinceScope[] = [
 
 function buildTargets(
   registers: readonly RegisterScope[],
-  chains: readonly ChainScope[],
+  layoutPaxosScopes: readonly LayoutPaxosScope[],
   sinceScopes: readonly SinceScope[],
 ): readonly SearchTarget[] {
   return [
     ...registers.map((scope) => ({ name: `register: ${scope.name}`, createSpace: () => new RegisterSpace(scope) })),
-    ...chains.map((scope) => ({ name: `layout chain: ${scope.name}`, createSpace: () => new ChainSpace(scope) })),
-    ...sinceScopes.map((scope) => ({ name: `since: ${scope.name}`, createSpace: () => new SinceSpace(scope) })),
+    ...layoutPaxosScopes.map((scope) => ({
+      name: `layout Paxos: ${scope.name}`,
+      createSpace: () => new LayoutPaxosSpace(scope),
+    })),
+    ...sinceScopes.map((scope) => ({ name: `stale ranges: ${scope.name}`, createSpace: () => new SinceSpace(scope) })),
   ];
 }
 
-/** Searched exhaustively in seconds. */
 export const SMALL_TARGETS: readonly SearchTarget[] = buildTargets(
   SMALL_SCOPES,
-  SMALL_CHAIN_SCOPES,
+  SMALL_LAYOUT_PAXOS_SCOPES,
   SMALL_SINCE_SCOPES,
 );
 
-/** Up to millions of states. */
 export const LARGE_TARGETS: readonly SearchTarget[] = buildTargets(
   LARGE_SCOPES,
-  LARGE_CHAIN_SCOPES,
+  LARGE_LAYOUT_PAXOS_SCOPES,
   LARGE_SINCE_SCOPES,
 );

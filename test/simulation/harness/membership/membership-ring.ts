@@ -1,10 +1,9 @@
 /**
  * Simulates a cluster of Membership state machines without connections, stores or clients. Messages may be delayed,
- * lost, duplicated or partitioned, crashes lose pending writes, and an oracle completes catch-up after a delay.
+ * lost, duplicated or partitioned, and crashes lose pending writes. Data streaming is simulated as a random delay.
  *
- * Each adoption is checked for one layout per epoch (I1), one cluster (I2), and monotonic epochs per disk. Pointers and
- * the completion of joins and leaves are checked by the caller once the cluster is quiescent. Runs 100,000 to 200,000
- * events per second.
+ * Whenever a node adopts a layout, the simulation checks that the epoch has only one layout (I1), that only one cluster
+ * exists (I2), and that the node's epoch increases. The caller checks the rest once the cluster is quiescent.
  */
 import { assert, assertNever, must } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -36,9 +35,9 @@ export interface MembershipRingOptions {
   readonly latencyMs: readonly [number, number];
   readonly writeMs: readonly [number, number];
   readonly catchUpMs: readonly [number, number];
-  /** See MembershipTimes. Defaults to the production value. */
+  /** Milliseconds before a down member is automatically removed. Defaults to the production value. */
   readonly outAfterMs?: number | null;
-  /** Whether an external cluster record exists that a node must claim before bootstrapping. */
+  /** Whether a node must claim an external record (a lock shared by all nodes) before it bootstraps a cluster. */
   readonly hasRecord?: boolean;
 }
 
@@ -275,7 +274,7 @@ export class MembershipRing {
     });
   }
 
-  /** Oracle that completes the node's catch-up after a random delay. */
+  /** Reports, after a random delay, that the node has finished streaming its new token ranges. */
   #catchUp(node: MembershipNode, layout: Layout): void {
     const { generation } = node;
     const ends = layout.ranges

@@ -113,8 +113,8 @@ class MembershipStress {
         this.#start(name);
       });
     }
-    // A disk loss during bootstrap must not create two clusters (protocol#bootstrap). A two-node cluster tolerates no
-    // loss.
+    // Losing a disk during bootstrap must not create two clusters (protocol#bootstrap). Skip this with two nodes, which
+    // cannot tolerate any loss.
     if (this.#initialNames.length > 2 && chance(random, 0.3)) {
       const name = pick(random, this.#initialNames);
       this.#ring.at(between(random, 0, 5000), () => {
@@ -177,7 +177,6 @@ class MembershipStress {
     });
   }
 
-  /** Reattaches a node's previous disk. */
   #reattachDisk(): void {
     const name = this.#pickDiskLossVictim(3, (other) => this.#detachedDisks.has(other));
     const disk = name === null ? undefined : this.#detachedDisks.get(name);
@@ -206,7 +205,7 @@ class MembershipStress {
 
   /** Picks a member whose disk can safely be lost now, or returns null. */
   #pickDiskLossVictim(membersMin: number, isEligible: (name: string) => boolean = () => true): string | null {
-    // A sole initial node would bootstrap again after a wipe; k = 1 does not prevent this (protocol#bootstrap).
+    // If there is only one initial node, wiping it would make it bootstrap a second cluster (protocol#bootstrap).
     const canWipeInitialNode = this.#initialNames.length > 1;
     const members = this.#members();
     const candidates = members.filter(
@@ -244,7 +243,6 @@ class MembershipStress {
     this.#stopAfterLeave(name);
   }
 
-  /** Stops the process once it has left. */
   #stopAfterLeave(name: string): void {
     this.#ring.at(50, () => {
       if (!this.#ring.node(name).outcome.left) {

@@ -1,6 +1,7 @@
 /**
- * Oracle that decides layouts for the register simulation, so that many range movements fit into a few seconds. Replica
- * sets are random; catch-up and `since` use production code. Layout consensus is simulated separately.
+ * Replaces layout consensus in the register simulation, so that many rebalances fit into a few seconds. It picks random
+ * replica sets. `old` and `new` are a token range's replicas before and after a rebalance, and `since` is the epoch
+ * from which each node has replicated the range.
  */
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';

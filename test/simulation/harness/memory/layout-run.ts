@@ -1,12 +1,11 @@
 /**
- * Randomized layout consensus simulation. Up to six in-memory nodes serve clients under joins, leaves, crashes, disk
- * and node loss, partitions, and lost, delayed or duplicated messages. Uses production code from the layout leader down
- * to the store state (node-core.ts).
+ * Randomized simulation of layout consensus, which decides membership and replica placement. Up to six in-memory nodes
+ * serve clients under joins, leaves, crashes, disk and node loss, partitions and unreliable messaging.
  *
- * Checks one layout per epoch and linearizability. After faults stop, all nodes must converge on one stable layout with
- * the expected members, and every key must be readable. To stay within the design's guarantees, a disk is lost only
- * when the layout is stable, no other disk is missing, and a majority of voters, excluding the victim, has adopted it.
- * Each seed draws its own fault mix (swarm testing). Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
+ * Checks that each epoch has one layout and that the history is linearizable. After faults stop, all nodes must
+ * converge on one stable layout with the expected members, and every key must be readable. The cluster tolerates only
+ * one lost disk at a time, so a disk is lost only after a majority of the other voters has adopted a stable layout.
+ * Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
  */
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -102,7 +101,7 @@ class LayoutRun {
       tuning: {
         ...drawTuning(random),
         tickMs: 20,
-        // With 0, all voters propose at once and conflict.
+        // With a takeover delay of 0, all voters propose at once and conflict.
         membership: { ...TIMES, takeoverDelayMs: pick(random, [0, TIMES.takeoverDelayMs]) },
         antiEntropy: { intervalMs: 3_000, retryMs: 50, retryMaxMs: 500 },
         confirmRetryMs: 50,
@@ -299,7 +298,7 @@ class LayoutRun {
     host.isLeaving = true;
     host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
     this.#counts.leaves++;
-    // A node wiped now is still considered live when the range movement starts.
+    // Wipe a node now, so that the rebalance starts before the failure detector notices the loss.
     if (chance(this.#random, 0.3))
       this.#sim.clock.after(between(this.#random, 0, 100), () => {
         this.#wipe();

@@ -69,7 +69,9 @@ export class MemoryStore implements RepairStore {
   #waiters: { readonly end: number; readonly resolve: () => void }[] = [];
   #isSyncing = false;
   readonly #ceiling: PromiseCeiling;
-  /** Log length after the last change to each key. Replies wait until it is durable. */
+  /**
+   * Log length after the last change to each key. A reply about the key waits until that much of the log is durable.
+   */
   readonly #changedAt = new Map<ObjectKey, number>();
   #allChangedAt = 0;
   readonly incarnation: number;
@@ -137,7 +139,6 @@ export class MemoryStore implements RepairStore {
     });
   }
 
-  /** Whether a sync is in progress. */
   get isSyncing(): boolean {
     return this.#isSyncing;
   }

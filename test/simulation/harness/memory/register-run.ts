@@ -1,11 +1,11 @@
 /**
- * Randomized register simulation: up to five in-memory nodes serve clients under range movements, crashes, disk wipes,
- * expiring staged bodies, tombstone GC, clock skew and network faults. Every history is checked for linearizability.
- * After faults stop, every key must be readable and every tombstone purged.
+ * Randomized simulation of the per-key Paxos registers. Up to five in-memory nodes serve clients under rebalances,
+ * crashes, disk wipes, expiring uploads, tombstone GC, clock skew and network faults. Every history is checked for
+ * linearizability. After faults stop, every key must be readable and every tombstone purged.
  *
- * Uses production code from the coordinator down to the store state (node-core.ts). Framing, log files and the layout
- * chain are omitted for speed. Each seed draws its own faults and rates: with all faults always enabled, some disabled
- * rules went undetected for tens of thousands of seeds. Source: protocol#registers, protocol#tests.
+ * The wire protocol, log files and layout consensus are omitted for speed. Each seed enables its own subset of faults,
+ * because enabling all of them hid some injected bugs for tens of thousands of seeds. Source: protocol#registers,
+ * protocol#tests.
  */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -44,9 +44,7 @@ interface FaultRates {
   readonly wipe: number;
   readonly partition: number;
   readonly move: number;
-  /**
-   * Probability that an announcement is sent to a node. Otherwise it gets the layout from a rejection or later gossip.
-   */
+  /** Probability that a new layout is pushed to a node. Otherwise the node learns it later from a peer. */
   readonly announce: number;
   /** Maximum downtime after a crash. */
   readonly downMsMax: number;

@@ -1,4 +1,4 @@
-/** Runs the S3 workload of s3-run.ts against a cluster of whole nodes, with one crash or partition at a time. */
+/** Runs the S3 workload against a simulated cluster of full nodes, with one crash or partition at a time. */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -18,7 +18,7 @@ import { S3Workload, type S3Endpoint } from './s3-workload.ts';
 const NODES = ['node:1', 'node:2', 'node:3', 'node:4'];
 const QUIESCE_TIMEOUT_MS = 60_000;
 const HOUR_MS = 3600_000;
-/** Longer than any operation takes. */
+/** The garbage collector's grace period is longer than any operation. */
 const GC_OPTIONS = { graceMs: 60_000, scanIntervalMs: 5_000, waitingMax: 1_000 };
 
 export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport> {

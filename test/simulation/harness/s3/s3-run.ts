@@ -21,7 +21,7 @@ import { S3_MODEL } from './version-model.ts';
 
 const NODES = 3;
 const HOUR_MS = 3600_000;
-/** The grace period exceeds any operation but is much shorter than a run. */
+/** The grace period is longer than any operation but much shorter than a run. */
 const FAST_GC: Omit<PartGcOptions, 'waitingMax'> = { graceMs: 3_000, scanIntervalMs: 700 };
 const SLOW_GC: Omit<PartGcOptions, 'waitingMax'> = { graceMs: HOUR_MS, scanIntervalMs: 3 * HOUR_MS };
 /** Virtual milliseconds until all garbage is collected. Unreferenced parts are kept for a day. */
@@ -178,7 +178,7 @@ export class S3Run {
       const timing = pick(random, ['never', 'now', 'later']);
       if (timing === 'now') await run();
       if (timing === 'later') {
-        // Models a write accepted by one replica, which a later round adopts unless another value was chosen.
+        // Models a write that only one replica accepted. It takes effect later, unless another write commits first.
         const before = registers.registers.get(name);
         clock.after(between(random, 0, 500), () => {
           if (registers.registers.get(name) === before) void run();
@@ -226,7 +226,7 @@ export function checkS3History(history: S3History): string | null {
   );
 }
 
-/** A listing that reached its deadline among tombstones. The cursor precedes every name. */
+/** An empty page from a listing that timed out while skipping tombstones. Its cursor sorts before every key. */
 const TIMED_OUT_PAGE = {
   kind: 'page',
   objects: [],

@@ -1,7 +1,8 @@
 /**
- * S3 clients. Each sends sequential operations to random nodes, using few keys to force contention. The buckets are
- * unversioned, versioned, suspended halfway through, and repeatedly deleted and recreated. The history is checked
- * against version-model.ts.
+ * Simulated S3 clients. Each sends sequential operations to random nodes, using few keys to force contention. There are
+ * four buckets: one unversioned, one versioned, one whose versioning is suspended halfway through, and one that is
+ * repeatedly deleted and recreated. A `tag` is a write's unique ID, and a `label` is an S3 object tag. The history is
+ * checked against version-model.ts.
  */
 import { createHash } from 'node:crypto';
 import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
@@ -109,7 +110,6 @@ export class S3Workload {
     return this.#history.filter((entry) => entry !== null);
   }
 
-  /** Creates the buckets. */
   async prepare(): Promise<void> {
     if (chance(this.#deps.random, 0.5)) this.#versioning.set(RECREATED_BUCKET, 'enabled');
     for (const [bucket, versioning] of this.#versioning)
@@ -135,7 +135,6 @@ export class S3Workload {
     }
   }
 
-  /** Aborts all incomplete multipart uploads. */
   async abortUploads(): Promise<void> {
     for (const { bucket } of KEYS)
       await this.#retry(async ({ uploads }) => {
@@ -254,7 +253,7 @@ export class S3Workload {
         }
         if (outcome?.kind === 'precondition-failed')
           return isUncertain ? undefined : this.#recordResult(entryId, { kind: 'rejected' });
-        // The version may have been visible before it was rolled back.
+        // The bucket was deleted and the write was rolled back, but a reader may have seen the version first.
         if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
           return void this.#invoke(client, target, { kind: 'delete-version', tag });
         if (outcome === null || outcome.kind === 'not-applied') return isUncertain ? undefined : this.#drop(entryId);
@@ -471,7 +470,6 @@ export class S3Workload {
     ]);
   }
 
-  /** Retries until the operation succeeds. */
   async #retry<T>(run: (store: ObjectModel) => Promise<T>): Promise<T> {
     const { clock, random } = this.#deps;
     let last = '';

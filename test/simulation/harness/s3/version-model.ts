@@ -1,6 +1,6 @@
 /**
- * Sequential model of one S3 key: its versions, newest first, and whether its bucket exists. A version is identified by
- * the tag of the write that created it.
+ * Sequential model of one S3 key: its versions, newest first, and whether its bucket exists. A `tag` is the unique ID
+ * of the write that created a version, and a `label` is an S3 object tag.
  */
 import type { SequentialModel } from '../checkers/linearizability.ts';
 
@@ -11,7 +11,6 @@ export interface ModelVersion {
   readonly isMarker: boolean;
   /** Its version ID is "null". */
   readonly isNull: boolean;
-  /** Set by the `label` operation. */
   readonly label: string | null;
   /** The write was acknowledged to its client. */
   readonly isAcknowledged: boolean;
@@ -144,7 +143,7 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
       case 'inspect':
         return result?.kind === 'observed' && !matchesObservation(state, result) ? null : state;
       case 'create-bucket':
-        // Always allowed: objects that exist or await rollback may cause a rejection.
+        // A rejection is always valid, because objects that are awaiting rollback can cause one.
         if (result?.kind === 'rejected') return state;
         return state.hasBucket && result !== null ? null : { ...state, hasBucket: true };
       case 'delete-bucket':

@@ -1,37 +1,34 @@
 /**
- * Defines a layout chain search: its nodes, proposals and rules. Each proposed layout is computed by the production
- * `planNextLayout` from the proposer's layout when the proposal starts.
+ * Defines a scope (a small, finite configuration) for the layout Paxos model checker. A layout is the cluster's
+ * membership and replica placement. The production `planNextLayout` computes each proposed layout.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
-import type { ChainRules } from './chain-rules.ts';
+import type { LayoutPaxosRules } from './layout-paxos-rules.ts';
 import { replicaId } from './register-scope.ts';
 
-/**
- * A requested change: a join or leave by node index in a stable layout, completing or aborting a transitional
- * layout, or a probe that proposes nothing.
- */
+/** A node joins or leaves, a rebalance completes or aborts, or a proposer runs a round without a value (`probe`). */
 export type LayoutChange = { readonly join: number } | { readonly leave: number } | 'complete' | 'abort' | 'probe';
 
 export interface PlannedProposal {
   readonly node: number;
-  /** Fixed ballot timestamp. The search covers ballot orders by varying the order of events. */
+  /** Hybrid logical clock value of the proposal's ballot. */
   readonly hlc: number;
   readonly change: LayoutChange;
 }
 
-export interface ChainScope {
+export interface LayoutPaxosScope {
   readonly name: string;
-  readonly rules: ChainRules;
+  readonly rules: LayoutPaxosRules;
   readonly nodes: readonly NodeId[];
   readonly first: Layout;
   /** Indexes of the nodes that start with the first layout. */
   readonly holders: readonly number[];
   readonly proposals: readonly PlannedProposal[];
-  /** No proposal follows a layout of this epoch. */
+  /** Nodes stop proposing when their layout reaches this epoch. */
   readonly epochMax: Epoch;
   /** Nodes that exit once they are no longer members. */
   readonly leavingNodes: readonly number[];
@@ -64,7 +61,7 @@ export function createScopeLayout(count: number, replicas: number): Layout {
  * @param seen - The last epoch reported by each node.
  */
 export function planScopeLayout(
-  scope: Pick<ChainScope, 'nodes'>,
+  scope: Pick<LayoutPaxosScope, 'nodes'>,
   layout: Layout,
   change: LayoutChange,
   seen: ReadonlyMap<NodeId, Epoch>,

@@ -1,12 +1,13 @@
 /**
- * State space of the layout chain: a few voters and concurrent proposals over two or more consensus instances, in every
- * message order. Uses the production acceptor, proposer and layout transition rules.
+ * State space of layout Paxos, which decides the cluster layout of each epoch. It covers every message order for a few
+ * voters and concurrent proposals, using the production acceptor and proposer. A `slot` is an acceptor's Paxos state
+ * for the next epoch.
  *
- * As in register-space.ts, a request and its reply form one action, and an ACCEPT reply may also be lost. A crashed
- * proposer takes no further steps. Nodes may learn layouts from each other at any time.
+ * A request and its reply form one action, and an ACCEPT reply may also be lost. A crashed proposer takes no further
+ * steps. Nodes may learn layouts from each other at any time.
  *
- * Checks that at most one layout is chosen per epoch, that no other is ever adopted (I1), and that a majority of the
- * newest layout's voters remains.
+ * Checks that at most one layout is chosen per epoch, that nodes adopt only chosen layouts (I1), and that a majority of
+ * the newest layout's voters is still running.
  */
 import { AssertionFailure, must } from '../../../../src/common/domain/assert.ts';
 import { equalBallots } from '../../../../src/common/domain/ballot.ts';
@@ -28,7 +29,7 @@ import {
 } from '../../../../src/cluster/layout/chain-proposer.ts';
 import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
-import { planScopeLayout, type ChainScope } from './chain-scope.ts';
+import { planScopeLayout, type LayoutPaxosScope } from './layout-paxos-scope.ts';
 import { Interner } from './interner.ts';
 import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
 import { formatBallotLabel } from './acceptor-cells.ts';
@@ -57,8 +58,8 @@ interface Draft {
   outcome: Outcome;
 }
 
-export class ChainSpace implements StateSpace {
-  readonly #scope: ChainScope;
+export class LayoutPaxosSpace implements StateSpace {
+  readonly #scope: LayoutPaxosScope;
   readonly #layouts = new Interner<Layout>(serializeLayout);
   readonly #layoutIds = new WeakMap<Layout, number>();
   readonly #nodes: Interner<NodeCell>;
@@ -66,7 +67,7 @@ export class ChainSpace implements StateSpace {
   readonly #outcomes: Interner<Outcome>;
   readonly initial: string;
 
-  constructor(scope: ChainScope) {
+  constructor(scope: LayoutPaxosScope) {
     this.#scope = scope;
     const layoutId = (layout: Layout | null): string => (layout === null ? '-' : String(this.#layoutId(layout)));
     const formatVote = (

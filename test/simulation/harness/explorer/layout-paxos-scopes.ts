@@ -1,14 +1,17 @@
-/** Layout chain search scopes. Tests run the small ones; `npm run sim:explore -- --large` adds the large ones. */
+/**
+ * Small configurations (scopes) for the layout Paxos model checker. Nodes 0 to 3 are called A to D. Tests run the small
+ * scopes, and `npm run sim:explore -- --large` adds the large ones.
+ */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { ALL_CHAIN_RULES } from './chain-rules.ts';
+import { ALL_LAYOUT_PAXOS_RULES } from './layout-paxos-rules.ts';
 import {
   createScopeLayout,
   planScopeLayout,
-  type ChainScope,
+  type LayoutPaxosScope,
   type PlannedProposal,
   type LayoutChange,
-} from './chain-scope.ts';
+} from './layout-paxos-scope.ts';
 import { replicaId } from './register-scope.ts';
 
 const NODE_IDS = [0, 1, 2, 3].map(replicaId);
@@ -18,9 +21,9 @@ export function proposal(node: number, hlc: number, change: LayoutChange): Plann
 }
 
 /** Three members, all voters, and a non-member D. */
-export const STABLE_CHAIN: ChainScope = {
+export const STABLE_CLUSTER_SCOPE: LayoutPaxosScope = {
   name: '',
-  rules: ALL_CHAIN_RULES,
+  rules: ALL_LAYOUT_PAXOS_RULES,
   nodes: NODE_IDS,
   first: createScopeLayout(3, 3),
   holders: [0, 1, 2],
@@ -29,9 +32,9 @@ export const STABLE_CHAIN: ChainScope = {
   leavingNodes: [],
 };
 
-/** A is the only voter; completing the join makes three voters. */
-export const GROWING_CHAIN: ChainScope = {
-  ...STABLE_CHAIN,
+/** C is joining a two-node cluster in which A is the only voter. After the join, all three nodes are voters. */
+export const GROWING_CLUSTER_SCOPE: LayoutPaxosScope = {
+  ...STABLE_CLUSTER_SCOPE,
   nodes: NODE_IDS.slice(0, 3),
   first: createTransitionalLayout(2, { join: 2 }),
   holders: [0, 1, 2],
@@ -41,14 +44,14 @@ export const GROWING_CHAIN: ChainScope = {
 function createTransitionalLayout(count: number, change: LayoutChange): Layout {
   const first = createScopeLayout(count, 3);
   return must(
-    planScopeLayout(STABLE_CHAIN, first, change, new Map(NODE_IDS.map((id) => [id, 1]))),
+    planScopeLayout(STABLE_CLUSTER_SCOPE, first, change, new Map(NODE_IDS.map((id) => [id, 1]))),
     'a transitional layout',
   );
 }
 
 /** A, the only voter, is leaving a two-node cluster. */
-export const LEAVING_CHAIN: ChainScope = {
-  ...STABLE_CHAIN,
+export const LEAVING_CLUSTER_SCOPE: LayoutPaxosScope = {
+  ...STABLE_CLUSTER_SCOPE,
   nodes: NODE_IDS.slice(0, 2),
   first: createTransitionalLayout(2, { leave: 0 }),
   holders: [0, 1],
@@ -56,39 +59,39 @@ export const LEAVING_CHAIN: ChainScope = {
   leavingNodes: [0],
 };
 
-export const SMALL_CHAIN_SCOPES: readonly ChainScope[] = [
+export const SMALL_LAYOUT_PAXOS_SCOPES: readonly LayoutPaxosScope[] = [
   {
-    ...STABLE_CHAIN,
+    ...STABLE_CLUSTER_SCOPE,
     name: 'concurrent join and leave',
     proposals: [proposal(0, 10, { join: 3 }), proposal(1, 11, { leave: 2 })],
     epochMax: 2,
   },
   {
-    ...STABLE_CHAIN,
+    ...STABLE_CLUSTER_SCOPE,
     name: 'concurrent join, leave and probe',
     proposals: [proposal(0, 10, { join: 3 }), proposal(1, 11, { leave: 2 }), proposal(2, 12, 'probe')],
     epochMax: 2,
   },
   {
-    ...STABLE_CHAIN,
+    ...STABLE_CLUSTER_SCOPE,
     name: 'leave, then concurrent completion and abort',
     proposals: [proposal(0, 10, { leave: 2 }), proposal(1, 11, 'complete'), proposal(2, 12, 'abort')],
   },
   {
-    ...GROWING_CHAIN,
+    ...GROWING_CLUSTER_SCOPE,
     name: 'one voter becomes three: concurrent completion and abort, then leave',
     proposals: [proposal(0, 10, 'complete'), proposal(1, 11, 'abort'), proposal(2, 12, { leave: 1 })],
   },
   {
-    ...LEAVING_CHAIN,
+    ...LEAVING_CLUSTER_SCOPE,
     name: 'the only voter leaves',
     proposals: [proposal(0, 10, 'complete'), proposal(1, 11, 'abort'), proposal(1, 12, 'probe')],
   },
 ];
 
-export const LARGE_CHAIN_SCOPES: readonly ChainScope[] = [
+export const LARGE_LAYOUT_PAXOS_SCOPES: readonly LayoutPaxosScope[] = [
   {
-    ...STABLE_CHAIN,
+    ...STABLE_CLUSTER_SCOPE,
     name: 'concurrent join and leave, then concurrent completion and abort',
     proposals: [
       proposal(0, 10, { join: 3 }),
@@ -98,7 +101,7 @@ export const LARGE_CHAIN_SCOPES: readonly ChainScope[] = [
     ],
   },
   {
-    ...STABLE_CHAIN,
+    ...STABLE_CLUSTER_SCOPE,
     name: 'three concurrent changes and a probe',
     proposals: [
       proposal(0, 10, { join: 3 }),
