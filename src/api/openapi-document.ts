@@ -1,6 +1,9 @@
 /**
  * The OpenAPI documents of the gateway and admin ports. Schemas are generated from zod. Tests check the paths against
  * the routers, and the status codes against every response that they receive. Source: [OpenAPI 3.1].
+ *
+ * Nonstandard public names: `rights` (permissions), `Receipt` (write result), `arcsLeft` (token ranges left to stream)
+ * and the "own" role (admin).
  */
 import type { RequestListener } from 'node:http';
 import { z } from 'zod';
@@ -90,7 +93,9 @@ const SCHEMAS = {
   SignInLink: api.signInLinkSchema,
 };
 
-/** The input view omits `additionalProperties: false`, so that adding a response field does not break clients. */
+/**
+ * Uses zod's "input" mode, which omits `additionalProperties: false`, so that new response fields do not break clients.
+ */
 function toJsonSchema(schema: z.ZodType, io: 'input' | 'output' = 'input'): z.core.JSONSchema.JSONSchema {
   const jsonSchema = z.toJSONSchema(schema, { io });
   delete jsonSchema.$schema;

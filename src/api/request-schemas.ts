@@ -1,4 +1,7 @@
-/** Request bodies and query parameters of the JSON APIs. The response schemas are in api-types.ts. */
+/**
+ * Request bodies and query parameters of the JSON APIs. The response schemas are in api-types.ts. In the public API,
+ * permissions are named `rights` and the admin role is named "own".
+ */
 import { z } from 'zod';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
 import { parseAddress } from '../common/domain/node-address.ts';

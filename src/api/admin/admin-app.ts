@@ -1,6 +1,7 @@
 /**
- * The express app of the admin port: health checks, metrics, and node and cluster management. Every route declares the
- * role that it requires, except for the health checks, which a load balancer may call with any Host header.
+ * The express app of the admin port: health checks, metrics, and node and cluster management. Every route except the
+ * health checks declares the role that it requires. The public role names are "see" (viewer), "run" (operator) and
+ * "own" (admin); "open" means that no role is required.
  */
 import type { IncomingMessage, RequestListener } from 'node:http';
 import type { Router } from 'express';
@@ -41,7 +42,6 @@ import { EventStreams } from './event-stream.ts';
 import { createHealthChecks, type HealthDeps } from './health.ts';
 import { removeMember, previewChange, type Hosting } from './membership-changes.ts';
 
-/** The source of the GET /metrics response. */
 export interface MetricsSource {
   readonly contentType: string;
   text(): Promise<string>;
@@ -125,7 +125,8 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
       const node = requireStarted(deps.node());
       if (validateQuery(nodeQuery, req).files === 'false') return sendJson(res, 200, node.view(), requestId);
       const { limit, cursor = null } = validateQuery(filesPageQuery, req);
-      // The full page is built only after authorization.
+      // Fetch one entry first, so that an unauthorized caller cannot make the node build a full page. `files` and
+      // `backUpFiles` are the public names of the node's primary and non-primary replicas.
       let page = await node.files(cursor, 1);
       // Skip the role check for an empty node, which exposes no keys and may have no cluster to authenticate against.
       if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {

@@ -3,8 +3,9 @@ import type { Clock } from '../../common/ports/clock.ts';
 const MIN_INTERVAL_MS = 50;
 
 /**
- * Bounds the CPU time that unauthenticated clients can spend on `compute`. Runs never overlap and are at least 50 ms
- * apart. Callers share the next run to start, so a result is never older than the call that returns it.
+ * Coalesces and rate-limits calls to `compute`, to bound the CPU time that unauthenticated clients can consume. Runs
+ * never overlap and are at least 50 ms apart. Each call waits for a run that starts after it, so results are never
+ * stale.
  */
 export function coalesce<T>(clock: Clock, compute: () => T | Promise<T>): () => Promise<T> {
   let ready: Promise<void> = Promise.resolve();

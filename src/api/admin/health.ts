@@ -1,4 +1,6 @@
-/** Health checks shared by the admin port, which includes the reason, and the probes port, which omits it. */
+/**
+ * The health checks. The admin port returns each result with its reason; the Kubernetes probes port omits the reason.
+ */
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HealthView, NodeService } from '../../node/status/node-service.ts';
 import { coalesce } from './coalesce.ts';
@@ -17,7 +19,6 @@ export interface HealthDeps {
 
 export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
 
-/** Returns the health checks, keyed by path. */
 export function createHealthChecks({
   clock,
   node,

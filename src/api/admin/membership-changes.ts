@@ -1,4 +1,3 @@
-/** Admin API handlers that preview a membership change or remove a member. */
 import type { z } from 'zod';
 import type { PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';

@@ -1,11 +1,11 @@
 /**
- * The web console. It has its own port, so that stored objects never share its origin. The page calls the regular APIs,
- * forwarded under /gateway and /admin, with the session standing in for an access key. Authorization therefore happens
- * in the usual place. Of the admin API, only reads and member removal are forwarded.
+ * The web console. It has its own port, so that stored objects never share its origin. Requests under /gateway and
+ * /admin are forwarded to the regular APIs, which authorize them as the session's user. Of the admin API, only reads
+ * and member removal are forwarded.
  *
  * The Content Security Policy allows only the page's own script, by hash, so a stored object can never execute. To
- * prevent CSRF, state-changing requests must carry a custom header.
- * Source: [CSP 3] "Valid hashes for source list"; [Fetch] "CORS protocol".
+ * prevent CSRF, state-changing requests must carry a custom header. Source: [CSP 3] "Valid hashes for source list";
+ * [Fetch] "CORS protocol".
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
@@ -51,7 +51,6 @@ export interface ConsoleOptions {
   readonly page: string | null;
   /** The gateway URL for share links. If null, it is derived from the Host header. */
   readonly publicUrl: string | null;
-  /** Returns the gateway port. */
   readonly httpPort: () => number;
   readonly isTls: boolean;
   readonly region: string;
@@ -80,7 +79,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   const app = createExpressApp(requestIds);
   const page = options.page ?? NOT_BUILT_PAGE;
   const pageHeaders = { 'content-security-policy': buildContentSecurityPolicy(page), 'referrer-policy': 'no-referrer' };
-  // Shared by all responses: a string would be copied for each client that does not read it.
+  // All responses share one Buffer. A string would be copied per response and retained for as long as a client stalls.
   const plainPage = Buffer.from(page);
   const gzippedPage = gzipSync(plainPage);
 
@@ -105,13 +104,12 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     headers = {},
   ): Promise<void> => {
     attachUser(req, key);
-    // `mayRun` is the public field name for operator access.
+    // "run" is the public name of the operator role, and `mayRun` reports whether the user has it.
     const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
     const user = key && { name: key.user.name, roles: key.user.roles, mayCreateBuckets: key.user.mayCreateBuckets };
     const session: SessionJson = { isOpen: access.isOpen, user, mayRun };
     sendText(res, 200, 'application/json', JSON.stringify(session), requestId, headers);
   };
-  /** Marks the request as authenticated by the key's user. */
   const attachUser = (req: IncomingMessage, key: ResolvedAccessKey | null): void => {
     if (key !== null) access.markAuthenticated(req, key.user, async () => (await sessions.recheck(req))?.user);
     recordKeyInAudit(req, key);
@@ -145,7 +143,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     deleteExpiredSessions();
   });
   let lastCleanupMs = -Infinity;
-  // Only signing out creates records, so it also triggers their cleanup.
+  // Only a sign-out stores a revocation list, so sign-outs also trigger the cleanup of expired lists.
   const deleteExpiredSessions = (): void => {
     if (clock.wallNow() - lastCleanupMs < SESSION_CLEANUP_INTERVAL_MS) return;
     lastCleanupMs = clock.wallNow();

@@ -26,7 +26,7 @@ export interface SessionsDeps {
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
   readonly findKey: (id: string) => Promise<ResolvedAccessKey | null>;
-  /** Whether authentication is disabled. Cookies are then ignored, so an invalid one is not a denial. */
+  /** Whether authentication is disabled. If so, an invalid cookie is not audited as a denied request. */
   readonly isOpen: () => boolean;
   readonly throttle?: SignInThrottle | undefined;
 }
@@ -37,14 +37,14 @@ interface Session {
 }
 
 interface RevocationList {
-  /** Sessions that expire at or before this time are revoked. Covers the entries that were pruned. */
+  /** All sessions that expire at or before this time count as revoked, including those pruned from `sessions`. */
   readonly revokedThroughMs: number;
   readonly sessions: readonly Session[];
 }
 
 const SESSION_SECONDS = 12 * 3600;
 const MAX_CLOCK_SKEW_MS = 15 * 60_000;
-/** A list outlives its sessions by this long, for nodes whose clock is behind. */
+/** How long a revocation list is kept after its last session expires, to tolerate clock skew. */
 const RETENTION_MS = 24 * 3600_000;
 const SESSION_ID_BYTES = 16;
 const MAX_REVOKED_SESSIONS = 100;
@@ -133,7 +133,7 @@ export class Sessions {
   createCookie(key: ResolvedAccessKey | null, req: IncomingMessage): string {
     const { headers } = req;
     const value = key === null ? '' : this.#createCookieValue(key);
-    // X-Forwarded-Proto need not come from a trusted proxy, because it can only restrict the cookie.
+    // X-Forwarded-Proto is accepted from any peer, because a forged value can only add the Secure flag.
     const isSecure = getRemoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
     const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${key === null ? 0 : SESSION_SECONDS}`;
     return `${getCookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
@@ -170,7 +170,8 @@ export class Sessions {
     const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(getCookieValue(req.headers)) ?? [];
     const session = { id, expiresMs: Number(expires) };
     const remainingMs = session.expiresMs - this.#deps.clock.wallNow();
-    // The holder of a key can sign any expiry. A distant one would push `revokedThroughMs` past all new sessions.
+    // A user who has the secret key can forge any expiry time. Revoking a far-future session could advance
+    // `revokedThroughMs` and thereby revoke all new sessions, so such cookies are rejected.
     if (remainingMs <= 0 || remainingMs > SESSION_SECONDS * 1000 + MAX_CLOCK_SKEW_MS) return null;
     const key = await findKey(Buffer.from(keyId, 'base64url').toString());
     if (key === null) return null;
@@ -200,13 +201,15 @@ function getCookieValue(headers: IncomingHttpHeaders): string {
   return cookie.slice(prefix.length);
 }
 
-/** Includes the port: browsers send cookies to all ports of a host, and another cluster may use one of them. */
+/**
+ * The name includes the port, because browsers share cookies between ports and another cluster may run on this host.
+ */
 function getCookieName({ host = '' }: IncomingHttpHeaders): string {
   const [port = ''] = /:\d+$/.exec(host) ?? [];
   return port.replace(':', 'dht-session-') || 'dht-session';
 }
 
-/** Covers the key's creation time, so that recreating a deleted key does not revive its sessions. */
+/** The HMAC includes the access key's creation time, so that recreating a deleted key does not revive its sessions. */
 function sign(key: ResolvedAccessKey, { id, expiresMs }: Session): string {
   const fields = ['console session', key.id, key.createdMs ?? '', id, expiresMs];
   return createHmac('sha256', key.secret).update(fields.join('\n')).digest('base64url');

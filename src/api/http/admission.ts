@@ -22,11 +22,11 @@ import { ResponseMemory } from './response-memory.ts';
 import { withRechecks } from './revocation.ts';
 import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 
-/** Total across the listings being built. An entry typically takes 2 KiB, and at most 25 KiB. */
+/** Limits the total entries of all listings in progress. An entry typically takes 2 KiB, and at most 25 KiB. */
 const MAX_LISTED_ENTRIES = 8000;
-/** Limit per kind of bulk operation. Each request uses a few MiB regardless of its body size. */
+/** Limits concurrent batch deletes and, separately, multipart completions and aborts. Each uses a few MiB. */
 const MAX_BULK_WRITES = 32;
-/** The fraction of each limit above that one user may hold, since such requests can run for minutes. */
+/** One user may hold at most this fraction of either limit, because such requests can run for minutes. */
 const MAX_USER_SHARE = 3 / 4;
 
 export interface AdmissionDeps {

@@ -30,7 +30,6 @@ export interface AuditResult {
   readonly requestId: string;
   /** The HTTP status, or null if no response was produced. */
   readonly status: number | null;
-  /** An S3 or DHT_ERR_ code. */
   readonly error?: string | undefined;
   /** Whether a failed write took effect, if known. */
   readonly outcome?: 'not-applied' | 'unknown' | undefined;
@@ -169,7 +168,7 @@ export class RequestAudit {
     this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
   }
 
-  /** Writes the request's entry, unless its items already account for it. Only the first call counts. */
+  /** Writes the request's entry, unless `finishItem` has already logged each object. Later calls are ignored. */
   finish(result: AuditResult): void {
     if (this.#isFinished) return;
     this.#isFinished = true;

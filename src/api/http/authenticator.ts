@@ -69,7 +69,6 @@ export interface AuthenticatorOptions {
   readonly throttle?: SignInThrottle;
   /** Null or omitted if auditing is off. */
   readonly audit?: AuditLog | null;
-  /** Called when a request has been authenticated. */
   readonly onUser?: (req: IncomingMessage, user: string) => void;
 }
 
@@ -86,7 +85,6 @@ export interface RequestIdentity {
   readonly principal: Principal;
   /** How the signature covers the body, or null if the request is unsigned. */
   readonly payload: Payload | null;
-  /** Whether the request uses a presigned URL. */
   readonly isPresigned: boolean;
 }
 
@@ -138,7 +136,6 @@ export class Authenticator {
     return this.#options.key(id);
   }
 
-  /** Authenticates the request. Rejects with a DhtError if the credentials cannot be looked up. */
   authenticate(req: IncomingMessage, requestId: string): Promise<RequestIdentity | AuthRejection> {
     const modeResolution = this.#options.resolveAuthMode?.() ?? null;
     return modeResolution === null
@@ -275,7 +272,8 @@ export class Authenticator {
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
   async #authenticateToken(req: IncomingMessage, credential: PresentedToken): Promise<User | null> {
     const { user, keyId } = await this.#findTokenUser(credential, (id) => findAndAuditKey(req, id, this.#options.key));
-    // A file token is accepted with any Basic user name, so the name must not select the throttling bucket.
+    // A token from the tokens file is accepted with any Basic user name. Throttling must therefore ignore the name, or
+    // an attacker could evade it by varying the name.
     const attempt = {
       mechanism: 'token',
       keyId: credential.name === null ? keyId : '',
@@ -287,7 +285,10 @@ export class Authenticator {
     return user;
   }
 
-  /** `keyId` is the existing access key that the token names, even if its secret is wrong, or "". */
+  /**
+   * Returns the token's user, or null. `keyId` is set if the token names an existing access key, even with a wrong
+   * secret.
+   */
   async #findTokenUser(
     { token, name }: PresentedToken,
     findKey: AuthenticatorOptions['key'],
@@ -296,7 +297,7 @@ export class Authenticator {
     const expectedOperatorToken = operatorToken();
     if (expectedOperatorToken !== null && isSameToken(token, expectedOperatorToken))
       return { user: adminUser(OPERATOR), keyId: '' };
-    // The "ID:" prefix is required for a secret key and optional for a file token.
+    // A secret key must be sent as "ID:SECRET". For a token from the tokens file, the "ID:" prefix is optional.
     const at = name === null ? token.indexOf(':') : -1;
     const id = name ?? token.slice(0, Math.max(at, 0));
     const secret = token.slice(at + 1);
@@ -370,7 +371,6 @@ function rejectCrossSite(detail: string): AuthRejection {
   return createRejection('DHT_ERR_CROSS_SITE', new S3Error('AccessDenied', detail));
 }
 
-/** Returns the rejection for an anonymous request that requires credentials. */
 export function rejectMissingCredentials(): AuthRejection {
   return rejectUnauthorized(false, false);
 }

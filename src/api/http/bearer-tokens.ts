@@ -95,7 +95,7 @@ export function parseAuthorizationToken({ headers: { authorization } }: Incoming
   return password === undefined ? null : { token: password, name, isBasicAuth: true };
 }
 
-/** Returns the user that a token name represents. */
+/** Returns the user for a token name. `rights` (permissions) and "see" (the viewer role) are public API names. */
 export function createTokenUser(name: string): User {
   if (name === ADMIN_TOKEN_NAME) return adminUser(name);
   return {
@@ -113,7 +113,6 @@ export function findTokenKey(id: string, tokens: readonly BearerToken[]): Resolv
   return match === undefined ? null : { id, user: createTokenUser(id), secret: match.reveal() };
 }
 
-/** Returns the name associated with a token, or null if the token is unknown. */
 export function findTokenName(token: string, tokens: readonly BearerToken[]): string | null {
   const digest = hashToken(token);
   let match: string | null = null;

@@ -26,7 +26,6 @@ export function expectsContinue({ headers, httpVersion }: IncomingMessage): bool
   return expect !== undefined && httpVersion === '1.1' && /(?:^|\W)100-continue(?:$|\W)/i.test(expect);
 }
 
-/** Sends "100 Continue" if the client expects it. */
 export function sendContinue(req: IncomingMessage, res: ServerResponse): void {
   if (expectsContinue(req) && !res.closed) res.writeContinue();
 }
@@ -36,7 +35,6 @@ export function hasRequestBody(req: IncomingMessage): boolean {
   return req.headers['transfer-encoding'] !== undefined || (length !== undefined && length !== '0');
 }
 
-/** Returns Content-Length, or null if the header is absent. */
 export function getContentLength(req: IncomingMessage): number | null {
   const text = req.headers['content-length'];
   return text === undefined ? null : Number(text);

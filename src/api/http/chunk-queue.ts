@@ -39,7 +39,7 @@ export class ChunkQueue {
     else if (this.#small.length >= MAX_SMALL_CHUNKS) this.#small = [concatUnpooled(this.#small)];
   }
 
-  /** Whether `shift` would return nothing. Less than 4 KiB may still be waiting for more bytes or for `flush`. */
+  /** Whether `shift` would return undefined. Up to 4 KiB of small chunks may still be buffered for merging. */
   get isEmpty(): boolean {
     return this.#ready.length === 0;
   }
@@ -57,7 +57,6 @@ export class ChunkQueue {
     this.#smallBytes = 0;
   }
 
-  /** Removes and returns everything. */
   drain(): Buffer[] {
     this.flush();
     return this.#ready.splice(0);

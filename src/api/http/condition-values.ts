@@ -29,7 +29,6 @@ export function createConditionValues(
   };
 }
 
-/** Normalizes an optional or repeated value to a list. */
 export function toValueList(value: string | readonly string[] | null | undefined): readonly string[] {
   return value === undefined || value === null ? [] : typeof value === 'string' ? [value] : value;
 }

@@ -68,7 +68,6 @@ function parseHost(text: string): Host {
   return host;
 }
 
-/** Lowercases the name and removes the trailing dot of a fully qualified name. */
 function normalizeHostName(name: string): string {
   return name.toLowerCase().replace(/\.$/, '');
 }
@@ -79,7 +78,6 @@ function matchesAny(name: string, patterns: readonly string[]): boolean {
     .some((pattern) => (pattern.startsWith('*.') ? name.endsWith(pattern.slice(1)) : name === pattern));
 }
 
-/** The part of TLSSocket that exposes the server certificate. */
 interface CertificateSource {
   getX509Certificate(): { checkHost(name: string): string | undefined } | undefined;
 }

@@ -1,12 +1,15 @@
 /**
- * Entity tags. The ETags of /v1 are strong and identify a version, so a tag in any other format matches nothing. Weak
- * tags match only in If-None-Match. Source: [RFC 9110] "ETag", "If-Match", "If-None-Match".
+ * Entity tags. A /v1 ETag is a strong tag that encodes the object's version (the Paxos ballot of its write), so a tag
+ * in any other format matches nothing. Weak tags match only in If-None-Match. Source: [RFC 9110] "ETag", "If-Match",
+ * "If-None-Match".
  */
 import { formatBallot, parseBallot, type Ballot } from '../../common/domain/ballot.ts';
 
 export type EntityTags =
   | { readonly kind: 'any' }
-  /** `versions` comes from strong tags and `weakVersions` from W/ tags. `hasWeak` also counts tags in other formats. */
+  /**
+   * `versions` comes from strong tags and `weakVersions` from W/ tags. `hasWeak` is true if any tag has the W/ prefix.
+   */
   | {
       readonly kind: 'versions';
       readonly versions: readonly Ballot[];

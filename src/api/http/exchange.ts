@@ -26,18 +26,17 @@ export interface ExchangeDeps {
   readonly log: Log;
   readonly metrics: GatewayMetrics;
   readonly responseMemory: ResponseMemory;
-  /** Counts the entries of listings that are being built. */
+  /** Limits the total number of entries in listings that are being built. */
   readonly listedEntries: FairSemaphore;
-  /** Counts the writes that process many keys, or all parts of a multipart upload. */
+  /** Limits concurrent batch deletes (`keys`) and multipart completions and aborts (`parts`). */
   readonly bulkWrites: Readonly<Record<'keys' | 'parts', FairSemaphore>>;
 }
 
 /** How long a half-closed client is assumed to be waiting for its response. Far longer than a write takes. */
 const HALF_CLOSED_MS = 5_000;
-/** Minimum weight of a listing. Checking whether a common prefix has only delete markers can read a whole page. */
+/** A listing is charged for at least this many entries, because skipping delete markers can read a whole page. */
 const MIN_LISTING_ENTRIES = 100;
 
-/** Optional problem fields and response headers. */
 export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
   readonly headers?: readonly (readonly [string, string])[];
 };
@@ -55,7 +54,7 @@ export class Exchange implements EvictableRequest {
   readonly #releases: (() => void)[] = [];
   /** The client ID against which response memory is charged. Set on admission. */
   client = '';
-  /** The user, or the client if it is anonymous: users behind one proxy must not share a queue. Set on admission. */
+  /** The fair-queuing key, set on admission: the user, or the client ID for an anonymous request. */
   queueKey = '';
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
@@ -177,7 +176,6 @@ export class Exchange implements EvictableRequest {
     this.#releases.push(release);
   }
 
-  /** Runs the deferred releases. Called when the handler has returned. */
   runDeferredReleases(): void {
     for (const release of this.#releases.splice(0)) release();
   }
@@ -189,7 +187,7 @@ export class Exchange implements EvictableRequest {
    * @throws DhtError DHT_ERR_OVERLOADED for a GET if the client has too many unread responses. Nothing is sent then.
    */
   respond(status: number, headers: string[] | null, body: Buffer | null): void {
-    // A write has taken effect by now, so its response must not be rejected.
+    // Only a GET may be rejected for lack of memory. A write has already taken effect, so its response must be sent.
     if (this.req.method === 'GET' && status < 400 && !this.res.closed) this.reserveMemory(body?.length ?? 0);
     if (headers === null) {
       this.audit?.finish({ requestId: this.requestId, status });
@@ -272,7 +270,6 @@ export class Exchange implements EvictableRequest {
     this.metrics.recordSent(byteCount);
   }
 
-  /** Records the metrics of a completed response. */
   recordCompletion(status: number): void {
     this.#deps.metrics.recordResponse(
       this.#route,

@@ -12,7 +12,6 @@ import type { RequestIds } from './request-ids.ts';
 
 type Middleware = (req: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => void;
 
-/** Creates an express app with strict routing and without automatic ETags or query parsing. */
 export function createExpressApp(requestIds: RequestIds): express.Express {
   const app = express();
   app.disable('x-powered-by');
@@ -40,7 +39,6 @@ function rejectDuplicateHost(requestIds: RequestIds): Middleware {
   };
 }
 
-/** Returns middleware that responds with 405 and the given Allow header. */
 export function methodNotAllowed(allow: string, requestIds: RequestIds): Middleware {
   return (req, res) => {
     const detail = `Method ${String(req.method)} is not allowed. Use ${allow}.`;
@@ -48,7 +46,6 @@ export function methodNotAllowed(allow: string, requestIds: RequestIds): Middlew
   };
 }
 
-/** Returns middleware that rejects callers without the given role. */
 export function requireRole(
   role: RequiredRole,
   { access, requestIds }: { readonly access: Authenticator; readonly requestIds: RequestIds },

@@ -1,4 +1,3 @@
-/** Prometheus metrics for S3 and /v1 object requests. */
 import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
 
 /** Seconds. */

@@ -62,7 +62,6 @@ export function buildProblemHeaders(problem: Problem, bodyBytes: number): Outgoi
   return headers;
 }
 
-/** Whether the connection must be closed after sending the problem. */
 export function shouldCloseConnection(req: IncomingMessage, code: ErrorCode): boolean {
   // A client rejected while waiting for "100 Continue" may or may not send its body, so the framing is ambiguous.
   if (!req.complete && hasRequestBody(req)) return expectsContinue(req);

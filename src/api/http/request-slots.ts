@@ -21,12 +21,10 @@ export interface EvictableRequest {
   transferredBytes(): number;
   /** Whether progress depends on the client sending more of the body or reading more of the response. */
   isBlockedOnClient(): boolean;
-  /** Closes the connection. */
   evict(): void;
 }
 
 interface Slot {
-  /** The key in the SlotMap. */
   id: number;
   readonly request: EvictableRequest;
   readonly client: string;

@@ -1,4 +1,3 @@
-/** Splits a raw request target into path and query without decoding it. */
 import type { IncomingMessage } from 'node:http';
 
 const ABSOLUTE_FORM = /^https?:\/\/([^/?#]*)/i;

@@ -4,11 +4,9 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 
-/** Sized so that one client's share fits an inline object per in-flight request at the default request limit. */
+/** Large enough for one client to fill every request slot (at the default limit) with a fully buffered small object. */
 const MAX_TOTAL_BYTES = 128 * 2 ** 20;
-/**
- * As in pacing/fair-shares.ts, a client may hold this multiple of the free memory, so some always remains for others.
- */
+/** A client may reserve up to this multiple of the memory that would remain free, so it cannot starve other clients. */
 const SHARE_FACTOR = 3;
 
 /** Shorter responses are not counted. The connection limit bounds their memory. */

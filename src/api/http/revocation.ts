@@ -12,12 +12,15 @@ import { getAudit } from './audit-log.ts';
 type Check = () => Promise<boolean>;
 
 export const RECHECK_INTERVAL_MS = 2_000;
-/** A brief outage must not abort every upload, but a client must not keep its access by overloading the lookups. */
+/**
+ * The request is closed after this many consecutive rechecks fail with an error. This tolerates a brief outage, but
+ * stops a client from retaining revoked access by overloading the cluster.
+ */
 const MAX_FAILED_RECHECKS = 15;
 
 const checksByRequest = new WeakMap<IncomingMessage, Map<string, Check>>();
 
-/** Repeats the request's checks for as long as `isInFlight` holds. Call it before authentication. */
+/** Periodically reruns the request's access checks while `isInFlight` returns true. Call it before authentication. */
 export function closeOnRevocation(
   clock: Clock,
   req: IncomingMessage,
@@ -42,8 +45,8 @@ export function closeOnRevocation(
 }
 
 /**
- * Records the request's checks for `recheckNow` while `handle` runs. The checks retain bucket settings, so they are
- * dropped afterward instead of living as long as an unread response.
+ * Keeps the request's access checks available to `recheckNow` while `handle` runs. They are dropped afterward, because
+ * they reference bucket settings that a slow reader would otherwise pin in memory.
  *
  * @param handle - Must include authentication.
  */
@@ -69,7 +72,7 @@ export async function recheckNow(req: IncomingMessage): Promise<boolean> {
   return false;
 }
 
-/** Adds a check, or replaces the one with that name. Does nothing without `closeOnRevocation` or `withRechecks`. */
+/** Registers a named access check. Has no effect unless `closeOnRevocation` or `withRechecks` was called first. */
 export function recheckInFlight(req: IncomingMessage, name: string, check: Check): void {
   checksByRequest.get(req)?.set(name, check);
 }

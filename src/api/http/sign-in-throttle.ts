@@ -1,10 +1,9 @@
 /**
  * Slows down brute-force attacks with a token bucket per client address, mechanism and access key.
  *
- * Only failures consume tokens. Once a bucket is empty, valid attempts are throttled like invalid ones, or the response
- * would still distinguish them. To limit the impact on other users at the attacker's address, other keys and mechanisms
- * have their own buckets, attempts are delayed before they are rejected, and a connection that has already
- * authenticated with the key is exempt until it fails.
+ * Only failures consume tokens. Once a token bucket is empty, valid attempts are throttled too; otherwise the response
+ * would reveal a correct guess. To protect legitimate users at the attacker's address, attempts are delayed before they
+ * are rejected, and a connection that has already authenticated with the key is exempt until its next failure.
  *
  * @see docs/reference/s3.md#failed-sign-ins
  */
@@ -28,12 +27,12 @@ export type Mechanism = keyof typeof LIMITS;
 
 export interface Attempt {
   readonly mechanism: Mechanism;
-  /** An existing access key ID, or "". Unknown IDs must share one bucket, or they could evict the others. */
+  /** An existing access key ID, or "" for an unknown one, so that made-up IDs cannot evict other token buckets. */
   readonly keyId: string;
   readonly isValid: boolean;
-  /** The authenticated user, for buckets that several users share. */
+  /** The authenticated user, if several users share the token bucket. */
   readonly user?: string | undefined;
-  /** Presigned URLs and POST policies are public, so they are not proof that the client knows the secret. */
+  /** True for a presigned URL or POST policy, which does not prove that the client has the secret key. */
   readonly isDelegated?: boolean;
 }
 
@@ -41,9 +40,9 @@ export class SignInThrottle {
   readonly #clock: Clock;
   readonly #failures: Counter;
   readonly #throttled: Counter;
-  /** The monotonic time at which each bucket is full again, least recently charged first. */
+  /** The monotonic time at which each token bucket will be full again, in LRU order. */
   readonly #fullAt = new Map<string, number>();
-  /** The bucket and user for which a connection is exempt. */
+  /** The token bucket and user for which each connection is exempt from throttling. */
   readonly #exemptions = new WeakMap<IncomingMessage['socket'], string>();
 
   constructor(clock: Clock, meter: Meter) {
@@ -71,8 +70,8 @@ export class SignInThrottle {
     { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
   ): Promise<void> {
     const bucket = `${getClientKey(getRemoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
-    // Includes the user. Otherwise signing in as one user would allow an unthrottled guess at another on each
-    // connection.
+    // The exemption is per user. Otherwise an attacker could sign in as one user to get an unthrottled guess at
+    // another.
     const exemption = `${bucket} ${user}`;
     if (isValid && this.#exemptions.get(req.socket) === exemption) return;
     if (!isValid) this.#exemptions.delete(req.socket);
@@ -84,7 +83,7 @@ export class SignInThrottle {
     if (delayMs > maxDelayMs)
       throw new DhtError('DHT_ERR_TOO_MANY_ATTEMPTS', 'Too many failed sign-ins from this address. Try again shortly.');
     if (!isValid) {
-      // Rejected attempts are not counted: /metrics needs no credentials and would reveal a correct one.
+      // Attempts rejected above are not counted, because the public /metrics would reveal which guess was correct.
       this.#failures.add(1, { mechanism });
       this.#charge(bucket, fullAt + intervalMs);
     }

@@ -180,7 +180,7 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   if (signedHeaders === null) throw invalid('X-Amz-SignedHeaders must include host and have no duplicates.');
   const { headers } = request;
   const headerHash = getHeader(headers, 'x-amz-content-sha256');
-  // If the hash is in both places, a signed header is the stricter one, and an unsigned header must not count.
+  // A signed x-amz-content-sha256 header must agree with the query parameter. An unsigned one cannot override it.
   const signedHeaderHash = signedHeaders.includes('x-amz-content-sha256') ? headerHash : null;
   const payloadHash = field('x-amz-content-sha256') || (headerHash ?? UNSIGNED);
   if (signedHeaderHash !== null && signedHeaderHash !== payloadHash)
@@ -192,7 +192,8 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   );
   // These two headers may be unsigned, so policy conditions must see the signed values instead.
   const signedValues = { 'x-amz-content-sha256': payloadHash, 'x-amz-date': timestamp };
-  // The SDK for JavaScript v2 moves these into the query. As on MinIO, a real header overrides all but the digest.
+  // The AWS SDK for JavaScript v2 moves object headers into the query. As in MinIO, an actual header takes precedence,
+  // except for Content-MD5.
   const defaults = toHeaders([...selectParameters(parameters, (name) => OBJECT_HEADERS.test(name))]);
   const digest = toHeaders([...selectParameters(parameters, (name) => name === 'content-md5')]);
   return { ...signature, headers: { ...defaults, ...signature.headers, ...digest, ...signedValues } };
@@ -509,7 +510,6 @@ export function parseFormSignature(field: (name: string) => string | null): Pick
 
 // ------------------------------------------------------------------------------------------------------------- shared
 
-/** Compares in constant time. */
 export function constantTimeEqual(actual: string, expected: string): boolean {
   const a = Buffer.from(actual);
   const b = Buffer.from(expected);

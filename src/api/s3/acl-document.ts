@@ -52,7 +52,7 @@ export function hasAclHeaders(request: S3Request): boolean {
 }
 
 /**
- * Returns the ACL in the x-amz-acl or x-amz-grant-* headers. Requires `hasAclHeaders`.
+ * Returns the ACL in the x-amz-acl or x-amz-grant-* headers. Call it only if `hasAclHeaders` is true.
  *
  * @param owner - The owner of the bucket or object that gets the ACL.
  * @throws S3Error InvalidRequest, InvalidArgument or UnresolvableGrantByEmailAddress.
@@ -71,7 +71,7 @@ export async function parseAclHeaders(request: S3Request, owner: string, bucketO
 /**
  * Returns the ACL of a PutBucketAcl or PutObjectAcl request.
  *
- * @param current - Its owner and grantees stay valid even if they are not users, so that it can be written back.
+ * @param current - The existing owner and ACL. Their IDs are accepted even if those users no longer exist.
  * @throws S3Error as `parseAclHeaders` does, MalformedACLError, or AccessDenied if the document names another owner.
  */
 export async function parseAclRequest(
@@ -164,7 +164,8 @@ export function checkObjectAcl(request: S3Request, bucket: Bucket, acl: Acl): vo
 }
 
 /**
- * Checks that the bucket's settings allow a bucket ACL. With ACLs disabled, only what Get*Acl returns can be written.
+ * Checks that the bucket's settings allow a bucket ACL. If ACLs are disabled, only the default owner-only ACL is
+ * allowed.
  *
  * @throws S3Error AccessControlListNotSupported, or AccessDenied under BlockPublicAcls.
  */

@@ -1,4 +1,3 @@
-/** Extracts the audit log fields of an S3 request. */
 import { S3Error } from '../../model/objects/s3-error.ts';
 import type { AuditFields } from '../http/audit-log.ts';
 import { parseCopySource } from './copy-source.ts';

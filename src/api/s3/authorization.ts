@@ -62,11 +62,13 @@ export async function authorizeOperation(
 async function resolveConditionOptions(request: S3Request, operation: string): Promise<Partial<AccessQuery>> {
   if (!UPLOAD_OPERATIONS.includes(operation)) return deferKeys(request, DEFERRED_KEYS.get(operation));
   const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
-  // Nothing can be written without an upload: the handler reports NoSuchUpload or repeats an earlier result.
+  // The upload does not exist, so nothing will be written. The handler returns NoSuchUpload, or the earlier result if
+  // this is a retried completion.
   if (upload === null) return deferKeys(request, NEW_OBJECT_KEYS);
   return buildUploadConditionOptions(request, upload);
 }
 
+/** `begunMs` is the stored name of the upload's initiation time. */
 function buildUploadConditionOptions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<AccessQuery> {
   if (conditionHeaders === undefined) return {};
   const createRequest = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
@@ -80,7 +82,10 @@ function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<Access
   return { conditionValues, isProvisional: true };
 }
 
-/** Returns the headers of CreateMultipartUpload against which the rest of the upload is authorized. */
+/**
+ * Returns the CreateMultipartUpload headers that are stored to evaluate policy conditions for the upload's later
+ * requests.
+ */
 export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<string, string>> {
   const names = Object.keys(headers).filter((name) => NEW_OBJECT_HEADERS.test(name));
   return Object.fromEntries(names.map((name) => [name, String(headers[name])]));
@@ -90,7 +95,7 @@ export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<st
  * Authorizes the ACL, tags and Object Lock settings of a new object.
  *
  * @param putAuthz - The authorization for s3:PutObject.
- * @param copiedTags - For CopyObject, the tags of the copy. Its authorization is provisional until they are known.
+ * @param copiedTags - For CopyObject, the tags of the copy. s3:PutObject is authorized again with them.
  * @returns The object's owner and ACL.
  * @throws S3Error AccessDenied, or an error for an invalid ACL.
  */
@@ -143,8 +148,8 @@ export async function authorizeCompletion(request: S3Request, bucket: Bucket, up
 }
 
 /**
- * A user who writes under a grant acts for the bucket owner, like an IAM user for its account, and keeps nothing when
- * the grant is revoked. A writer admitted by the bucket's ACL or policy is like another account and owns its objects.
+ * The bucket owner owns objects written under a per-user grant, as an AWS account owns those of its IAM users. A writer
+ * authorized by the bucket's ACL or policy is treated as another account and owns the objects that it writes.
  */
 function resolveNewObjectOwner(request: S3Request, { source }: Authorization, { owner, ownership }: Bucket): string {
   if (ownership === 'BucketOwnerEnforced') return owner;

@@ -7,12 +7,11 @@ import type { XmlElement, XmlNode } from './xml.ts';
 
 export const MAX_CONFIGURATION_BODY_BYTES = 1024 * 1024;
 /**
- * Bytes of JSON that lifecycle rules, CORS rules and tags may take together. All settings of a bucket share one inline
- * record, and the rest is reserved so that a policy or an ACL can always be set.
+ * Limits the combined JSON size of lifecycle rules, CORS rules and tags. All bucket settings share one size-limited
+ * record, and this leaves room for a policy and an ACL.
  */
 const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
 
-/** Reads, verifies and parses the XML body of a bucket configuration request. */
 export async function readConfiguration(request: S3Request, name: XmlDocumentName): Promise<XmlElement> {
   const bytes = await request.readBody(MAX_CONFIGURATION_BODY_BYTES);
   if (bytes.length === 0) throw new S3Error('MissingRequestBodyError', 'Request Body is empty');
@@ -60,7 +59,7 @@ export const createDeleteHandler =
   (request, _authz, bucket) =>
     updateConfiguration(request, bucket, () => settings, 204);
 
-/** The returned change throws MaxMessageLengthExceeded if it grows the settings beyond their limit. */
+/** Returns an update function that throws MaxMessageLengthExceeded if it would grow the settings beyond the limit. */
 export function createSizeLimitedChange(
   settings: Partial<BucketSettings>,
 ): (bucket: Bucket) => Partial<BucketSettings> {

@@ -1,7 +1,8 @@
 /**
- * Conditional requests. Write preconditions are evaluated inside the register's consensus round, so exactly one of two
- * concurrent conditional creates succeeds. ETags are accepted with or without quotes.
- * Source: [RFC 9110] "Precedence of Preconditions"; [S3] "Conditional requests".
+ * Conditional requests. Write preconditions are evaluated inside the object's Paxos round, so exactly one of two
+ * concurrent conditional creates succeeds. A condition of kind 'judged' is a custom predicate on the current record.
+ * ETags are accepted with or without quotes. Source: [RFC 9110] "Precedence of Preconditions"; [S3] "Conditional
+ * requests".
  */
 import type { WriteCondition } from '../../common/domain/object-operation.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
@@ -48,7 +49,8 @@ export function parsePrecondition(request: S3Request): Precondition | null {
  *
  * @param inherited - The precondition with which the multipart upload was created.
  * @returns `isMatchWanted`, a stored field name, is true for If-Match.
- * @throws S3Error InvalidRequest if the request has a different one, or as `parsePrecondition` does.
+ * @throws S3Error InvalidRequest if the request's precondition differs from `inherited`, or as `parsePrecondition`
+ *   does.
  */
 export function parseWriteCondition(
   request: S3Request,
@@ -127,7 +129,7 @@ export function evaluateReadConditions(request: S3Request, record: LiveRecord, p
   const date = (name: string): number | null => {
     const text = header(name);
     if (text === null) return null;
-    // HTTP requires a read to ignore an invalid date. A copy would then overwrite its target unconditionally.
+    // HTTP requires a read to ignore an invalid date. A copy rejects it instead, to avoid an unconditional overwrite.
     return prefix === '' ? parseHttpDate(text) : parseConditionDate(prefix + name, text);
   };
   // An If-Modified-Since date in the future is ignored.

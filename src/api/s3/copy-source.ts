@@ -148,7 +148,7 @@ export async function storeCopy(
     cancel: () => reader.cancel(),
   };
   const write = { ...headers, source, expectedSize: range.length, verify: () => null, deriveMeta };
-  // A rejected write leaves the reader open, and its read-ahead would count against the node's budget permanently.
+  // A rejected write does not close the reader, which would leak its share of the node's read-ahead memory.
   const outcome = await store({ kind: 'stream', write }).finally(() => reader.cancel());
   return { outcome, etag, checksum };
 }

@@ -9,9 +9,7 @@ import type { XmlElement, XmlNode } from './xml.ts';
 
 /** Bounds the work of an unauthenticated preflight, which compares each header with every AllowedHeader. */
 const MAX_PREFLIGHT_HEADERS = 100;
-/**
- * Limits a rule's method and exposed header lists. Every response repeats them, and no memory budget covers headers.
- */
+/** Limits a rule's method and exposed header lists, which are sent in the headers of every matching response. */
 const MAX_RESPONSE_LIST_BYTES = 4096;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
@@ -37,7 +35,7 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
       origins: parseAll('AllowedOrigin', isPattern, 'can not have more than one wildcard'),
       methods: parseAll('AllowedMethod', (text) => METHODS.includes(text), 'is an unsupported HTTP method'),
       headers: parseAll('AllowedHeader', isPattern, 'can not have more than one wildcard'),
-      // These are sent in a response header, where another character would fail every matching request.
+      // These values are sent in a response header, so they must be printable ASCII.
       exposedHeaders: parseAll('ExposeHeader', (text) => /^[\x20-\x7e]*$/.test(text), 'is not a header name'),
       maxAgeSeconds: rule.childInteger('MaxAgeSeconds', 0),
     };
@@ -63,7 +61,6 @@ export function buildCorsDocument(rules: readonly CorsRule[]): XmlNode {
   ];
 }
 
-/** Sets the CORS response headers if a rule matches the request. */
 export function applyCorsHeaders(request: Pick<S3Request, 'header' | 'exchange' | 'req'>, bucket: Bucket): void {
   const origin = request.header('origin');
   if (origin === null) return;

@@ -104,11 +104,7 @@ export async function checkCustomerKey(request: S3Request, authz: Authorization,
   await request.store.objects.resolveCipher(authz, record, parseCustomerKey(request));
 }
 
-/**
- * Rejects x-amz-server-side-encryption on a read.
- *
- * @throws S3Error InvalidArgument.
- */
+/** @throws S3Error InvalidArgument if a read has an x-amz-server-side-encryption header. */
 export function rejectSseOnRead(request: S3Request): void {
   if (request.header(SSE_HEADER) !== null)
     throw new S3Error('InvalidArgument', `The ${SSE_HEADER} header is not valid for read requests.`);

@@ -85,11 +85,7 @@ export async function parseObjectHeaders(
   };
 }
 
-/**
- * Parses the x-amz-meta-* headers.
- *
- * @throws S3Error MetadataTooLarge or InvalidArgument.
- */
+/** @throws S3Error MetadataTooLarge or InvalidArgument. */
 function parseUserMetadata({ headers }: S3Request): Meta {
   const meta: [string, string][] = [];
   let byteCount = 0;
@@ -127,11 +123,7 @@ export function parseStorageClass(request: S3Request): string | null {
   return requested;
 }
 
-/**
- * Parses the retention and legal hold headers.
- *
- * @throws S3Error InvalidRequest or InvalidArgument.
- */
+/** @throws S3Error InvalidRequest or InvalidArgument. */
 function parseLockHeaders(request: S3Request, bucket: Bucket): Attributes {
   const mode = request.header('x-amz-object-lock-mode');
   const until = request.header('x-amz-object-lock-retain-until-date');
@@ -151,11 +143,7 @@ function parseLockHeaders(request: S3Request, bucket: Bucket): Attributes {
   };
 }
 
-/**
- * Validates a retention period and converts it to attributes.
- *
- * @throws S3Error InvalidArgument.
- */
+/** @throws S3Error InvalidArgument if the mode or date is invalid. */
 export function toRetentionAttributes(mode: string, until: string, nowMs: number): Attributes {
   if (mode !== 'GOVERNANCE' && mode !== 'COMPLIANCE')
     throw new S3Error('InvalidArgument', 'Unknown wormMode directive.');
@@ -267,7 +255,6 @@ export function buildAbortHeaders({ store }: S3Request, { lifecycle }: Bucket, u
   ];
 }
 
-/** Returns the x-amz-version-id header, or no header if there is no version ID. */
 export function buildVersionHeader(versionId: string | null | undefined): string[] {
   return versionId === null || versionId === undefined ? [] : ['x-amz-version-id', versionId];
 }

@@ -8,7 +8,6 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { S3Error } from '../../model/objects/s3-error.ts';
 
-/** A set of input names and prefixes. */
 export class InputSet {
   readonly #names: ReadonlySet<string>;
   readonly #prefixes: readonly string[];
@@ -80,9 +79,9 @@ export function selectInputs(
 }
 
 /**
- * Only a signature turns x-amz-* query parameters into headers. Call this for a request without one.
+ * Rejects x-amz-* query parameters in an unsigned write. They act as headers only in a signed request.
  *
- * @throws S3Error InvalidArgument if such a parameter would have changed a write.
+ * @throws S3Error InvalidArgument if ignoring such a parameter would change the meaning of the write.
  */
 export function rejectQueryHeaders(operation: Parameters<typeof selectInputs>[0], { query }: RequestInputs): void {
   if (!operation.isWrite) return;

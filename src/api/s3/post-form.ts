@@ -86,7 +86,7 @@ function expandFilename(fields: ReadonlyMap<string, string>, path: string): Read
   return new Map(
     [...fields].map(([name, value]) => {
       const literals = value.split(FILENAME);
-      // Checked before joining, because the result is the product of two lengths that the client chooses.
+      // Check the size before expanding, because many placeholders and a long file name could produce a huge string.
       addedLength += (literals.length - 1) * filename.length;
       if (addedLength > MAX_FIELD_BYTES) throw tooLargeError();
       return [name, literals.join(filename)];

@@ -445,7 +445,7 @@ const SUBRESOURCE_PATHS = new Set([
   ...OPERATIONS.flatMap(({ route }) => /\/\S+\?\S+/.exec(route) ?? []),
 ]);
 const SUBRESOURCES = new Set([...SUBRESOURCE_PATHS].map((path) => path.slice(path.indexOf('?') + 1)));
-/** The form of a subresource's name. Presigned URLs also carry headers, which may be empty, as parameters. */
+/** Matches names that could be a subresource. Excludes the headers that presigned URLs carry as query parameters. */
 const SUBRESOURCE_NAME = /^(?!x-|content-|cache-control$|versionId$)[a-z][a-z-]*$/i;
 
 /**
@@ -483,7 +483,8 @@ function findSubresources(method: string, path: string, query: RequestInputs['qu
       SUBRESOURCE_PATHS.has(`${path}?${name}`) || (SUBRESOURCES.has(name) && (method !== 'GET' || value === '')),
   );
   if (recognized.length > 0 || method === 'GET') return recognized.map(([name]) => name);
-  // Subresources have no value. One that S3 adds later must not overwrite or delete the resource itself.
+  // Treat an unknown parameter without a value as a subresource, so that an operation that S3 adds later is rejected
+  // instead of overwriting or deleting the bucket or object.
   const unknown = parameters.find(([name, value]) => value === '' && SUBRESOURCE_NAME.test(name));
   return unknown === undefined ? [] : [unknown[0]];
 }

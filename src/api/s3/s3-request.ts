@@ -32,13 +32,11 @@ export interface Address {
 
 export type Query = ReadonlyMap<string, string>;
 
-/** Dependencies shared by all S3 requests. */
 export interface S3Service {
   readonly store: ObjectModel;
   readonly region: string;
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
-  /** Returns the access key with this ID, or null. */
   readonly accessKey: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Limits failed POST Object signatures. Omitted: no limit. */
   readonly throttle?: SignInThrottle;
@@ -53,7 +51,6 @@ export class S3Request {
   readonly bucket: string;
   readonly key: string;
   readonly query: Query;
-  /** The region that this node is configured with. */
   readonly region: string;
   /** The request headers or, for POST Object, the form fields. */
   readonly headers: IncomingHttpHeaders;
@@ -92,7 +89,6 @@ export class S3Request {
     return getCanonicalId(this.principal) ?? 'anonymous';
   }
 
-  /** Returns a header value, or null if it is absent. */
   readonly header = (name: string): string | null => {
     const value = this.headers[name];
     return value === undefined ? null : Array.isArray(value) ? value.join(',') : value;
@@ -134,7 +130,6 @@ export class S3Request {
     return (input.startsWith('?') ? this.query.get(input.slice(1)) : this.header(input)) ?? '';
   }
 
-  /** Returns a copy of this request with the header set. */
   withHeader(name: string, value: string): S3Request {
     const { exchange, identity, bucket, key, query, service, headers } = this;
     return new S3Request(exchange, identity, { bucket, key }, query, service, { ...headers, [name]: value });
@@ -159,9 +154,7 @@ export class S3Request {
     return authz;
   }
 
-  /**
-   * Returns the bucket's current settings. If it was deleted, returns `bucket`, for which authorizations are then void.
-   */
+  /** Returns the bucket's current settings, or `bucket` itself if it has since been deleted or recreated. */
   async reloadBucket(bucket: Bucket): Promise<Bucket> {
     const current = await this.store.buckets.find(bucket.name);
     return current?.createdMs === bucket.createdMs ? current : bucket;
@@ -191,11 +184,7 @@ export class S3Request {
     return readDocument(this, maxBytes, checksum);
   }
 
-  /**
-   * Sends the response.
-   *
-   * @param headers - A flat list of alternating names and values.
-   */
+  /** @param headers - Alternating names and values. */
   respond(status: number, headers: readonly string[] = [], body: Buffer | null = null): void {
     const length =
       body === null
@@ -211,7 +200,6 @@ export class S3Request {
     this.respond(status, ['content-type', XML_TYPE, ...headers], serializeXml(root));
   }
 
-  /** Returns the headers that every response carries. */
   commonHeaders(): string[] {
     return ['x-amz-request-id', this.exchange.requestId];
   }

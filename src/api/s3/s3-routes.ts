@@ -21,7 +21,7 @@ import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { XML_TYPE, serializeXml } from './xml.ts';
 
-/** Errors quote client input, and escaping makes it up to six times as long. Longer than any valid key. */
+/** Truncates error texts, which may quote client input. The limit is longer than any valid object key. */
 const MAX_ERROR_TEXT_LENGTH = 1100;
 
 export interface S3RoutesDeps {

@@ -25,7 +25,6 @@ export function parseTagging(root: XmlElement): Tags {
   return parseTags(root.requireChild('TagSet'));
 }
 
-/** Returns the Tag children of an element. */
 export function parseTags(parent: XmlElement): Tags {
   return parent
     .childrenNamed('Tag')

@@ -25,7 +25,6 @@ import {
 import type { XmlDocumentName } from './xml-schemas.ts';
 import { parseXmlInSlices, type XmlElement } from './xml.ts';
 
-/** The parts of an S3Request that reading its body needs. */
 interface BodyRequest extends HeaderSource {
   readonly exchange: Exchange;
   readonly req: Exchange['req'];
@@ -34,7 +33,9 @@ interface BodyRequest extends HeaderSource {
 
 type Rejection = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
 
-/** Documents are buffered before their keys are authorized, so without a limit any user could exhaust the memory. */
+/**
+ * Per-user limit on buffered XML and JSON bodies. They are read before authorization, so any user could exhaust memory.
+ */
 const MAX_USER_DOCUMENT_BYTES = 32 * 2 ** 20;
 /** Shorter documents are never rejected. The limit on concurrent requests bounds their memory. */
 const SMALL_DOCUMENT_BYTES = 64 * 1024;
@@ -134,7 +135,8 @@ export class UploadBody implements BodySource {
       const raw = await this.#raw.next();
       if (raw === null) return null;
       const chunks = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
-      // Consumers account only for decoded bytes, but the backing buffer can be 100 times larger due to framing.
+      // If the buffer is mostly chunk framing, copy the data out. Otherwise a small chunk would pin a much larger
+      // buffer.
       const isMostlyFraming = 2 * chunks.reduce((sum, { length }) => sum + length, 0) < raw.length;
       const backing = { raw, count: chunks.length };
       for (const decoded of chunks) {
@@ -226,8 +228,8 @@ export class UploadBody implements BodySource {
 }
 
 /**
- * Reads and verifies a body that is held in memory, such as an XML document. It counts against the user's limit until
- * the handler returns, because the handler retains it, and so does any string that was parsed from it.
+ * Buffers and verifies a body such as an XML document. Its size counts against the user's memory limit until the
+ * handler returns.
  *
  * @param maxBytes - Limit on the decoded length.
  * @throws S3Error MaxMessageLengthExceeded, SlowDown, IncompleteBody, or any verification error.
@@ -307,8 +309,8 @@ function addBufferedBytes(user: string | null, byteCount: number): number {
 }
 
 /**
- * Normally x-amz-content-sha256 selects aws-chunked. Presigned and anonymous requests have no payload hash, so there
- * the other headers decide. Content-Encoding alone does not: clients copy it from object metadata.
+ * Whether the body is aws-chunked. x-amz-content-sha256 normally indicates this, but presigned and anonymous requests
+ * may omit it. Content-Encoding alone is not sufficient, because clients copy that header from object metadata.
  */
 function isAwsChunked({ identity: { payload }, header }: BodyRequest): boolean {
   if (payload?.kind === 'chunked') return true;

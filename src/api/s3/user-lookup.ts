@@ -1,4 +1,4 @@
-/** Resolves grantees and policy principals. Access is never given to a name that a future user could claim. */
+/** Resolves ACL grantees and policy principals. Unknown names are rejected, because a future user could claim them. */
 import type { Policy, PrincipalIds } from '../../model/access/policy.ts';
 import { isAdmin, adminUser, ROOT_USER, toUserName, type User } from '../../model/access/principal.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';

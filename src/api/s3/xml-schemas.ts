@@ -6,8 +6,8 @@
 import { CHECKSUM_ALGORITHMS } from '../../model/objects/checksums.ts';
 
 /**
- * string: verbatim, for keys, prefixes and tags. token: surrounding whitespace is removed, as it is for boolean and
- * integer. unsupported: defined by S3 but not implemented here.
+ * A `string` is kept verbatim. A `token`, `boolean` or `integer` has its surrounding whitespace removed. An
+ * `unsupported` element is defined by S3 but not implemented here.
  */
 export type LeafType = 'string' | 'token' | 'boolean' | 'integer' | 'unsupported';
 
@@ -33,7 +33,7 @@ const required = (content: Content): ChildRule => ({ content, min: 1, max: 1 });
 const repeated = (content: Content, min: number, max: number): ChildRule => ({ content, min, max });
 
 const TAG = element({ Key: required('string'), Value: required('string') });
-/** Above every limit on tags, so that handlers report InvalidTag as AWS does. */
+/** Higher than the tag limits, so that too many tags cause InvalidTag, as on AWS, instead of MalformedXML. */
 const TAGS = repeated(TAG, 0, 100);
 const CONDITIONS = {
   Prefix: 'string',
@@ -105,7 +105,7 @@ export const XML_SCHEMAS = {
     Owner: required(element({ ID: 'token', DisplayName: 'string' })),
     AccessControlList: required(element({ Grant: repeated(GRANT, 0, 100) })),
   }),
-  // Twice the limit on parts: a client may list a part again after uploading it again.
+  // Twice the part limit, so that the handler can report a more specific error than MalformedXML.
   CompleteMultipartUpload: element({ Part: repeated(COMPLETED_PART, 1, 20_000) }),
   CORSConfiguration: element({ CORSRule: repeated(CORS_RULE, 1, 100) }),
   CreateBucketConfiguration: element({

@@ -11,7 +11,7 @@ const MAX_CDATA_SECTIONS = 10_000;
 const MAX_ELEMENT_ATTRIBUTES = 100;
 /** sax limits the length of names, comments and other markup to 64 KiB, but checks it only between writes. */
 const WRITE_LENGTH = 16 * 1024;
-/** Character references are the slowest input: about 10 ms for this many writes. */
+/** Parser writes between yields to the event loop. They take about 10 ms on the slowest input. */
 const WRITES_PER_TICK = 4;
 /** Characters of client input that an error message quotes. */
 const MAX_QUOTED_LENGTH = 100;
@@ -108,7 +108,8 @@ export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName,
   for (let count = 1; ; count++) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    // Documents of up to 64 KiB are exempt from the memory limit, so their trees must not accumulate here.
+    // Never yield within the first 64 KiB. Such small documents are exempt from the memory limit, so many of them must
+    // not be held half-parsed at once.
     if (count > WRITES_PER_TICK && count % WRITES_PER_TICK === 1)
       await new Promise<void>((resolve) => {
         clock.after(0, resolve);
@@ -164,7 +165,7 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   const appendText = (fragment: string): void => {
     const element = open.at(-1)?.element;
     if (element === undefined) return;
-    // The search also flattens the string, which sax builds with one heap object per character reference.
+    // `includes` also makes V8 flatten the string, which sax builds from many small concatenations.
     if (fragment.includes('\0')) throw malformedXml(`${element.name} contains an invalid character`);
     element.text += fragment;
   };

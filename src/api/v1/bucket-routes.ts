@@ -1,4 +1,6 @@
-/** Bucket routes that have no S3 equivalent: the caller's effective permissions, and quotas. */
+/**
+ * Bucket routes that have no S3 equivalent: the caller's effective permissions (`rights` in the public API) and quotas.
+ */
 import type { Request, RequestHandler, Response, Router } from 'express';
 import type { BucketListJson, BucketSummaryJson, PermissionsJson, QuotaJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -34,7 +36,7 @@ interface BucketRequest extends JsonRequest<unknown> {
   readonly caller: Caller;
 }
 
-/** Bodies are buffered before authorization, and Admission does not count these requests. */
+/** These routes bypass admission control and buffer the body before authorization, so they need their own limit. */
 const MAX_BODIES_IN_FLIGHT = 64;
 /** Includes queued listings. */
 const MAX_LISTINGS_IN_FLIGHT = 256;
@@ -116,7 +118,7 @@ async function listBuckets(
   const summarize = (bucket: Bucket): BucketSummaryJson => ({
     name: bucket.name,
     created: new Date(bucket.createdMs).toISOString(),
-    // Public field names for the allowed actions and the listable prefixes.
+    // `may` (the allowed actions) and `folders` (the listable prefixes) are public field names.
     may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
     folders: findListablePrefixes(store, caller, bucket),
   });

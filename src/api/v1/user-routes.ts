@@ -1,4 +1,4 @@
-/** Routes for users and access keys. All require the "own" role. A secret key is returned only when it is created. */
+/** Routes for users and access keys. All require the admin role, whose public name is "own". */
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';

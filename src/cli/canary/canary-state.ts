@@ -1,7 +1,7 @@
 /**
- * The canary's persistent state. It is stored in the cluster under test and saved before every write, so after a
- * restart the last write is treated as having an unknown outcome. Violation counts are stored too, so that a restart
- * does not reset them.
+ * The canary's persistent state: one "slot" per test object, and cumulative violation counts. It is stored in the
+ * cluster under test and saved before every write, so after a restart the last write is treated as having an unknown
+ * outcome.
  *
  * The JSON field names are part of the stored format.
  */
@@ -24,7 +24,7 @@ export interface KnownVersion {
   readonly version: number;
 }
 
-/** The S3 versions of one key. Always empty over /v1. */
+/** The S3 versions of one key. Always empty if the canary uses the /v1 API. */
 export interface VersionHistory {
   /** Versions that must exist, oldest first. */
   readonly live: readonly KnownVersion[];
@@ -44,7 +44,10 @@ export interface CanaryState {
   /** Random ID of the process that saved this state. */
   readonly run: string;
   readonly findings: Findings;
-  /** The /v1 objects. They are separate from the S3 objects, so switching APIs or rolling back reports no loss. */
+  /**
+   * The objects written through the /v1 API. Each API has its own objects, so that switching APIs reports no false
+   * loss.
+   */
   readonly slots: readonly SlotState[];
   readonly s3: { readonly bucket: string; readonly slots: readonly SlotState[] } | null;
 }
@@ -55,7 +58,6 @@ export const NEW_SLOT: SlotState = { generation: 0, expectation: INITIAL_EXPECTA
 
 const FORMAT = 1;
 
-/** Returns the key of the state object. */
 export function getStateKey(prefix: string): string {
   return `${prefix}state`;
 }

@@ -62,7 +62,6 @@ export interface CanaryDeps {
   readonly random: Random;
   readonly http: HttpClient;
   readonly meter: Meter;
-  /** Logs one line. */
   readonly log: (line: string) => void;
 }
 
@@ -113,7 +112,7 @@ export class Canary {
   readonly #runId: string;
   readonly #startedAt: number;
   readonly #ended = Promise.withResolvers<'stopped' | 'superseded'>();
-  /** Null over /v1. */
+  /** Null if the canary uses the /v1 API. */
   #s3: { readonly requests: S3Requests; readonly auditor: VersionAuditor } | null = null;
   /** The state loaded at startup. The slots of the API that is not in use are saved unchanged. */
   #initialState: CanaryState | null = null;
@@ -392,9 +391,8 @@ export class Canary {
   }
 
   /**
-   * Moves the slot to a new key. A create with an unknown outcome stays pending indefinitely, and too many of them make
-   * reads inconclusive. The old object is deleted only after the new key is saved; otherwise a restarted canary would
-   * report it as lost.
+   * Switches the slot to a new object key, because too many writes to the current key have unknown outcomes. The old
+   * object is deleted only after the new key is saved; otherwise a restarted canary would report it as lost.
    */
   async #rotateKey(slot: Slot, oldKey: string): Promise<void> {
     const { generation, expectation, history, etag } = slot;

@@ -3,11 +3,11 @@
  *
  * Every write is conditional on the version that it replaces, so a delayed write can apply only while that version is
  * current. The valid versions are those reachable from the last confirmed (acknowledged or read) version through
- * pending writes. Any other result is an anomaly, and the object is reread. If a valid version returns, the anomalous
+ * pending writes. Any other result is an anomaly, and the object is reread. If a later read is valid, the anomalous
  * reads were stale; if the anomaly persists, the object is lost or resurrected.
  *
- * Absence is version 0 and can recur, so a create with an unknown outcome stays pending indefinitely. At
- * MAX_PENDING_WRITES the canary switches to a new key.
+ * Version 0 means that the object is absent. Any delete restores that state, so a delayed create could still apply and
+ * stays pending indefinitely. At MAX_PENDING_WRITES the canary switches to a new key.
  *
  * Source: [Herlihy & Wing 1990], restricted to a single writer; [Jepsen] "indeterminate" operations.
  */
@@ -138,7 +138,7 @@ function confirmVersion(
   confirmed: CanaryVersion,
 ): Expectation {
   const validVersions = findReachableVersions(confirmed, pending);
-  // A replaced version cannot become current again, but absence can recur.
+  // Drop writes whose precondition can never hold again. Keep creates, because the object can be deleted again.
   return {
     ...expectation,
     confirmed,

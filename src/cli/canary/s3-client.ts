@@ -81,7 +81,6 @@ export class S3Client {
     this.#options = options;
   }
 
-  /** Creates the bucket and enables versioning, unless that is already done. */
   async ensureVersionedBucket(): Promise<S3Result<object>> {
     const versioning = { versioning: '' };
     const current = await this.#sendForXml('VersioningConfiguration', 'GET', '', versioning);
@@ -95,7 +94,6 @@ export class S3Client {
     return await this.#send('PUT', '', versioning, {}, body);
   }
 
-  /** Reads the current version, or the given one. */
   async getObject(key: string, versionId: string | null = null): Promise<S3ReadResult> {
     const result = await this.#send('GET', key, versionId === null ? {} : { versionId });
     const getHeader = (name: string): string | null => result.response?.headers.get(name) ?? null;

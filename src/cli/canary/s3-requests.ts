@@ -34,7 +34,6 @@ export class S3Requests {
     });
   }
 
-  /** Reads the current version, or the given one. */
   async read(key: string, versionId: string | null = null): Promise<CanaryReadResult> {
     const result = await this.client.getObject(key, versionId);
     if (result.kind === 'ok') return { ...result, kind: 'body' };
@@ -58,7 +57,7 @@ export class S3Requests {
 
   async remove(key: string, condition: CanaryPrecondition): Promise<CanaryWriteResult> {
     const result = await this.client.deleteObject(key, toPreconditionHeaders(condition));
-    // Success without a delete marker means that there was nothing for the condition to match.
+    // If no delete marker was created, the object did not exist, so the precondition did not hold.
     return result.kind === 'ok' && result.versionId === null ? { kind: 'conflict' } : toWriteResult(result);
   }
 }

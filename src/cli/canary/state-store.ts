@@ -94,7 +94,7 @@ export class CanaryStateStore {
     const response = await this.#requests.put(this.#name, body, formatContentDigest(body), this.#condition);
     if (response.kind === 'conflict') return 'conflict';
     if (response.kind !== 'ok') return 'failed';
-    // An ETag that never matches, so the next save reads first.
+    // Without an ETag, use one that never matches, so that the next save conflicts and rereads the state.
     this.#condition = { kind: 'etag', etag: response.etag ?? '"unknown"' };
     return 'ok';
   }

@@ -113,7 +113,8 @@ export class V1Requests {
     try {
       const response = await send();
       const code = parseProblem(response.body)?.code;
-      // These rejections are caused by clock skew, which the canary does not measure, so resend once.
+      // A node returns either of these codes if clock skew puts the idempotency key's timestamp out of range. That is
+      // not a storage failure, so resend once.
       if (code === 'DHT_ERR_EARLIER_TRY_UNKNOWN')
         return toWriteResult(method, await this.#send(method, name, headers, body));
       const isKeyAhead = code === 'DHT_ERR_KEY_TIME_AHEAD';

@@ -76,7 +76,7 @@ export class VersionAuditor {
     const retired = (await this.#listVersions(prefix))?.filter(({ key }) => classifyKey(key) === 'retired') ?? [];
     const listing = await measure('list', () => requests.client.listUploads(prefix), toReadLabel);
     const abandoned = listing.kind === 'ok' ? listing.uploads.filter(({ key }) => classifyKey(key) !== 'ignore') : [];
-    // A successful save after the listings proves that they contain nothing written by a newer canary.
+    // Save first. Success proves that no newer canary has taken over, so none of the listed objects belong to one.
     if (retired.length + abandoned.length === 0 || !(await save())) return;
     // Oldest first, so that no deletion promotes a noncurrent version.
     for (const { key, versionId } of retired.toReversed())

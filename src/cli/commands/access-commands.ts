@@ -1,4 +1,4 @@
-/** `dht user` and `dht key`: manage users, grants and access keys. */
+/** `dht user` and `dht key`: manage users, grants and access keys. `rights` is the API's field name for permissions. */
 import type { Command } from 'commander';
 import { keyListSchema, newKeySchema, userListSchema, type GrantJson } from '../../common/domain/api-types.ts';
 import { fetchBucketNames } from './bucket-command.ts';

@@ -13,7 +13,7 @@ import { escapeControlCharacters, printResult } from './output.ts';
 
 /** Each object adds up to 150 bytes to the state, which is saved before every write. */
 const MAX_OBJECTS = 10_000;
-/** Above the inline limit, so that streamed bodies are covered too. */
+/** Large enough to exercise streamed bodies as well as small ones that are stored inline. */
 const DEFAULT_MAX_SIZE_BYTES = 256 * 1024;
 const SEED_HEX_DIGITS = 16;
 

@@ -1,4 +1,9 @@
-/** `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port. */
+/**
+ * `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port.
+ *
+ * The field names are those of the public API: `M` is the number of bits in a ring position, `key` is a ring position,
+ * `arcs` are token ranges, and `refusal` is the reason for a rejection. A layout is a numbered cluster configuration.
+ */
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';

@@ -64,7 +64,6 @@ function expandCommandAliases(program: Command, argv: readonly string[]): readon
   }
 }
 
-/** Builds the command tree. */
 export function createProgram(deps: CommandDeps, options: CommandOptions): Command {
   const program = new Command('dht')
     .description('An S3-compatible, strongly consistent object store.')

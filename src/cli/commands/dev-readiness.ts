@@ -1,4 +1,3 @@
-/** Readiness checks for the nodes that `dht dev` starts. */
 import { z } from 'zod';
 import { ringSchema, signInLinkSchema } from '../../common/domain/api-types.ts';
 import { sleep } from './command-context.ts';

@@ -1,4 +1,3 @@
-/** Download destinations: a regular file or a stream. */
 import type { FileTarget, OpenFile, PartFile } from '../../common/ports/local-files.ts';
 import type { DownloadSink } from './download.ts';
 import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';

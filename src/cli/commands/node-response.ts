@@ -4,7 +4,6 @@ import { parseProblem, type ProblemDocument } from '../../common/domain/problem-
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { CommandFailure, EXIT, type ExitCode } from './exit-code.ts';
 
-/** An error response. */
 export class HttpStatusError extends CommandFailure {
   /** Null unless the body is a node's problem document. */
   readonly problem: ProblemDocument | null;

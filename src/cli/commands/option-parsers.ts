@@ -1,4 +1,3 @@
-/** Parsers for commander option values. */
 import { InvalidArgumentError } from 'commander';
 
 export const MAX_PORT = 65_535;

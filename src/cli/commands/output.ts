@@ -1,4 +1,3 @@
-/** Formatting and printing of command output. */
 import type { Terminal } from '../../common/ports/terminal.ts';
 import type { CommandContext } from './command-context.ts';
 

@@ -1,4 +1,3 @@
-/** Retry policies for reads and writes. */
 import type { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { sleep } from './command-context.ts';
@@ -23,10 +22,9 @@ export async function readWithRetries<T>(clock: Clock, send: () => Promise<T>): 
  * Retries a write with the same idempotency key, so that it is applied at most once. After an attempt with an unknown
  * outcome, any later failure is also reported as unknown.
  *
- * A node may reject the key's timestamp because of clock skew. If no earlier attempt can have been applied, the write
- * is retried with a different key:
- * - DHT_ERR_KEY_TIME_AHEAD: a new key based on the node's clock.
- * - DHT_ERR_EARLIER_TRY_UNKNOWN: no key (null). An unknown outcome is then no longer retried.
+ * An idempotency key contains a timestamp, which clock skew can put out of range. If no earlier attempt can have been
+ * applied, a key that is too new (DHT_ERR_KEY_TIME_AHEAD) is regenerated from the node's clock. A key that is too old
+ * (DHT_ERR_EARLIER_TRY_UNKNOWN) is dropped, after which an unknown outcome is no longer retried.
  */
 export async function writeWithRetries<T>(
   { clock, keys }: { readonly clock: Clock; readonly keys: IdempotencyKeyGenerator },

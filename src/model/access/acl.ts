@@ -26,7 +26,6 @@ export const CANNED_ACLS = [
 ] as const;
 export type CannedAcl = (typeof CANNED_ACLS)[number];
 
-/** Expands a canned ACL into its grants. */
 export function expandAcl(canned: CannedAcl, owner: string, bucketOwner: string): Acl {
   const ownerGrant: AclGrant = { grantee: { user: owner }, permission: 'FULL_CONTROL' };
   const grantToAllUsers = (permission: Permission): AclGrant => ({ grantee: { group: 'all' }, permission });

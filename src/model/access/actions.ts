@@ -5,7 +5,7 @@
 
 /**
  * Permissions that a user can be granted on a bucket or a key prefix. `administer` covers bucket settings, ACLs and
- * Object Lock. `backup` is a set for backup clients: it overlaps the others but cannot destroy a version.
+ * Object Lock. `backup` allows listing, reading and any write that cannot destroy an existing version.
  */
 export const USER_PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
 export type UserPermission = (typeof USER_PERMISSIONS)[number];

@@ -27,7 +27,7 @@ export interface PublicAccessBlock {
 
 /** The bucket settings that affect authorization. */
 export interface BucketAccess {
-  /** Creation time in Unix milliseconds. Distinguishes the bucket from others that had or will have its name. */
+  /** Creation time in Unix milliseconds. Distinguishes a recreated bucket from an earlier one with the same name. */
   readonly createdMs?: number;
   readonly owner: string;
   readonly acl: Acl;
@@ -42,11 +42,14 @@ export interface BucketAccess {
 export interface ObjectAccess {
   readonly owner: string | null;
   readonly acl: Acl;
-  /** The object's owner wrote it under the bucket's ACL or policy. Releases up to 0.2 did not record this. */
+  /**
+   * Whether the writer was authorized by the bucket's ACL or policy, and so owns the object. Not recorded up to release
+   * 0.2.
+   */
   readonly isWriterOwned: boolean;
 }
 
-/** The source of an authorization. `implied` applies to requests in the `unless-denied` mode. */
+/** What allowed the request. `implied` means that the mode was `unless-denied` and no policy denied it. */
 export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' | 'implied';
 
 export interface AccessRequest {
@@ -64,11 +67,13 @@ export interface AccessRequest {
   readonly objectSnapshot?: string | null;
   readonly conditionValues: ConditionValues;
   readonly sharedBudget?: PolicyRequest['sharedBudget'];
-  /** Unknown condition values count in the client's favor. The caller must authorize again once it knows them. */
+  /**
+   * If true, conditions with unknown values do not cause a denial. The caller must authorize again once they are known.
+   */
   readonly isProvisional?: boolean;
   /**
-   * For an action that accompanies another, already authorized one. `upload-option`: it sets the ACL, tags or lock of
-   * the object being uploaded. `unless-denied`: only an explicit Deny prevents it.
+   * Set for a secondary action of an already authorized request. With `upload-option`, the action sets the ACL, tags or
+   * lock of the object being uploaded. With `unless-denied`, the action is allowed unless a policy denies it.
    */
   readonly mode?: 'upload-option' | 'unless-denied';
 }
@@ -182,7 +187,8 @@ function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
   if (object === undefined) return NEEDS_OBJECT;
   const isObjectOwner = object.owner !== null && object.owner === getCanonicalId(principal);
   if (isObjectOwner && (object.isWriterOwned || mayWriteWithoutGrant(request, settings))) return allow(request, 'acl');
-  // Older releases made a user who wrote under a grant the owner. That must not outlive the grant.
+  // Older releases recorded a user who wrote under a grant as the object's owner. Ignore that user's own ACL entries,
+  // so that revoking the grant revokes access.
   const acl = isObjectOwner ? object.acl.filter(({ grantee }) => 'group' in grantee) : object.acl;
   return aclAllows(acl, principal, objectPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
 }
@@ -195,7 +201,10 @@ function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): b
   return decideByAcl(upload, settings).kind === 'granted';
 }
 
-/** A grant covers every key under its prefix, and listings that are confined to that prefix. */
+/**
+ * A grant covers every key under its prefix, and listings within that prefix. `rights` is the stored name for
+ * permissions.
+ */
 function hasGrant(request: AccessRequest): boolean {
   const { principal, action, bucket, key, conditionValues } = request;
   if (principal.kind !== 'user') return false;

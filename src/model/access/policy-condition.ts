@@ -6,7 +6,6 @@ import { canonicalizeConditionKey } from './condition-keys.ts';
 import { createRangeMatcher, parseIp, parseRange } from './ip-range.ts';
 import { matchesWildcard, parsePattern, type Budget, type Pattern, type Variable } from './wildcard.ts';
 
-/** The state of one policy evaluation. */
 export interface MatchContext {
   readonly budget: Budget;
   readonly resolve: (variable: Variable) => string | null;
@@ -71,11 +70,7 @@ export function parseCondition(
   return { operator, isNegated, isIfExists: ifExists !== undefined, setOperator, key, values, patterns, matchesAny };
 }
 
-/**
- * Evaluates a condition.
- *
- * @param actual - The request's values for the condition key.
- */
+/** @param actual - The request's values for the condition key. */
 export function isConditionMet(condition: Condition, actual: readonly string[], context: MatchContext): boolean {
   const { operator, isNegated, isIfExists, setOperator, matchesAny } = condition;
   if (operator === 'Null') return matchesAny(String(actual.length === 0), context);

@@ -19,20 +19,22 @@ export type PolicyResult = 'allow' | 'deny' | 'none' | 'unknown';
 export interface PolicyRequest {
   readonly principal: Principal;
   readonly action: Action;
-  /** The request's main action, if `action` only accompanies it. Its condition keys apply. */
+  /** The request's main action, if `action` is a secondary one. It determines which condition keys apply. */
   readonly primaryAction?: Action;
   readonly bucket: string;
   readonly key: string | null;
   readonly conditionValues: ConditionValues;
-  /** Resolves unknown values in the client's favor. The caller must authorize again once it knows them. */
+  /**
+   * If true, conditions with unknown values do not cause a denial. The caller must authorize again once they are known.
+   */
   readonly isProvisional?: boolean;
   /** Limits the total cost of the evaluations that share it, in addition to the limit on each. */
   readonly sharedBudget?: Budget | undefined;
 }
 
-/** About a millisecond. Typical policies take a few hundred steps, and 20 KB of prefix patterns under 100,000. */
+/** CPU budget of one evaluation, about a millisecond. A step is roughly one compared character. */
 const MAX_EVALUATION_STEPS = 400_000;
-/** The broadest aws:SourceIp ranges that are not public. */
+/** An aws:SourceIp range with a shorter prefix makes a policy public. */
 const MIN_IPV4_PREFIX = 8;
 const MIN_IPV6_PREFIX = 32;
 /** Stops a policy from covering the internet with many /8 ranges. */

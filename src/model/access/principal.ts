@@ -32,7 +32,6 @@ export type Principal = User | { readonly kind: 'anonymous' };
 
 export const ANONYMOUS: Principal = { kind: 'anonymous' };
 
-/** Returns a user with the admin role. */
 export function adminUser(name: string): User {
   return { kind: 'user', name, grants: [], mayCreateBuckets: true, roles: ['own'] };
 }
@@ -60,7 +59,6 @@ export function retainsPermissions(previous: User, current: User | null | undefi
   );
 }
 
-/** Returns the user name, or null for an anonymous client. */
 export function getPrincipalName(principal: Principal): string | null {
   return principal.kind === 'user' ? principal.name : null;
 }

@@ -112,7 +112,7 @@ function matchAt(segment: readonly Token[], text: string, start: number, budget:
 /** Returns the end of the leftmost match at or after `from`, or -1. */
 function search(segment: readonly Token[], text: string, from: number, budget: Budget): number {
   const [first] = segment;
-  // With more than one character, the cost of indexOf depends on the text and could not be charged.
+  // Search for one character only, so that the cost of indexOf is linear and can be charged to the budget.
   const needle = typeof first === 'string' ? first.charAt(0) : '';
   for (let at = from; at <= text.length && budget.steps >= 0; at += characterLength(text, at)) {
     const candidate = text.indexOf(needle, at);

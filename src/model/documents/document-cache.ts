@@ -43,7 +43,7 @@ export class DocumentCache<T> {
   /** Ages come from the clock port. The library's TTL would start a real timer. */
   readonly #entries: LRUCache<string, Entry<T>>;
   readonly #pendingReads = new Map<string, Promise<T | null>>();
-  /** The shared result for callers that arrived while a read was in flight. */
+  /** The result shared by all callers that arrived while a read was in flight. */
   readonly #joinedReads = new Map<string, Promise<T | null>>();
   readonly #queue: (() => void)[] = [];
   #activeMisses = 0;
@@ -105,7 +105,10 @@ export class DocumentCache<T> {
     return read;
   }
 
-  /** Joins a read in flight. A null result is read again, because the document may have been created since it began. */
+  /**
+   * Waits for a read in flight. If that read finds nothing, reads again, because it may predate the document's
+   * creation.
+   */
   #join(name: string, pending: Promise<T | null>): Promise<T | null> {
     const existing = this.#joinedReads.get(name);
     if (existing !== undefined) return existing;

@@ -9,7 +9,7 @@ import type { ObjectService, WriteCondition } from '../../common/domain/object-o
 
 export interface Document {
   readonly value: unknown;
-  /** Changes with each write. */
+  /** The Paxos ballot of the last write, used for compare-and-swap. */
   readonly version: Ballot;
   readonly createdMs: number;
   /** Length of the stored JSON. */

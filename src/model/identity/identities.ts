@@ -24,13 +24,11 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Keyring } from './keyring.ts';
 
-/** An access key with its secret. */
 export interface Credential {
   readonly id: string;
   readonly secret: string;
 }
 
-/** A valid access key and its user. */
 export interface ResolvedAccessKey extends Credential {
   readonly user: User;
   /** Distinguishes a key from a deleted one with the same ID. Absent for the root key and for gateway tokens. */
@@ -60,7 +58,6 @@ export interface IdentitiesDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Returns the configured root key, or null. */
   readonly rootKey: () => Credential | null;
   /** Whether a gateway token has this name. */
   readonly isTokenName?: (name: string) => boolean;
@@ -166,7 +163,8 @@ export class Identities {
   /** Deletes a user and its keys. Its buckets and objects stay, and a new user of that name does not inherit them. */
   async deleteUser(name: string): Promise<void> {
     const { documents } = this.#deps;
-    // Increment the count first: after a crash, a skipped ID is harmless and a reused one is not.
+    // Increment the deletion count first. It determines the canonical ID of the next user with this name, and a crash
+    // must not cause an ID to be reused.
     if ((await documents.read(USER_PREFIX + name)) !== null)
       await documents.write(
         DELETED_USER_PREFIX + name,
@@ -320,7 +318,7 @@ function parseKey({ value }: Document): StoredKey {
   return value as StoredKey;
 }
 
-/** Used to ignore roles and permissions that a newer release may have stored. */
+/** Filters out roles and permissions (stored as `rights`) that only a newer release defines. */
 function isOneOf<T extends string>(known: readonly T[]): (text: string) => text is T {
   return (text): text is T => known.some((candidate) => candidate === text);
 }

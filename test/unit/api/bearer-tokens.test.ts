@@ -25,6 +25,7 @@ describe('parseBearerTokens', () => {
   });
 
   test('maps tokens to S3 access keys, and gives only "first" the admin role', () => {
+    // "own" and "see" are the public names of the admin and viewer roles.
     const tokens = parseBearerTokens(`first:${TOKEN}1\nanna:${TOKEN}2`);
     expect(findTokenKey('first', tokens)).toMatchObject({
       secret: `${TOKEN}1`,

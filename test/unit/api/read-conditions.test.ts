@@ -5,6 +5,7 @@ import { formatLastModified, evaluatePreconditions } from '../../../src/api/v1/o
 
 const DAY_MS = 86_400_000;
 const NOW = Date.UTC(2026, 0, 2, 12) + 300;
+/** A version is the Paxos ballot of a write. `hlc` is its hybrid logical clock timestamp. */
 const versionAt = (ms: number, step = 0): Ballot => ({
   epoch: 1,
   hlc: ms * HLC_STEPS_PER_MS + step,
@@ -22,7 +23,7 @@ describe('Last-Modified', () => {
     ['just written', 0],
     ['written by a node whose clock was a day ahead', DAY_MS],
     ['written a few seconds ago', -5_000],
-  ])('of a version %s is not in the future and never validates a later version', (_name, offsetMs) => {
+  ])('for a version %s, is not in the future and does not yield 304 after an overwrite', (_name, offsetMs) => {
     const cachedVersion = versionAt(NOW + offsetMs);
     const date = formatLastModified(cachedVersion, NOW);
     expect(Date.parse(date)).toBeLessThanOrEqual(NOW);
@@ -30,14 +31,14 @@ describe('Last-Modified', () => {
       expect(checkIfModifiedSince(date, versionAt(NOW + offsetMs, 1), NOW + laterMs)).toBe('proceed');
   });
 
-  test('validates an unchanged version after the settling period', () => {
+  test('yields 304 for an unchanged version that is more than a minute old', () => {
     const version = versionAt(NOW);
     const later = NOW + 61_000;
     expect(checkIfModifiedSince(formatLastModified(version, later), version, later)).toBe('not-modified');
   });
 });
 
-test('a future date does not validate a version with a future timestamp', () => {
+test('a future date does not yield 304 for a version with a future timestamp', () => {
   const [date, version] = [new Date(NOW + DAY_MS).toUTCString(), versionAt(NOW + DAY_MS)];
   expect(checkIfModifiedSince(date, version, NOW)).toBe('proceed');
   expect(evaluatePreconditions({ 'if-unmodified-since': date }, version, NOW).kind).toBe('failed');

@@ -71,7 +71,7 @@ describe('RequestSlots', () => {
     expect(slots.usedCount).toBe(3);
   });
 
-  test('evicts a request that slows down only after a slow measurement window', () => {
+  test('evicts a formerly fast request only after it has been slow for a full measurement window', () => {
     const slots = new RequestSlots(clock, 1);
     const [request] = acquireMany(slots, 'a', 1) as [FakeRequest];
     advance(3, [[request, 1_000_000]]);

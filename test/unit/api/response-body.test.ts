@@ -42,7 +42,7 @@ async function simulateDownload(
   return { sizes, longestMs };
 }
 
-test('no write to a slow client exceeds the stall watchdog timeout', async () => {
+test('each write to a slow client completes within the 30 s stall timeout', async () => {
   expect((await simulateDownload(5_000, 6)).longestMs).toBeLessThan(30_000);
 });
 

@@ -88,7 +88,7 @@ test('the failure metric does not reveal whether a rejected guess was correct', 
   expect([before > 0, failures()]).toEqual([true, before]);
 });
 
-test('memory is bounded: the least recently charged of 10,000 buckets is evicted', async () => {
+test('evicts the least recently used token bucket when there are more than 10,000', async () => {
   await exhaust();
   for (let i = 0; i < 10_000; i++) await isAllowed({}, connect(`10.0.${i >> 8}.${i & 255}`));
   expect(await isAllowed({})).toBe(true);

@@ -11,7 +11,7 @@ export async function abortMultipartUpload(request: S3Request, authz: Authorizat
     const initiatedMs = parseHttpDate(initiated);
     if (initiatedMs === null)
       throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
-    // The initiation time of an upload ID never changes, so this check cannot go stale.
+    // `begunMs` is the stored name of the initiation time. It never changes, so this check cannot race with the abort.
     const { begunMs } = await uploads.get(authz, getUploadId(request));
     if (Math.floor(begunMs / 1000) * 1000 !== initiatedMs)
       throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');

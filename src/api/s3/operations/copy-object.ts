@@ -136,8 +136,8 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
 }
 
 /**
- * For a copy of the target's own null version, returns the current version or delete marker; otherwise null. Call it
- * before reading the source: a write that replaces the null version after that also changes the returned record.
+ * If the request copies an object's null version onto the same key, returns the key's current version or delete marker.
+ * Otherwise returns null. Call it before reading the source, so that any later overwrite fails the copy's precondition.
  */
 async function findCurrentIfSourceIsNull(request: S3Request, authz: Authorization): Promise<LiveRecord | null> {
   const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');

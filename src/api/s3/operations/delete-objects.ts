@@ -15,9 +15,9 @@ import { malformedXml, parseXmlInSlices, type XmlElement, type XmlNode } from '.
 import { deleteObjectOrVersion } from './delete-object.ts';
 
 const MAX_BODY_BYTES = 4 * 2 ** 20;
-/** The body is parsed before any key is authorized, and a maximum-size body takes about a second. */
+/** Lower for anonymous clients, because the body is parsed before authorization and 4 MiB takes about a second. */
 const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
-/** About 50 ms of policy evaluation for all keys of an anonymous request. Keys beyond it are denied. */
+/** Limits policy evaluation for an anonymous request to about 50 ms. Any remaining keys are denied. */
 const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
 /** Maximum length of each byte value after XML escaping. */
 const ESCAPED_LENGTHS = Uint8Array.from({ length: 256 }, (_, byte) =>
@@ -65,7 +65,8 @@ async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Bu
     for (const object of versions) {
       const node = await deleteEntry(request, bucket, object, budget);
       results.push(node);
-      // A denied key involves no I/O, so without this a thousand policy evaluations would block the event loop.
+      // Yield to the event loop. A denied key involves no I/O, so a thousand policy evaluations would otherwise block
+      // it.
       if (node?.[0] === 'Error' && bucket.policy !== null)
         await new Promise<void>((resolve) => {
           request.exchange.clock.after(0, resolve);
@@ -97,7 +98,7 @@ async function deleteEntry(
     const authz = await store.authorizer.authorize(
       { principal, action, conditionValues, versionId, sharedBudget },
       bucket,
-      // A bucket can hold longer keys that /v1 wrote before the bucket was created. Their versions must be deletable.
+      // Accept keys above the S3 length limit, which the /v1 API may have written before the bucket was created.
       versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
     );
     if (authz === null) throw accessDenied();

@@ -67,7 +67,7 @@ async function buildPartsNode(
   const integerHeader = (name: string): number | null => parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
   const marker = integerHeader('x-amz-part-number-marker') ?? 0;
   const limit = Math.min(integerHeader('x-amz-max-parts') ?? 1000, 1000);
-  // Numbered by position, like the partNumber of GetObject.
+  // Parts are renumbered consecutively from 1, to match the partNumber parameter of GetObject.
   const page = manifest.parts.slice(marker, marker + limit).map((part, i) => ({ ...part, number: marker + i + 1 }));
   return [
     'ObjectParts',

@@ -9,7 +9,10 @@ import { createKeyEncoder } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-/** Lists in-progress multipart uploads, ordered by key and initiation time. */
+/**
+ * Lists in-progress multipart uploads, ordered by key and initiation time. In the stored upload record, `begunMs` is
+ * the initiation time and `bucketMs` is the creation time of the bucket.
+ */
 export async function listMultipartUploads(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
   const { query, store } = request;
   const prefix = query.get('prefix') ?? '';
@@ -38,7 +41,7 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
       isTruncated = limit > 0;
       break;
     }
-    // Each upload is read separately, so many listings can be partly built at once.
+    // Reserve memory incrementally, because many slow listings may be in progress at once.
     bufferedBytes += JSON.stringify(commonPrefix ?? upload).length;
     request.exchange.reserveMemory(bufferedBytes);
     if (commonPrefix === null) uploads.push(upload);

@@ -83,7 +83,7 @@ async function storeFile(
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
   if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingFieldError('bucket');
-  // The policy covers neither the query nor the request headers, so only the fields count.
+  // Use only the form fields, because the signed policy covers neither the query nor the request headers.
   const formInputs = { headers: fieldsToHeaders(fields), query: new Map<string, string>() };
   const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
   const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);

@@ -31,7 +31,6 @@ export async function putObject(request: S3Request, authz: Authorization, bucket
   ]);
 }
 
-/** Returns the ETag and checksum response headers for a stored body. */
 export function buildStoredBodyHeaders(body: UploadBody): string[] {
   const { etag = '', checksum = null } = body.attributes();
   const parsed = parseChecksum(checksum);

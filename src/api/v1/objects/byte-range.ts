@@ -12,7 +12,6 @@ export type RangeSelection =
 const FULL_OBJECT: RangeSelection = { kind: 'whole' };
 const SINGLE_RANGE = /^bytes=[ \t]*(?:(\d+)-(\d*)|-(\d+))[ \t]*$/i;
 
-/** Resolves a Range header against an object of `size` bytes. */
 export function resolveByteRange(header: string | undefined, size: number): RangeSelection {
   const match = header === undefined ? null : SINGLE_RANGE.exec(header);
   if (match === null) return FULL_OBJECT;

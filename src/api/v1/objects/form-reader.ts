@@ -53,7 +53,6 @@ export class FormPart implements BodySource {
     return chunk;
   }
 
-  /** Discards the rest of the part. */
   async skip(): Promise<void> {
     while ((await this.#readSerially()) !== null);
   }

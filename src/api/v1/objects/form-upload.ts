@@ -3,8 +3,8 @@
  * each under its file name. The response has a result for every file.
  *
  * Invariants: 200 means that every part was stored, and 207 that all files were stored but other fields were skipped.
- * Any other response is a problem whose `parts` field has the results. A truncated file is never stored. Memory use is
- * bounded regardless of the size of the form.
+ * Any other response is an RFC 9457 problem document whose `parts` field has the results. A truncated file is never
+ * stored. Memory use is bounded regardless of the size of the form.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
@@ -21,13 +21,11 @@ import { toProblemJson, type Problem } from '../../http/problem.ts';
 import { RequestBody } from './request-body.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
-/** Far more than 10,000 typical results need. */
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 /** Each name is stored twice (results and duplicate detection), at up to two bytes per character. */
 const MEMORY_PER_RESPONSE_BYTE = 4;
-/** Truncates a field name in error messages. */
 const MAX_ECHOED_LENGTH = 100;
-/** These apply to a single object. They are rejected, because a client may rely on them. */
+/** These headers only make sense for a single object. They are rejected, because ignoring them would be unsafe. */
 const SINGLE_OBJECT_HEADERS = [
   'if-match',
   'if-none-match',
@@ -39,7 +37,6 @@ const SINGLE_OBJECT_HEADERS = [
   'content-range',
   'idempotency-key',
 ];
-/** The result of a part that was not stored. */
 type PartProblem = { readonly name: string | null } & Pick<Problem, 'code' | 'detail' | 'outcome'>;
 type PartResult = WriteReceipt | PartProblem;
 
@@ -50,7 +47,6 @@ interface FileProgress {
 }
 
 const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
-/** The characters allowed in a header value. */
 const CONTENT_TYPE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
 /** Resolves to null if the caller may not write the object. */

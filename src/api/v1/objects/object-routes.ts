@@ -37,7 +37,6 @@ export interface ObjectRoutesDeps {
 }
 
 export interface ObjectRoutesOptions {
-  /** The maximum object size in bytes. */
   readonly objectBytesMax: number;
 }
 
@@ -210,7 +209,6 @@ function rejectAnonymous(exchange: Exchange): void {
   sendRejection(exchange, rejectMissingCredentials());
 }
 
-/** Converts an error thrown by an operation to a problem response. */
 function handleError(exchange: Exchange, error: unknown): void {
   if (error instanceof DhtError && !exchange.res.headersSent) return exchange.sendProblem(error.code, error.message);
   if (error instanceof S3Error && !exchange.res.headersSent)
@@ -218,15 +216,15 @@ function handleError(exchange: Exchange, error: unknown): void {
   exchange.sendInternalError(error);
 }
 
-/** Whether a write has an unexpected query. The "?" may belong to the name, so the write could hit the wrong object. */
+/**
+ * Whether a write has an unexpected query. An unescaped "?" in the object name would make it modify the wrong object.
+ */
 function hasUnexpectedQuery(req: IncomingMessage, query: string): boolean {
   // All writes are linearizable, so this parameter is harmless.
   return req.url?.includes('?') === true && query !== 'consistency=linearizable';
 }
 
-/**
- * Whether the query contains a path or file extension. Cache-busting queries (v=3, 1700000000, 1.2.3, a hash) do not.
- */
+/** Whether the query looks like the rest of an object name, because it contains a slash or a file extension. */
 function resemblesObjectName(query: string): boolean {
   return query !== '' && query.split('&').some((part) => !part.includes('=') && /\/|\.[a-z]/i.test(part));
 }

@@ -17,7 +17,7 @@ const PLACEHOLDER_HEADERS = Buffer.from(`\r\nContent-Disposition: form-data; fil
 
 /** Allows control characters, because browsers encode only line breaks in file names. */
 const HEADER = /^([\w!#$%&'*+.^`|~-]+):([^\r\n]*)$/;
-/** A backslash escapes a quote, unless that quote ends the value. In that case the name ends with a backslash. */
+/** A backslash escapes a quote, unless that quote closes the value, as in filename="dir\". */
 const PARAMETER = /;[ \t]*([\w-]+\*?)=(?:"((?:[^"\\]|\\"(?![ \t]*(?:;|$))|\\)*)"|([^\s;"]+))[ \t]*/y;
 const ESCAPES: Readonly<Record<string, string>> = { '\\"': '"', '%22': '"', '%0D': '\r', '%0A': '\n' };
 
@@ -60,7 +60,6 @@ export class PartHeaderExtractor {
     return this.#boundaryCount;
   }
 
-  /** Whether `next` has headers to return. */
   get hasNext(): boolean {
     return this.#headerBlocks.length > 0;
   }
@@ -112,11 +111,7 @@ export class PartHeaderExtractor {
     return Buffer.concat(output);
   }
 
-  /**
-   * Parses the headers of the next part.
-   *
-   * @throws DhtError DHT_ERR_REQUEST_INVALID if they are malformed.
-   */
+  /** @throws DhtError DHT_ERR_REQUEST_INVALID if the next part's headers are malformed. */
   next(): PartHeaders {
     const headers = parseHeaderBlock(this.#headerBlocks.shift() ?? '');
     const parameters = parseDisposition(headers.get('content-disposition') ?? '');
@@ -144,7 +139,6 @@ function parseHeaderBlock(block: string): ReadonlyMap<string, string> {
   return headers;
 }
 
-/** Returns the parameters of a Content-Disposition header. */
 function parseDisposition(text: string): ReadonlyMap<string, string> {
   const type = /^form-data[ \t]*/i.exec(text)?.[0];
   if (type === undefined) throw malformedFormError('a part lacks Content-Disposition: form-data');

@@ -1,13 +1,11 @@
 /**
- * Evaluates the preconditions of a GET or HEAD against the version that was read, in RFC order: If-Match or else
- * If-Unmodified-Since, then If-None-Match or else If-Modified-Since, then If-Range.
+ * Evaluates the preconditions of a GET or HEAD in RFC order: If-Match or else If-Unmodified-Since, then If-None-Match
+ * or else If-Modified-Since, then If-Range. An object's version is the Paxos ballot of its write, which includes a
+ * timestamp.
  *
- * A date in If-Range never matches. Two versions may be written in the same second, so Last-Modified is a weak
- * validator, and a resumed download could combine both.
- *
- * Last-Modified is never later than Date. It is reported one second early for as long as another write could get a
- * timestamp in the same second, so that a stale copy is never validated. Clock skew can put a version's timestamp in
- * the future, in which case it is newer than every date. Source: [RFC 9110] "Precedence of Preconditions",
+ * Two versions can be written in the same second. A date in If-Range therefore never matches, and the Last-Modified of
+ * a recent version is backdated by one second, so that If-Modified-Since cannot validate a stale cached copy.
+ * Last-Modified is never in the future, even with clock skew. Source: [RFC 9110] "Precedence of Preconditions",
  * "Last-Modified", "Weak versus Strong", "If-Range".
  */
 import type { IncomingHttpHeaders } from 'node:http';
@@ -22,7 +20,10 @@ export type PreconditionResult =
   /** A malformed header that cannot safely be ignored. */
   | { readonly kind: 'invalid'; readonly detail: string };
 
-/** After this long, no new write can get a timestamp in the same second, even with clock skew. */
+/**
+ * Last-Modified is backdated until a version is this old. By then no other write can get a timestamp in the same
+ * second.
+ */
 const SETTLED_MS = 60_000;
 const PROCEED: PreconditionResult = { kind: 'proceed' };
 

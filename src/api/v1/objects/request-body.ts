@@ -47,7 +47,6 @@ export class RequestBody implements BodySource {
     this.#options = options;
   }
 
-  /** Null unless reading has failed. */
   get failure(): BodyFailure | null {
     return this.#failure;
   }

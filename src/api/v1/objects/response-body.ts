@@ -1,6 +1,6 @@
 /**
- * Streams a body reader to the response with backpressure. Writes to a slow client are kept small, so that the stall
- * watchdog can observe progress. A disconnect cancels the reader.
+ * Streams object data to the response with backpressure. Writes to a slow client are kept small, so that the server's
+ * stall timeout sees progress. A disconnect cancels the reader.
  *
  * Invariant: the response ends normally only if exactly the declared number of bytes was sent. Otherwise the connection
  * is closed, so that the client detects the failure.
@@ -10,7 +10,7 @@ import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { BodyReader } from '../../../common/domain/object-operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 
-/** A client at 2 KiB/s can read this much within three checks of the stall watchdog. */
+/** Small enough for a client at 2 KiB/s to read before the stall timeout expires. */
 const WRITE_BYTES = 64 * 1024;
 /** Used if the previous write drained quickly. Larger writes cause fewer wakeups on both sides. */
 const FAST_WRITE_BYTES = 256 * 1024;

@@ -71,6 +71,7 @@ export function parseWriteHeaders(
     condition,
     identity: {
       opId: deriveOpId(`${user ?? ''}\n${key}`),
+      // The operation ID that nodes of release 0.1 derive for the same write.
       opIdInVersion1: deriveOpId(`${method} ${key}`),
       firstSentMs: parseKeyTimestamp(key),
     },

@@ -1,4 +1,4 @@
-/** The canary over S3, against the real gateway on in-memory registers. canary.test.ts covers the shared logic. */
+/** Tests the canary through the S3 API of a real gateway with an in-memory object store (`registers`). */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { NO_FINDINGS, type Findings } from '../../../../src/cli/canary/canary-state.ts';
@@ -85,7 +85,7 @@ async function untilVersionsDeleted(additional: number): Promise<void> {
   await until(() => countRequests('DELETE', /versionId=/) >= target);
 }
 
-const listRegisters = (prefix: string): readonly string[] =>
+const listStoredNames = (prefix: string): readonly string[] =>
   gateway.registers.names().filter((name) => name.startsWith(prefix));
 
 test('signs its requests, uses multipart uploads and keeps few versions', async () => {
@@ -96,7 +96,7 @@ test('signs its requests, uses multipart uploads and keeps few versions', async 
   expect(canary.findings).toEqual(NO_FINDINGS);
   const s3Requests = requests.filter(({ url }) => !url.endsWith('/v1/objects/canary/state'));
   expect(s3Requests.filter(({ headers }) => !headers['authorization']?.startsWith('AWS4-HMAC-SHA256'))).toEqual([]);
-  expect(listRegisters(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECTS);
+  expect(listStoredNames(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECTS);
   expect(await meter.text()).toContain('dht_canary_s3_enabled 1\n');
   expect(await meter.text()).not.toMatch(/result="(error|conflict|unknown|unavailable)"} [1-9]/);
 });
@@ -158,7 +158,7 @@ test.each<[keyof Findings, string, () => void]>([
     'a noncurrent version is dropped',
     () => {
       gateway.registers.before = () => {
-        for (const name of listRegisters(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+        for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.registers.delete(name);
         return Promise.resolve();
       };
     },
@@ -212,12 +212,12 @@ test('detects noncurrent versions that were lost while it was stopped', async ()
   const first = start().canary;
   await untilVersionsDeleted(10);
   await stop(first);
-  for (const name of listRegisters(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+  for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.registers.delete(name);
   const second = start().canary;
   await until(() => second.findings.lost > 0);
 });
 
-test('deletes its retired keys and abandoned uploads, and nothing else', async () => {
+test('deletes the objects and multipart uploads that it no longer uses, and nothing else', async () => {
   const body = Buffer.from('x');
   await client.ensureVersionedBucket();
   for (const key of ['canary/1.7', 'canary/other/1', 'canary/1-not-ours']) {
@@ -234,7 +234,7 @@ test('deletes its retired keys and abandoned uploads, and nothing else', async (
   await stop(canary);
   const foreign = ['canary/1-not-ours', 'canary/1-not-ours', 'canary/other/1', 'canary/other/1'];
   expect(await listKeys()).toEqual(foreign);
-  expect(listRegisters(UPLOAD_PREFIX)).toHaveLength(2);
+  expect(listStoredNames(UPLOAD_PREFIX)).toHaveLength(2);
 
   const restarted = start().canary;
   await untilVersionsDeleted(5);
@@ -242,7 +242,7 @@ test('deletes its retired keys and abandoned uploads, and nothing else', async (
   await client.stageUpload('canary/0', body);
   expect(await cleanUpBucket(client, 'canary/')).toMatchObject({ kind: 'clean' });
   expect(await listKeys()).toEqual(foreign);
-  expect(listRegisters(UPLOAD_PREFIX)).toHaveLength(2);
+  expect(listStoredNames(UPLOAD_PREFIX)).toHaveLength(2);
 });
 
 test('deletes nothing when it cannot save its state', async () => {
@@ -269,7 +269,7 @@ test('keeps its state when it switches between /v1 and S3', async () => {
   expect(logLines.map((line) => line.split(' ')[0])).toEqual(['starting', 'starting', 'resuming', 'resuming']);
 });
 
-test('falls back to /v1 with a warning if it may not create the bucket, unless S3 is required', async () => {
+test('falls back to /v1 with a warning if creating the bucket is denied, unless S3 is required', async () => {
   const key = await gateway.addUser('limited', [{ resource: 'canary/', rights: ['read', 'write', 'delete'] }]);
   const token = `${key.id}:${key.secret}`;
   const { canary, meter } = start({ token });

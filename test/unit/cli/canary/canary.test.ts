@@ -1,4 +1,4 @@
-/** The canary against a fake cluster in virtual time. It must tolerate legal faults and detect every injected bug. */
+/** Tests the canary against a fake cluster in virtual time. It must detect every injected bug, with no false alarms. */
 import { describe, expect, test } from '@jest/globals';
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
 import { V1Requests } from '../../../../src/cli/canary/v1-requests.ts';

@@ -1,6 +1,6 @@
 /**
- * A fake cluster in virtual time, with one linearizable register per key. It injects legal faults: rejections, timeouts
- * and delayed writes. Tests inject consistency bugs through the hooks.
+ * A fake linearizable object store in virtual time. It injects faults that a correct cluster may exhibit: rejections,
+ * timeouts and delayed writes. Tests inject consistency bugs through the hooks.
  */
 import {
   NoResponseError,

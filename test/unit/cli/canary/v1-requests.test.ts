@@ -71,14 +71,14 @@ describe('a write', () => {
     expect(new Set(client.adapters.requests.map(({ headers }) => headers['idempotency-key'])).size).toBe(2);
   });
 
-  test("is retried once with the node's time if its key is ahead", async () => {
+  test("is retried once, using the node's clock, if its idempotency key has a future timestamp", async () => {
     const client = new TestClient([keyAheadResponse, jsonResponse(204, null), keyAheadResponse]);
     expect(await client.remove()).toMatchObject({ kind: 'ok' });
     expect(await client.remove()).toMatchObject({ kind: 'error', reason: 'DHT_ERR_KEY_TIME_AHEAD' });
     expect(getKeyTimes(client).map((ms) => ms < 70_000)).toEqual([false, true, true, true]);
   });
 
-  test('is resent without a key after DHT_ERR_EARLIER_TRY_UNKNOWN', async () => {
+  test('is resent without an idempotency key if the node rejects the key as too old', async () => {
     const client = new TestClient([
       jsonResponse(409, { code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', outcome: 'unknown' }),
       jsonResponse(204, null),

@@ -10,6 +10,7 @@ import { escapeControlCharacters, formatBytes } from '../../../../src/cli/comman
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
+// The fixtures use public API names: `M` (ring position bits), `arcs` (token ranges) and `rights` (permissions).
 let adapters: FakeAdapters;
 
 beforeEach(() => {
@@ -776,7 +777,7 @@ describe('dht user', () => {
     ['', true],
     ['<Status>Suspended</Status>', true],
     ['<Status>Enabled</Status>', false],
-  ])('grant of backup with versioning status "%s" (warns: %s)', async (status, warns) => {
+  ])('granting backup warns unless versioning is enabled (status "%s", warns: %s)', async (status, warns) => {
     const xml = (text: string): HttpResponse => ({ status: 200, headers: new Map(), body: Buffer.from(text) });
     adapters.handler = ({ url }) => {
       if (url.endsWith('/photos?versioning'))

@@ -141,21 +141,24 @@ describe('a write', () => {
     ['a broken connection', CONNECTION_RESET, true, EXIT.UNKNOWN],
     ["a proxy's 502", htmlResponse(502), false, EXIT.UNAVAILABLE],
     ["a proxy's 502", htmlResponse(502), true, EXIT.UNKNOWN],
-  ])('is unknown only if fully sent: %s, fully sent: %j', async (_scenario, outcome, isFullySent, exitCode) => {
-    adapters.inputFiles.set('large', Buffer.alloc(1_000_000));
-    const upload: typeof adapters.http.upload = async ({ source }) => {
-      for (let bytes = 0; bytes < (isFullySent ? 1_000_000 : 1);) bytes += (await source.next())?.length ?? 0;
-      if (outcome instanceof Error) throw outcome;
-      return outcome;
-    };
-    const deps = adapters.createDeps({ ...adapters.http, upload });
-    expect(
-      await runCommandLine(['put', 'large'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
-    ).toBe(exitCode);
-  });
+  ])(
+    'has an unknown outcome only if its whole body was sent (%s)',
+    async (_scenario, outcome, isFullySent, exitCode) => {
+      adapters.inputFiles.set('large', Buffer.alloc(1_000_000));
+      const upload: typeof adapters.http.upload = async ({ source }) => {
+        for (let bytes = 0; bytes < (isFullySent ? 1_000_000 : 1);) bytes += (await source.next())?.length ?? 0;
+        if (outcome instanceof Error) throw outcome;
+        return outcome;
+      };
+      const deps = adapters.createDeps({ ...adapters.http, upload });
+      expect(
+        await runCommandLine(['put', 'large'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
+      ).toBe(exitCode);
+    },
+  );
 });
 
-describe("an idempotency key that is ahead of the node's clock", () => {
+describe('an idempotency key with a future timestamp', () => {
   const KEY_AHEAD: FakeResponse = jsonResponse(
     400,
     { code: 'DHT_ERR_KEY_TIME_AHEAD', outcome: 'not-applied', retryable: false },
@@ -184,7 +187,7 @@ describe("an idempotency key that is ahead of the node's clock", () => {
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
-  test('fails if the response has no Date header or the new key is also rejected', async () => {
+  test('causes the write to fail if the response has no Date header or the new key is also rejected', async () => {
     for (const response of [KEY_AHEAD, { ...KEY_AHEAD, headers: new Map<string, string>() }]) {
       adapters.responses = [response];
       expect(await run('put', 'a')).toBe(EXIT.ERROR);
@@ -193,7 +196,7 @@ describe("an idempotency key that is ahead of the node's clock", () => {
   });
 });
 
-describe('an idempotency key rejected with DHT_ERR_EARLIER_TRY_UNKNOWN', () => {
+describe('an idempotency key that the node rejects as too old', () => {
   const KEY_REJECTED = jsonResponse(409, { code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', outcome: 'unknown', retryable: false });
 
   test('is omitted on retry if there was no earlier attempt', async () => {
@@ -208,7 +211,7 @@ describe('an idempotency key rejected with DHT_ERR_EARLIER_TRY_UNKNOWN', () => {
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
-  test('is followed by at most one attempt with an unknown outcome', async () => {
+  test('is dropped, so a later unknown outcome is not retried', async () => {
     adapters.responses = [KEY_REJECTED, UNKNOWN];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(adapters.requests).toHaveLength(2);

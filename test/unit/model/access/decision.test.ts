@@ -10,6 +10,7 @@ import {
 import { parsePolicy, type Policy } from '../../../../src/model/access/policy.ts';
 import { ANONYMOUS, adminUser, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
 
+// `rights` (permissions), "see" (viewer) and "run" (operator) are stored names.
 const user = (name: string, grants: readonly Grant[] = []): Principal => ({
   kind: 'user',
   name,

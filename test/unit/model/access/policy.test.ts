@@ -402,7 +402,7 @@ test.each(['s3:prefix', 's3:x-amz-acl', 's3:x-amz-server-side-encryption', 's3:R
   },
 );
 
-test('a provisional evaluation resolves unknown values in favor of the client', () => {
+test('in a provisional evaluation, conditions with unknown values do not cause a denial', () => {
   const Condition = { StringEquals: { 'aws:Referer': 'a' } };
   const request = { principal: ANNA, action: 's3:GetObject', bucket: 'photos', key: 'a', isProvisional: true } as const;
   const policy = createPolicy(statement({ Condition }), statement({ Effect: 'Deny', Condition }));
@@ -413,7 +413,7 @@ test('a provisional evaluation resolves unknown values in favor of the client', 
 describe('the evaluation budget', () => {
   const key = 'a'.repeat(1024);
 
-  test('covers 20 KB of prefix and suffix patterns', () => {
+  test('is sufficient for 20 KB of prefix and suffix patterns', () => {
     const Resource = Array.from({ length: 600 }, (_, i) => (i % 2 === 0 ? `${BUCKET}/a${i}/*` : `${BUCKET}/*.${i}`));
     expect(evaluate(createPolicy(statement({ Effect: 'Deny', Resource }), statement()), { key })).toBe('allow');
   });
@@ -421,7 +421,7 @@ describe('the evaluation budget', () => {
   test.each<Elements>([
     { Resource: Array.from({ length: 35 }, () => `${BUCKET}/*${'a?'.repeat(250)}b*`) },
     { Condition: { StringLike: { 'aws:Referer': Array.from({ length: 2500 }, () => '*a?b*') } } },
-  ])('denies once it is exhausted (%#)', (elements) => {
+  ])('causes a denial when it is exhausted (%#)', (elements) => {
     const policy = createPolicy(statement({ Effect: 'Deny', ...elements }), statement());
     expect(evaluate(policy, { key, values: { 'aws:Referer': ['a'.repeat(16_384)] } })).toBe('deny');
     expect(evaluate(policy, { key: 'a', values: { 'aws:Referer': ['a'] } })).toBe('allow');

@@ -8,6 +8,7 @@ import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 const ROOT = { id: 'root-key', secret: 'secret-of-root' };
+// `rights` (permissions), "see" (viewer) and "own" (admin) are stored names.
 const ANNA = {
   name: 'anna',
   grants: [{ resource: 'photos/', rights: ['read'] }],
@@ -16,21 +17,20 @@ const ANNA = {
 } as const;
 const CREDENTIAL = { id: 'anna-key', secret: 'secret-of-anna' };
 
-let registers: MemoryObjects;
+let store: MemoryObjects;
 let identities: Identities;
 
 /** Creates the `Identities` of another node that shares the same store. */
 function createNode(rootKey: typeof ROOT | null = ROOT): Identities {
-  const documents = new Documents(registers);
+  const documents = new Documents(store);
   const [random, clock] = [new NodeRandom(), new NodeClock()];
   const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
   return new Identities({ documents, keyring, clock, random, log: silentLog, rootKey: () => rootKey });
 }
-const dumpStore = (): string =>
-  [...registers.registers].map(([name, { body }]) => name + body.toString('latin1')).join();
+const dumpStore = (): string => [...store.registers].map(([name, { body }]) => name + body.toString('latin1')).join();
 
 beforeEach(async () => {
-  registers = new MemoryObjects();
+  store = new MemoryObjects();
   identities = createNode();
   await identities.saveUser(ANNA, 'create');
 });
@@ -68,7 +68,7 @@ describe('access keys', () => {
     let reads = 0;
     let maxReads = 0;
     const { promise, resolve } = Promise.withResolvers<void>();
-    registers.before = async () => {
+    store.before = async () => {
       maxReads = Math.max(maxReads, ++reads);
       await promise;
       reads--;
@@ -84,14 +84,14 @@ describe('access keys', () => {
   test('a new key is valid immediately, even if an earlier lookup is still in flight', async () => {
     const node = createNode();
     const { promise, resolve } = Promise.withResolvers<void>();
-    const get = registers.get.bind(registers);
-    registers.get = async (request) => {
+    const get = store.get.bind(store);
+    store.get = async (request) => {
       const found = await get(request);
       await promise;
       return found;
     };
     const early = node.findKey('anna-key');
-    registers.get = get;
+    store.get = get;
     await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
     const late = [node.findKey('anna-key'), node.findKey('anna-key')];
     resolve();
@@ -139,7 +139,7 @@ describe('access keys', () => {
 });
 
 test('the root key works without a quorum', async () => {
-  registers.before = () => Promise.reject(new Error('no quorum'));
+  store.before = () => Promise.reject(new Error('no quorum'));
   expect(await identities.findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
 });
 
@@ -173,7 +173,7 @@ describe('the root key', () => {
 
 test('ignores unknown roles and permissions stored by a newer release', async () => {
   const grants = [{ resource: 'photos/', rights: ['read', 'future'] }];
-  await new Documents(registers).write('\0user/anna', { ...ANNA, grants, roles: ['see', 'future'] }, { kind: 'none' });
+  await new Documents(store).write('\0user/anna', { ...ANNA, grants, roles: ['see', 'future'] }, { kind: 'none' });
   expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles: ['see'] });
 });
 

@@ -6,27 +6,27 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { toS3Error } from '../../../../src/model/objects/failures.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 
-const [OLD, NEW] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
-const createKeyring = (registers: MemoryObjects, ...keys: readonly Buffer[]): Keyring =>
-  new Keyring({ documents: new Documents(registers), random: new NodeRandom(), wrappingKeys: () => keys });
+const [OLD_KEY, NEW_KEY] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
+const createKeyring = (store: MemoryObjects, ...keys: readonly Buffer[]): Keyring =>
+  new Keyring({ documents: new Documents(store), random: new NodeRandom(), wrappingKeys: () => keys });
 
 test('any node decrypts a secret, but only with the same context and intact ciphertext', async () => {
-  const registers = new MemoryObjects();
-  const ciphertext = await createKeyring(registers, OLD).encrypt('hello', 'key a');
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
   expect(Buffer.from(ciphertext, 'base64').toString('latin1')).not.toContain('hello');
-  expect(await createKeyring(registers, OLD).decrypt(ciphertext, 'key a')).toBe('hello');
+  expect(await createKeyring(store, OLD_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
   const corruptionError = { code: 'DHT_ERR_DATA_DAMAGED' };
-  await expect(createKeyring(registers, OLD).decrypt(ciphertext, 'key b')).rejects.toMatchObject(corruptionError);
+  await expect(createKeyring(store, OLD_KEY).decrypt(ciphertext, 'key b')).rejects.toMatchObject(corruptionError);
   const changed = Buffer.from(ciphertext, 'base64');
   changed[changed.length - 1] = (changed.at(-1) ?? 0) ^ 1;
   for (const invalid of [changed.toString('base64'), '', 'AAAA'])
-    await expect(createKeyring(registers, OLD).decrypt(invalid, 'key a')).rejects.toMatchObject(corruptionError);
+    await expect(createKeyring(store, OLD_KEY).decrypt(invalid, 'key a')).rejects.toMatchObject(corruptionError);
 });
 
 test('decryption fails with a different or missing cluster secret', async () => {
-  const registers = new MemoryObjects();
-  const ciphertext = await createKeyring(registers, OLD).encrypt('hello', 'key a');
-  for (const keyring of [createKeyring(registers, NEW), createKeyring(registers)])
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  for (const keyring of [createKeyring(store, NEW_KEY), createKeyring(store)])
     await expect(keyring.decrypt(ciphertext, 'key a')).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
 });
 
@@ -39,18 +39,18 @@ test('a missing cluster secret names the flag to set and maps to S3 NotImplement
 });
 
 test('rewraps the master key when the cluster secret is rotated', async () => {
-  const registers = new MemoryObjects();
-  const ciphertext = await createKeyring(registers, OLD).encrypt('hello', 'key a');
-  await createKeyring(registers, NEW, OLD).rewrap();
-  expect(await createKeyring(registers, NEW).decrypt(ciphertext, 'key a')).toBe('hello');
-  await expect(createKeyring(registers, OLD).decrypt(ciphertext, 'key a')).rejects.toMatchObject({
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  await createKeyring(store, NEW_KEY, OLD_KEY).rewrap();
+  expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
+  await expect(createKeyring(store, OLD_KEY).decrypt(ciphertext, 'key a')).rejects.toMatchObject({
     code: 'DHT_ERR_SECRET_NEEDED',
   });
 });
 
 test('nodes that initialize concurrently agree on one master key', async () => {
-  const registers = new MemoryObjects();
-  const keyrings = [1, 2, 3].map(() => createKeyring(registers, OLD));
+  const store = new MemoryObjects();
+  const keyrings = [1, 2, 3].map(() => createKeyring(store, OLD_KEY));
   const ciphertexts = await Promise.all(keyrings.map((keyring) => keyring.encrypt('hello', 'x')));
   for (const keyring of keyrings)
     for (const ciphertext of ciphertexts) expect(await keyring.decrypt(ciphertext, 'x')).toBe('hello');
