@@ -7,7 +7,7 @@
  *                 body position 6 | body ID 16 | size 6 | kind 1
  *
  * The key is the 20-byte hash of the object name, without the first 2 bytes, which select its hash bucket. A Paxos
- * ballot is epoch 4 | hybrid logical clock (HLC) timestamp 7 | interned node number 2. A log position of 0 means "none".
+ * ballot is epoch 4 | hybrid logical clock (HLC) timestamp 7 | interned node number 2. Log position 0 means "none".
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */

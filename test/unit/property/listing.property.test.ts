@@ -1,5 +1,5 @@
 /**
- * Checks listing against a model in which a key is listed if its committed record is a live object. Replicas may lag, be
+ * Checks listing against a model that lists a key if its committed record is a live object. Replicas may lag, be
  * down or hold stale data from ranges they no longer replicate. Ranges may move and writes may be incomplete.
  *
  * A write that has not reached a quorum is not listed, because a read returns the earlier committed record. With a
