@@ -1,9 +1,11 @@
 /**
- * Determines which registers a node must discard when it adopts a newer layout. If the node has not replicated a token
- * range continuously since its current epoch, the other replicas may have chosen values without it. Its old promises
- * and values for that range must not count toward a quorum again. The newest layout is enough to decide this.
+ * Determines which registers (per-key Paxos state) a node must discard when it adopts a newer cluster layout.
  *
- * The discard must be durable no later than the layout. Bodies may remain as a cache.
+ * If the node stopped replicating a token range in some layout that it missed, the other replicas may have chosen
+ * values without it. Its earlier promises and values for that range must not count toward a quorum again. To detect
+ * this, each range has a `since` map, which gives the epoch in which each node most recently became a replica.
+ *
+ * The discard must be durable no later than the layout. Object bodies may remain as a cache.
  * Source: protocol L10, R14.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -14,7 +16,8 @@ import { filterRanges } from '../ring/replicated-ranges.ts';
 
 export interface AdoptionPlan {
   /**
-   * Token ranges whose registers are discarded. A bucket's watermark is cleared only if they cover the whole bucket.
+   * Token ranges whose registers are discarded. The watermark of an index bucket is cleared only if they cover all of
+   * it.
    */
   readonly discards: readonly TokenRange[];
 }

@@ -3,7 +3,7 @@
  * layout change that happens without a request, so all of these guards must pass:
  *
  * - The member has been continuously down for outAfterMs. Waiting for a restart is cheaper than re-replicating.
- * - At least n other members are up to hold the replicas.
+ * - At least as many other members are up as the replication factor.
  * - At most max(1, members / 4) members are unavailable. More suggests a partition or an outage, not a lost disk.
  * - The member is not part of a zone (of two or more members) that is entirely down, for the same reason.
  *
@@ -30,7 +30,7 @@ export interface RemovalInput {
 }
 
 export interface AutoRemovalOptions {
-  /** Downtime before removal. Null disables automatic removal. */
+  /** Downtime before a member is removed (the --out-after flag). Null disables automatic removal. */
   readonly outAfterMs: number | null;
   /** Minimum directly observed downtime, because gossip may be stale. */
   readonly minObservedDownMs: number;

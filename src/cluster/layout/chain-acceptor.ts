@@ -1,10 +1,10 @@
 /**
- * Paxos acceptor for the layout chain. Instance e + 1 is a single decree decided by the voters of layout e. A node
- * keeps one slot, for the instance after its own layout, and clears it when it adopts a newer layout.
+ * Paxos acceptor for cluster layouts. The layout of epoch e + 1 is chosen by one instance of single-decree Paxos among
+ * the voters of layout e. A node keeps acceptor state (its slot) only for the instance after its own layout, and clears
+ * it when it adopts a newer layout.
  *
- * Safety depends on ordering: if the request carries a newer layout, the node must durably adopt it before reading the
- * slot. If the local layout is newer, the node replies with it. The caller executes each step and must persist the slot
- * before sending the reply.
+ * If a request carries a newer layout, the node must durably adopt it before reading the slot. If the local layout is
+ * newer, the node replies with it. The caller executes each step and must persist the slot before sending the reply.
  * Source: [PaxosSimple] "Choosing a Value"; protocol L1.
  */
 import { assert, assertNever } from '../../common/domain/assert.ts';
@@ -25,7 +25,7 @@ export interface ChainVote {
 
 export const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };
 
-/** Both requests carry layout e, whose voters decide the instance. */
+/** In both requests, `layout` is the current layout, whose voters choose the next one. */
 export type ChainRequest =
   | { readonly kind: 'prepare'; readonly layout: Layout; readonly ballot: Ballot }
   | { readonly kind: 'accept'; readonly layout: Layout; readonly ballot: Ballot; readonly value: Layout };

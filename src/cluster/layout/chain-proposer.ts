@@ -1,5 +1,5 @@
 /**
- * Paxos proposer for the layout chain. Runs a single round with a single ballot.
+ * Paxos proposer for cluster layouts. Runs a single round with a single ballot.
  *
  * ```
  *   start --prepare--> preparing --majority promised--> accepting --majority accepted--> decided
@@ -19,7 +19,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import type { ChainReply, ChainRequest, ChainVote } from './chain-acceptor.ts';
 
 export interface ProposerState {
-  /** Layout e, whose voters decide the instance. */
+  /** The current layout, whose voters choose the next one. */
   readonly layout: Layout;
   readonly ballot: Ballot;
   /** The proposer's own value, or null for a probe. */
@@ -33,11 +33,11 @@ export interface ProposerState {
 
 export type ProposerEffect =
   | { readonly kind: 'send'; readonly to: readonly NodeId[]; readonly request: ChainRequest }
-  /** The value is chosen as layout e + 1. Adopt and announce it. */
+  /** The value is chosen as the next layout. The caller must adopt and announce it. */
   | { readonly kind: 'decided'; readonly layout: Layout }
   /** A peer returned a newer layout. Adopt it; the round is over. */
   | { readonly kind: 'superseded'; readonly layout: Layout }
-  /** A voter promised a higher ballot. Retry later above it. */
+  /** A voter promised a higher ballot. The caller may retry later with a ballot above that one. */
   | { readonly kind: 'rejected'; readonly promised: Ballot }
   /** The probe found no accepted value. */
   | { readonly kind: 'idle' };
@@ -47,9 +47,12 @@ export interface ProposerStep {
   readonly effects: readonly ProposerEffect[];
 }
 
-/** Builds a ballot for instance layout.epoch + 1. `hlc` must exceed every value this node has used or seen rejected. */
-export function createChainBallot(layout: Layout, hlc: number, self: NodeId): Ballot {
-  return { epoch: layout.epoch + 1, hlc, nodeId: self };
+/**
+ * Builds a ballot for instance layout.epoch + 1. `counter` must exceed every counter that this node has used or seen in
+ * a rejection. It is stored in the ballot's `hlc` field, which holds a timestamp only in per-key Paxos.
+ */
+export function createChainBallot(layout: Layout, counter: number, self: NodeId): Ballot {
+  return { epoch: layout.epoch + 1, hlc: counter, nodeId: self };
 }
 
 export function startProposal(layout: Layout, ballot: Ballot, proposal: Layout | null): ProposerStep {
@@ -70,7 +73,7 @@ export function stepChainProposer(state: ProposerState, from: NodeId, reply: Cha
   if (!state.layout.voters.includes(from)) return { state, effects: [] };
   switch (reply.kind) {
     case 'rejected':
-      // A promise that is not higher is the reply to a duplicate of this round's own request.
+      // If the voter's promise is not above this round's ballot, it only rejected a duplicate of this round's request.
       return compareBallots(reply.promised, state.ballot) > 0
         ? endRound(state, { kind: 'rejected', promised: reply.promised })
         : { state, effects: [] };

@@ -1,10 +1,12 @@
 /**
- * Computes the token ranges of the next layout. Replica sets come from the preference lists before and after the
- * change, and `since` follows L10. The ring is first split at every token and every current range boundary, so that
- * each subrange lies within one current range. Adjacent subranges are merged only if old, new and `since` are all
- * equal.
+ * Computes the token ranges of the next layout. Each range has three stored fields: `old` and `new` are its replica
+ * sets before and after the membership change, and `since` maps a node to the epoch in which it became a replica. A
+ * `since` entry is dropped once the node has persisted that epoch (L10).
  *
- * Cost: one preference-list walk per token of both rings.
+ * The ring is first split at every token and every current range boundary, so that each subrange lies within one
+ * current range. Adjacent subranges are then merged if all three fields are equal.
+ *
+ * Cost: one preference-list walk per token, before and after the change.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
@@ -22,12 +24,12 @@ export interface MemberSetChange {
 /**
  * Computes the ranges of layout `current.epoch + 1`.
  *
- * @param seen - The highest epoch that each node has reported as persisted.
+ * @param persistedEpochs - The highest epoch that each node has reported as persisted.
  */
 export function computeNextRanges(
   current: Layout,
   change: MemberSetChange,
-  seen: ReadonlyMap<NodeId, Epoch>,
+  persistedEpochs: ReadonlyMap<NodeId, Epoch>,
 ): LayoutRange[] {
   const getOldReplicas = createReplicaLookup(change.before, current.replicas);
   const getNewReplicas =
@@ -37,7 +39,12 @@ export function computeNextRanges(
     ...change.after.flatMap((member) => member.tokens),
     ...current.ranges.map((range) => range.end),
   ];
-  return buildRanges(current, boundaries, (end) => ({ old: getOldReplicas(end), new: getNewReplicas(end) }), seen);
+  return buildRanges(
+    current,
+    boundaries,
+    (end) => ({ old: getOldReplicas(end), new: getNewReplicas(end) }),
+    persistedEpochs,
+  );
 }
 
 /**
@@ -49,7 +56,7 @@ export function buildRanges(
   current: Layout,
   boundaries: readonly Position[],
   getSets: (end: Position) => Pick<LayoutRange, 'old' | 'new'>,
-  seen: ReadonlyMap<NodeId, Epoch>,
+  persistedEpochs: ReadonlyMap<NodeId, Epoch>,
 ): LayoutRange[] {
   const getSince = createSinceLookup(current);
   return mergeAdjacentRanges(
@@ -59,20 +66,23 @@ export function buildRanges(
       const since = new Map<NodeId, Epoch>();
       for (const nodeId of new Set([...sets.old, ...sets.new])) {
         const sinceEpoch = active.has(nodeId) ? (getSince(end).get(nodeId) ?? 0) : current.epoch + 1;
-        if (sinceEpoch > (seen.get(nodeId) ?? 0)) since.set(nodeId, sinceEpoch);
+        if (sinceEpoch > (persistedEpochs.get(nodeId) ?? 0)) since.set(nodeId, sinceEpoch);
       }
       return { end, ...sets, since };
     }),
   );
 }
 
-/** A range's old replica set after a recovery (recovery.ts). If `skipsDiscard` is set, all existing data is kept. */
+/**
+ * The replicas to stream a range from after a forced recovery (recovery.ts). If `skipsDiscard` is set, nodes keep any
+ * data that they already have for the range.
+ */
 export interface RecoveredSets {
   readonly old: readonly NodeId[];
   readonly skipsDiscard: boolean;
 }
 
-/** Computes the ranges of a recovery layout, whose new sets are the survivors' preference lists. */
+/** Computes the ranges of a recovery layout. Each `new` replica set is the preference list over the survivors. */
 export function computeRecoveryRanges(
   current: Layout,
   survivors: readonly LayoutMember[],
@@ -97,7 +107,7 @@ export function computeRecoveryRanges(
   );
 }
 
-/** Computes the ranges of the initial layout, in which every `since` is empty. */
+/** Computes the ranges of the initial layout. */
 export function computeInitialRanges(members: readonly LayoutMember[], replicas: number): LayoutRange[] {
   const getReplicas = createReplicaLookup(members, replicas);
   return mergeAdjacentRanges(

@@ -16,7 +16,10 @@
  */
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
 
-/** `older` includes equal. `follows` is newer by consensus. `recovered` is newer through a forced recovery. */
+/**
+ * `older`: an ancestor or the same layout. `follows`: a descendant by consensus. `recovered`: a descendant through a
+ * forced recovery. `forked`: neither descends from the other. `foreign`: from another cluster.
+ */
 export type LayoutLineage = 'older' | 'follows' | 'recovered' | 'forked' | 'foreign';
 
 /** Classifies `incoming` relative to `current`. */

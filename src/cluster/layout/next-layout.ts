@@ -8,14 +8,16 @@
  *      ^                                                                  |  |
  *      |   a majority of each new replica set has caught up, and          |  |
  *      |   every joining node has persisted the transitional layout       |  |
- *      +------------------------------------------- stable(new) ----------+  |
- *      +------------------------------------------- stable(old) -------------+
+ *      +------------------------------------------- complete -------------+  |
+ *      +------------------------------------------- abort -------------------+
  *          after abortAfterMs: a joining node is down, or a moving range has no live majority
  * ```
+ * A `moving` layout is transitional: each range has an `old` (source) and a `new` (target) replica set.
+ *
  * A rebalance batches all pending changes. If the batch is not feasible, it applies the first change that is feasible
  * alone. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
  * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
- * The effective replication factor is min(n, members).
+ * The effective replication factor is the configured one, capped at the number of members.
  * Source: protocol L3, L4, L5, L6, L11.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -40,11 +42,11 @@ export interface LayoutPlanInput {
   readonly live: ReadonlySet<NodeId>;
   /** The highest epoch that each node has reported as persisted, including this node. */
   readonly seen: ReadonlyMap<NodeId, Epoch>;
-  /** Per node, the ends of the ranges it has caught up on in the current epoch, including this node. */
+  /** For each node, including this one, the end tokens of the ranges that it has finished streaming in this epoch. */
   readonly caughtUp: ReadonlyMap<NodeId, ReadonlySet<Position>>;
   /** Time since this node adopted the current layout. */
   readonly layoutAgeMs: number;
-  /** Time since the rebalance progress left `waiting`, or 0 if it has not. */
+  /** How long a majority of every new replica set has been caught up, or 0 if that is not yet the case. */
   readonly caughtUpForMs: number;
 }
 
@@ -54,13 +56,16 @@ export interface NextLayoutOptions {
    * value makes joins fail under churn.
    */
   readonly abortAfterMs: number;
-  /** How long a finished rebalance waits for live stragglers, so that previous replicas can be cleaned up promptly. */
+  /**
+   * How long a rebalance that could complete waits for the remaining live replicas to catch up, so that the previous
+   * replicas can be cleaned up promptly.
+   */
   readonly settleMs: number;
 }
 
 /**
- * `waiting`: a majority of some new replica set has not caught up. `quorum`: a majority of every new set has.
- * `complete`: every live member of every new set has.
+ * `waiting`: in some new replica set, no majority has finished streaming. `quorum`: in every new set, a majority has
+ * finished. `complete`: in addition, all live members of those sets have finished.
  */
 export type RebalanceProgress = 'waiting' | 'quorum' | 'complete';
 

@@ -3,14 +3,13 @@
  * their majority. It is the only layout change that bypasses voting, so an operator must request it and accept the data
  * loss, and it is rejected while a normal change is possible.
  *
- * The result is a transitional layout. The old sets are the previous replica sets, the new sets are the survivors'
- * preference lists, and normal catch-up streams between them. A range that has lost its majority gets a special old
- * set:
+ * The result is a transitional layout, in which each range is streamed from a source replica set (`old`) to a target
+ * set (`new`) that consists of survivors. The source set is the previous replica set, unless that has no majority left:
  *
- * - If some replicas survive, a record may exist on only one of them, so all must be read. Padding k survivors with
- *   k - 1 lost members makes every majority include all survivors: [A, B, C] becomes [A, B, C, X, Y].
- * - If none survives, the old set is all surviving members, which may still hold data from earlier layouts.
- *   That data is not discarded (no `since`), because nothing else is left.
+ * - If some replicas survive, a record may exist on only one of them, so all must be read. The k survivors are padded
+ *   with k - 1 lost members, so that a majority can respond only if every survivor does.
+ * - If none survives, the source set is all surviving members. They keep any data for the range from earlier layouts,
+ *   which they would normally discard, because nothing else is left.
  *
  * No surviving data is dropped, and the quorum rules need no special case. A recovery is never aborted. The epoch jumps
  * by a random amount so that independently recovered clusters do not share epochs, and `recoveries` distinguishes them
@@ -57,7 +56,7 @@ export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): Re
   };
 }
 
-/** Whether the live members outside `except` have a quorum for at least one range. */
+/** Whether the nodes that are in `live` but not in `except` form a quorum for at least one token range. */
 export function hasQuorumWithout(layout: Layout, live: ReadonlySet<NodeId>, except: ReadonlySet<NodeId>): boolean {
   const isAvailable = (nodeId: NodeId): boolean => live.has(nodeId) && !except.has(nodeId);
   return getAllReplicaSets(layout).some(
@@ -79,7 +78,7 @@ export function buildRecoveryLayout(
     .filter((member) => lostIds.has(member.nodeId))
     .map((member) => ({ ...member, state: 'lost' as const }));
   const getOldSet = (sets: ReplicaSets): { readonly old: readonly NodeId[]; readonly skipsDiscard: boolean } => {
-    // A majority of the old set holds every acknowledged write, even during a rebalance.
+    // A majority of the pre-rebalance replica set holds every acknowledged write, even during a rebalance.
     if (isMajority(sets.old, (nodeId) => !lostIds.has(nodeId))) return { old: sets.old, skipsDiscard: false };
     const remaining = sets.all.filter((nodeId) => !lostIds.has(nodeId));
     if (remaining.length > 0)
@@ -125,7 +124,10 @@ function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
   );
 }
 
-/** @param mustComplete - True for a recovery layout, which cannot be aborted and so also needs the new set. */
+/**
+ * @param mustComplete - True for a recovery layout. Its rebalance cannot be aborted, so the target replica set needs a
+ *   majority as well.
+ */
 function hasMajorities(sets: ReplicaSets, lostIds: ReadonlySet<NodeId>, mustComplete: boolean): boolean {
   const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
   return isMajority(sets.old, isSurvivor) && (!mustComplete || isMajority(sets.new, isSurvivor));
@@ -136,7 +138,9 @@ function getRingFraction(sets: ReplicaSets, layout: Layout): number {
   return ((sets.end - sets.from + size) % size || size) / size;
 }
 
-/** Greedily adds the member that restores the most quorums until none is missing, then drops redundant members. */
+/**
+ * Greedily picks the member whose restart restores the most quorums until all are restored, then drops redundant picks.
+ */
 function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): readonly NodeId[] {
   const countLostQuorums = (missing: ReadonlySet<NodeId>): number =>
     getAllReplicaSets(layout).filter((sets) => !hasMajorities(sets, missing, isRecoveryLayout(layout))).length +

@@ -11,8 +11,8 @@ export function getVoterCount(memberCount: number): number {
 }
 
 /**
- * Selects the voters for the next stable layout, keeping current voters that are up. A majority of the new voters must
- * be up and must have persisted the current epoch, or the layout chain could stall.
+ * Selects the voters for the next stable layout, keeping current voters that are up. A majority of the selected voters
+ * must be up and must have persisted the current epoch, or they might be unable to choose any further layout.
  *
  * @returns Null if no selection meets that requirement.
  */
@@ -20,9 +20,10 @@ export function chooseVoters(
   current: Layout,
   members: readonly NodeId[],
   live: ReadonlySet<NodeId>,
-  seen: ReadonlyMap<NodeId, Epoch>,
+  persistedEpochs: ReadonlyMap<NodeId, Epoch>,
 ): NodeId[] | null {
-  const isUpToDate = (nodeId: NodeId): boolean => live.has(nodeId) && (seen.get(nodeId) ?? 0) >= current.epoch;
+  const isUpToDate = (nodeId: NodeId): boolean =>
+    live.has(nodeId) && (persistedEpochs.get(nodeId) ?? 0) >= current.epoch;
   const rank = (nodeId: NodeId): number => {
     const isVoter = current.voters.includes(nodeId);
     if (isVoter && live.has(nodeId)) return 0;

@@ -14,7 +14,7 @@ import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant
 export const MAX_AWARENESS = 8;
 
 export interface LocalHealthOptions {
-  /** Ping period. A delay of more than half a period invalidates the current round. */
+  /** Ping period. A local stall of more than half a period invalidates the pings in flight. */
   readonly periodMs: number;
 }
 

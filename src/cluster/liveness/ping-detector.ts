@@ -2,8 +2,8 @@
  * Direct failure detection for the neighbors that this node pings.
  *
  * Each monitored node is pinged once per period. After two consecutive misses, other nodes probe it indirectly. After
- * three it is locally unreachable and the ring pointers skip it. If an indirect probe succeeds, only the link is faulty
- * and nothing is gossiped. Otherwise the node becomes a suspect.
+ * three, this node treats it as unreachable. If an indirect probe succeeds, only the link is faulty and nothing is
+ * gossiped. Otherwise the monitored node becomes a suspect.
  *
  * ```
  *   up --miss--> 1 miss --miss--> 2 misses, probe --miss--> unconfirmed --probes fail----> unresponsive
@@ -12,7 +12,7 @@
  * ```
  * This class does no I/O: the caller sends pings and reports the results. Pings in flight during a local stall are
  * ignored. Cost: O(1) per event and O(monitored nodes) per tick, typically three.
- * Source: the original Chord exercise (0.5 s, three misses); [SWIM] "SWIM Failure Detector".
+ * Source: [SWIM] "SWIM Failure Detector".
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -26,8 +26,8 @@ export interface PingDetectorOptions {
 }
 
 /**
- * `up`: fewer than `missesMax` misses. `link-bad`: reachable only indirectly. `unconfirmed`: indirect probes are
- * pending. `unresponsive`: direct and indirect probes failed.
+ * `up`: fewer than `missesMax` misses. `indirectly-reachable`: direct pings fail but an indirect probe succeeded.
+ * `unconfirmed`: indirect probes are pending. `unresponsive`: direct pings and indirect probes both failed.
  */
 export type PingStatus = 'up' | 'link-bad' | 'unconfirmed' | 'unresponsive';
 
@@ -65,8 +65,8 @@ export class PingDetector {
   }
 
   /**
-   * Returns the nodes to ping now and marks them as pinged. Nodes at least halfway through their period are batched in,
-   * which reduces wakeups on an idle process.
+   * Returns the nodes to ping now and marks them as pinged. When one ping is due, every node that is at least halfway
+   * through its period is pinged too, so that an idle process wakes up less often.
    */
   takeDue(now: MonotonicMs): readonly NodeId[] {
     const sinceMs = ({ lastPingAt }: TargetState): number =>

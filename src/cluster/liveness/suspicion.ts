@@ -25,7 +25,7 @@ export interface Rumor {
   readonly accusers: readonly NodeId[];
 }
 
-/** Two accusers are required. Keeping a few more tolerates the loss of one. */
+/** Two accusers are enough to mark a node down. A rumor keeps a few more in case one of them fails. */
 export const MAX_ACCUSERS = 4;
 
 const RANK: Readonly<Record<RumorState, number>> = { alive: 0, restarting: 1, suspect: 2, down: 3, left: 4 };
@@ -47,7 +47,7 @@ export function addSuspicion(current: Rumor, accuser: NodeId): Rumor {
   return mergeRumors(current, { incarnation: current.incarnation, state: 'suspect', accusers: [accuser] });
 }
 
-/** Returns the time a suspect has to refute before it is marked down: base * max(1, log10 n). */
+/** Returns how long a suspect has to refute the suspicion before it is marked down. */
 export function getSuspicionTimeoutMs(baseMs: number, members: number): number {
   return baseMs * Math.max(1, Math.log10(members));
 }

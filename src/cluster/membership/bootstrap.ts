@@ -1,10 +1,12 @@
 /**
- * Ensures that k empty nodes bootstrap exactly one cluster, under any order of starts, disk wipes and partitions.
+ * Ensures that a set of empty nodes bootstraps exactly one cluster, under any order of starts, disk wipes and
+ * partitions.
  *
- * Only the first node in the initial list may bootstrap. Every other initial node queries its identity and durably
- * promises to follow the nodeId in the latest reply. The bootstrap node proceeds when, within one query round, all the
- * others are empty and have promised to it. The initial layout contains all k nodes, so the first write is fully
- * replicated. A node that has promised accepts its first layout only from that node or from the cluster it created.
+ * Only the first node in the initial node list, the bootstrap node, may create the cluster. Every other initial node
+ * requests the bootstrap node's ID and durably promises to follow the ID in the latest reply. The bootstrap node
+ * proceeds when, within one round of queries, all the others are empty and have promised to follow it. The initial
+ * layout contains all initial nodes, so the first write is fully replicated. A node that has promised accepts its first
+ * layout only from the bootstrap node or from the cluster that it created.
  *
  * If the installation records its cluster ID (in a Kubernetes Secret), bootstrap also needs authorization. This stops
  * wiped nodes from creating a second cluster.
@@ -95,7 +97,10 @@ export class Bootstrap {
     );
   }
 
-  /** The promised bootstrap node. The first layout is fetched from it if it has joined a cluster it did not create. */
+  /**
+   * The node that this node promised to follow. If that node joined an existing cluster instead of creating one, this
+   * node must fetch its first layout from it.
+   */
   get bootstrapNode(): PeerTarget | null {
     const [first] = this.#initialNames;
     return this.#promisedNodeId === null || first === undefined
@@ -118,6 +123,7 @@ export class Bootstrap {
       (tag) => ({ kind: 'save-bootstrap-node', tag, bootstrapNode: nodeId }),
       () => undefined,
     );
+    // `founder` is the public log field name for the bootstrap node.
     this.#log('Promised to follow the bootstrap node', { founder: nodeId });
   }
 

@@ -1,12 +1,13 @@
 /**
- * Connects the layout chain's acceptor and proposer to messaging and storage.
+ * Connects the Paxos acceptor and proposer for cluster layouts to messaging and storage.
  *
- * As acceptor, it adopts the request's layout, votes, and replies once the vote is durable. As proposer, it runs one
- * round at a time, with jittered exponential backoff to avoid dueling proposers. A decided layout is announced to all
- * members of the old and new layouts.
+ * As an acceptor, the node adopts the request's layout, votes, and replies once the vote is durable. As a proposer, it
+ * runs one round at a time, with jittered exponential backoff to avoid dueling proposers. It announces a decided layout
+ * to all members of that layout and of the previous one.
  *
- * Ballots use hlc = round * 2^24 + boot. The boot counter keeps ballots unique across restarts; otherwise two values
- * could be accepted under one ballot.
+ * A ballot's counter is round * 2^24 + the node's boot count. The boot count keeps ballots unique across restarts;
+ * otherwise two values could be accepted under one ballot. The counter is stored in the ballot's `hlc` field, which
+ * holds a timestamp only in per-key Paxos.
  * Source: protocol L1, L2; [PaxosSimple] "Choosing a Value", "Progress".
  */
 import { assertNever } from '../../common/domain/assert.ts';
@@ -65,7 +66,6 @@ export class ChainDriver {
 
   // --------------------------------------------------------------------------------------------------- acceptor
 
-  /** Handles layout-prepare and layout-accept. */
   serve(id: number, from: NodeId, request: LayoutPrepareRequest | LayoutAcceptRequest, now: MonotonicMs): void {
     const { exchange, layoutState, rules } = this.#deps;
     const localLayout = layoutState.layout;
@@ -127,8 +127,8 @@ export class ChainDriver {
     const { layout } = this.#deps.layoutState;
     if (layout === null || !this.canPropose(now)) return;
     this.#roundNumber += 1;
-    const hlc = this.#roundNumber * BOOT_RANGE + (this.#deps.boot % BOOT_RANGE);
-    const step = startProposal(layout, createChainBallot(layout, hlc, this.#deps.self), proposal);
+    const counter = this.#roundNumber * BOOT_RANGE + (this.#deps.boot % BOOT_RANGE);
+    const step = startProposal(layout, createChainBallot(layout, counter, this.#deps.self), proposal);
     const round: Round = { proposer: step.state, outstanding: 0 };
     this.#round = round;
     this.#applyStep(round, step, now);

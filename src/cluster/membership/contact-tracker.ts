@@ -19,19 +19,20 @@ export class ContactTracker {
     this.#lastContactAt.set(nodeId, now);
   }
 
-  /** Replaces the set of monitored members. */
   watch(targets: readonly NodeId[], now: MonotonicMs): void {
     const targetIds = new Set(targets);
     for (const nodeId of this.#watchedSince.keys()) if (!targetIds.has(nodeId)) this.#watchedSince.delete(nodeId);
     for (const nodeId of targets) if (!this.#watchedSince.has(nodeId)) this.#watchedSince.set(nodeId, now);
   }
 
-  /** Drops the entries of non-members. */
   retain(isMember: (nodeId: NodeId) => boolean): void {
     for (const nodeId of this.#lastContactAt.keys()) if (!isMember(nodeId)) this.#lastContactAt.delete(nodeId);
   }
 
-  /** Returns the time since the last contact, or null if the member is unmonitored or was not seen while monitored. */
+  /**
+   * Returns the time since the last contact, or null if the member is not monitored or there has been no contact since
+   * monitoring began.
+   */
   getMsSinceContact(nodeId: NodeId, now: MonotonicMs): number | null {
     const since = this.#watchedSince.get(nodeId);
     const lastContactAt = this.#lastContactAt.get(nodeId);

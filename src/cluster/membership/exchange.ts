@@ -1,5 +1,6 @@
 /**
- * Matches outgoing requests and writes with their results. Each effect carries a tag that identifies its callback.
+ * Matches the membership state machine's outgoing requests and disk writes with their results. The state machine does
+ * no I/O: it emits effects, each with a tag that identifies the callback for its result.
  *
  * Each callback runs at most once. The driver applies a timeout to every request, so none waits forever.
  */

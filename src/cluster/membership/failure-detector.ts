@@ -61,7 +61,9 @@ export class FailureDetector {
   readonly #gossip: Gossip;
   readonly #contacts = new ContactTracker();
   #position = 0;
-  /** Client latency slowdown on this node. */
+  /**
+   * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
+   */
   #slowdown = 0;
   readonly #neighborSlowdown = new NeighborSlowdown();
   #disk: DiskHealth = { diskUsed: 0, space: 'ample', isDiskSlow: false };
@@ -97,7 +99,7 @@ export class FailureDetector {
 
   // --------------------------------------------------------------------------------------------------------- state
 
-  /** Nodes currently considered unreachable. The reference changes only when the contents do. */
+  /** Nodes currently considered unreachable. The same object is returned until the set changes. */
   get unreachable(): ReadonlySet<NodeId> {
     return this.#unreachable;
   }
@@ -106,7 +108,9 @@ export class FailureDetector {
     return this.#gossip.incarnation;
   }
 
-  /** Whether the node is alive according to gossip and probes. A faulty link from this node alone is ignored. */
+  /**
+   * Whether the node is alive according to gossip and probes. A node that is only indirectly reachable counts as up.
+   */
   isUp(nodeId: NodeId): boolean {
     if (nodeId === this.#deps.self.nodeId) return true;
     const status = this.#pingDetector.getStatus(nodeId);
@@ -203,7 +207,7 @@ export class FailureDetector {
     for (const nodeId of this.#pickRandomPeers(this.#deps.times.fanOut, null)) this.#sendGossip(nodeId);
   }
 
-  /** Nodes with slow or full disks. The reference changes only when the contents do. */
+  /** Nodes with slow or full disks. The same object is returned until that changes. */
   get overload(): Overload {
     return this.#overload.current;
   }
@@ -236,7 +240,7 @@ export class FailureDetector {
     this.#gossip.markAlive();
   }
 
-  /** Sends one ping and processes the gossip in its reply. Does not count toward failure detection by itself. */
+  /** Sends one ping and processes the gossip in its reply. Only the caller can record a failed ping as a miss. */
   ping(target: PeerTarget, callback: (result: ExchangeResult<'ping'>, now: MonotonicMs) => void): void {
     const timeoutMs = this.#deps.times.pingTimeoutMs * this.#health.timeoutFactor;
     this.#deps.exchange.request<'ping'>(target, this.#buildPingRequest(target.nodeId), timeoutMs, (result, now) => {

@@ -1,14 +1,14 @@
 /**
- * Handles a layout produced by a forced recovery in which this node did not take part. There are three cases:
+ * Handles a layout produced by a forced recovery (an operator's removal of unreachable members without a vote) in which
+ * this node did not take part. There are three cases:
  *
- * - The members left out of the recovery have no quorum. This node adopts the layout and rejoins, and its data becomes
- *   a cache.
- * - The members left out still have a quorum for some range, so the recovery ran on one side of a partition. Both sides
- *   may have acknowledged writes. This node keeps its layout and reports a fork.
+ * - The removed members have no quorum. This node adopts the layout and rejoins, and uses its data only as a cache.
+ * - The removed members still have a quorum for some token range, so the recovery ran on one side of a partition. Both
+ *   sides may have acknowledged writes. This node keeps its layout and reports a fork.
  * - Both sides were recovered. Neither ever adopts the other's layout.
  *
- * Members of a recovered cluster also poll the addresses of the lost members. This detects forks and informs returning
- * nodes of the recovery.
+ * Members of a recovered cluster also poll the addresses of the removed members, to detect forks and to send the
+ * recovered layout to nodes that return.
  * Source: protocol L12; layout/lineage.ts.
  */
 import type { NodeId } from '../../common/domain/ids.ts';

@@ -1,9 +1,9 @@
 /**
- * Queue of gossip updates to piggyback on pings. The least-transmitted update goes first. After multiplier *
- * ceil(log10(n + 1)) transmissions it has reached every node with high probability and is dropped.
+ * Queue of gossip updates to piggyback on pings. The least-transmitted update is sent first. In a cluster of n members,
+ * an update is dropped after multiplier * ceil(log10(n + 1)) transmissions, by which time it has reached every node
+ * with high probability.
  *
  * Only node IDs are queued, so the latest state is always what gets sent. The queue is bounded by the member count.
- * Cost: O(q log q) per ping for q queued updates.
  * Source: [SWIM] "Infection-Style Dissemination Component"; [memberlist] `queue.go`, `util.go` (retransmitLimit).
  */
 import type { NodeId } from '../../common/domain/ids.ts';

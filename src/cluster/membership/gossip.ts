@@ -1,10 +1,10 @@
 /**
  * Builds the gossip piggybacked on pings and applies the gossip received.
  *
- * In addition to queued updates, a ping carries the current suspicions, starting with any about its receiver. A lost
- * suspicion is therefore repeated, and a false one is refuted in the next reply.
+ * In addition to queued updates, a ping carries the current suspicions, starting with any about its receiver. A
+ * dropped message therefore cannot lose a suspicion, and a false suspicion is refuted in the next reply.
  *
- * A node never accepts gossip about itself. It refutes with a higher incarnation, unless it really is shutting down.
+ * A node never accepts gossip about itself. Unless it is shutting down, it refutes with a higher incarnation.
  * Cost: each node sends an update about 4 log10(n) times, and a ping carries at most about 50 entries.
  * Source: [SWIM] "Infection-Style Dissemination Component"; protocol#liveness.
  */
@@ -18,7 +18,10 @@ import type { Exchange } from './exchange.ts';
 import { GossipQueue } from './gossip-queue.ts';
 import type { MemberTable } from './member-table.ts';
 
-/** Maximum entries per category in one ping. An entry is about 130 bytes. */
+/**
+ * Maximum entries of each kind (corrections, queued updates, unhealthy members) in one ping. An entry is about 130
+ * bytes.
+ */
 const MAX_GOSSIP_ENTRIES = 16;
 
 export interface GossipDeps {
@@ -31,7 +34,6 @@ export interface GossipDeps {
 }
 
 export interface GossipEvents {
-  /** The member restarted. */
   onRestarted(nodeId: NodeId): void;
   /** The member announced that it is alive. */
   onRefuted(nodeId: NodeId): void;
@@ -63,12 +65,10 @@ export class Gossip {
     return this.#selfState;
   }
 
-  /** Number of queued updates. */
   get queueLength(): number {
     return this.#queue.size;
   }
 
-  /** Queues an update about this node. */
   pushSelf(): void {
     this.#queue.push(this.#deps.self.nodeId);
   }
@@ -91,7 +91,10 @@ export class Gossip {
     this.#log('warn', message, nodeId);
   }
 
-  /** Applies received gossip. Returns the nodes for which the sender's state is stale. */
+  /**
+   * Applies received gossip. Returns the nodes about which the sender has stale state, so that the reply can correct
+   * it.
+   */
   apply(entries: readonly GossipEntry[], now: MonotonicMs): readonly NodeId[] {
     const { self, table } = this.#deps;
     const corrections: NodeId[] = [];

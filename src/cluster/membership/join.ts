@@ -44,7 +44,7 @@ const NO_CLUSTER_ADVICE =
 const NO_RESPONSE_ADVICE =
   'check that the seed is running, that --join has its address, and that both nodes use the same cluster secret ' +
   '(--cluster-secret-file FILE)';
-/** Maximum members of its last layout that a removed node contacts in addition to the seeds. */
+/** A removed node contacts the seeds and up to this many members of its last layout. */
 const MAX_KNOWN_MEMBERS = 8;
 
 export interface JoinDeps {
@@ -83,14 +83,16 @@ export class Join {
   /** Once this process has seen an existing cluster, it never bootstraps one. */
   #hasSeenCluster = false;
   #failure: string | null = null;
-  /** A seed address that led back to this node. It may be a load balancer, so it is only reported. */
+  /**
+   * A seed address at which this node reached itself. It may be a load balancer, so it is reported but still queried.
+   */
   #selfAlias: string | null = null;
   /** Seeds whose last query failed, with the reason. */
   readonly #failedSeeds = new Map<string, string>();
   #hasWarned = false;
   /**
-   * True until this node is a full member. For a candidate, a member with the same name is the node it was replacing,
-   * restored by an aborted rebalance.
+   * True until this node is a full member. If a rebalance is aborted before then, the member that this node was
+   * replacing reappears under the same name, which must not be mistaken for this node being replaced.
    */
   #isCandidate: boolean;
   /** Whether this process has been a member of the cluster's current layout. */
@@ -314,7 +316,10 @@ export class Join {
     this.#findSuccessor(seed, layoutSource);
   }
 
-  /** Resolves the join for a node that already has a layout. Returns false if it must rejoin the seed's cluster. */
+  /**
+   * Handles a seed's reply when this node already has a layout. Returns false if this node was removed from the seed's
+   * cluster and must rejoin it.
+   */
   #resolveWithExistingLayout(layout: Layout, reply: WhoAreYouReply): boolean {
     const { exchange, layoutState, metrics } = this.#deps;
     if (reply.clusterId === layout.clusterId) {
@@ -328,7 +333,10 @@ export class Join {
     return true;
   }
 
-  /** Handles a seed in another cluster. Abandons the local cluster if requested and if it is an empty single node. */
+  /**
+   * Handles a seed that is in another cluster. If the join command allows it and this node's cluster is an empty single
+   * node, abandons that cluster.
+   */
   #onForeignCluster(address: string): void {
     const { layoutState } = this.#deps;
     const { layout } = layoutState;
@@ -465,8 +473,8 @@ export class Join {
   }
 
   /**
-   * Probes the last known addresses without a node ID. All other members may have been replaced while this node was
-   * offline, and any reply reveals the current epoch.
+   * Queries the addresses of the last known members, accepting a reply from any node ID. All those members may have
+   * been replaced while this node was offline, and any reply reveals the current epoch.
    */
   #probeKnownAddresses(now: MonotonicMs): void {
     const {

@@ -38,9 +38,12 @@ import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
-/** Further joining nodes are not queued and must retry. */
+/** Join requests beyond this limit are not queued, and their senders retry. */
 const MAX_PENDING_JOINS = 100;
-/** Range ends per catch-up report. A frame header holds over 8,000. */
+/**
+ * Maximum token ranges in one catch-up report, which lists the ranges that a node has finished streaming. A frame
+ * header has room for over 8,000.
+ */
 const MAX_RANGES_PER_REPORT = 4_000;
 /** Delay before replanning an infeasible change, because planning is expensive. */
 const REPLAN_DELAY_MS = 250;
@@ -111,7 +114,7 @@ export class LayoutLeader {
     if (request.keyBits !== layout.keyBits)
       return buildJoinReply(
         'rejected',
-        `the cluster has M = ${layout.keyBits}, but the joining node has M = ${request.keyBits}`,
+        `the cluster has M = ${layout.keyBits} key bits, but the joining node has M = ${request.keyBits}`,
       );
     if (layout.members.length >= MAX_MEMBERS)
       return buildJoinReply('rejected', `the cluster has reached the limit of ${MAX_MEMBERS} members`);
@@ -148,7 +151,10 @@ export class LayoutLeader {
     return { kind: 'leave-reply', state: 'accepted' };
   }
 
-  /** Removes down members that the orchestrator has scaled away. The caller repeats the call while that holds. */
+  /**
+   * Removes the named members if they are down. They are orphans: the orchestrator has scaled down and will not restart
+   * them. The caller repeats the call until they are gone.
+   */
   removeOrphans(names: readonly string[], now: MonotonicMs): void {
     const { exchange, layoutState, table } = this.#deps;
     const { layout } = layoutState;
@@ -194,7 +200,7 @@ export class LayoutLeader {
     this.#recordCaughtUp(request.nodeId, request.epoch, request.rangeEnds, now);
   }
 
-  /** Records and reports the ranges that this node has caught up on. */
+  /** Records the token ranges that this node has finished streaming and reports them to the voters. */
   onLocalCaughtUp(epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
     this.#recordCaughtUp(this.#deps.self.nodeId, epoch, rangeEnds, now);
     this.#report(now);
@@ -223,7 +229,7 @@ export class LayoutLeader {
     for (const voter of this.#getOtherVoters(layoutState.layout)) {
       for (let i = 0; i < ends.length; i += MAX_RANGES_PER_REPORT) {
         const request: CaughtUpRequest = {
-          kind: 'caught',
+          kind: 'caught', // Wire name of the catch-up report.
           nodeId: self.nodeId,
           epoch: layoutState.layout.epoch,
           rangeEnds: ends.slice(i, i + MAX_RANGES_PER_REPORT),

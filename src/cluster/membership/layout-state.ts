@@ -1,5 +1,6 @@
 /**
- * Holds the newest locally persisted layout and its acceptor slot, and manages the adoption of newer layouts.
+ * Holds the newest locally persisted layout and the Paxos acceptor state (slot) for the next one, and manages the
+ * adoption of newer layouts.
  *
  * ```
  *   settled --newer layout offered--> changing --persisted--> settled (slot cleared, queued work runs)
@@ -30,9 +31,9 @@ export interface LayoutStateDeps {
   readonly canAdoptFirst: (layout: Layout, from: NodeId | null) => boolean;
   /** Whether to adopt a layout produced by a forced recovery. */
   readonly canAdoptRecovered: (incoming: Layout, current: Layout) => boolean;
-  /** An offered layout has forked from the current one. */
+  /** Called when an offered layout has forked from the current one. */
   readonly onForked: (incoming: Layout) => void;
-  /** A newer layout is durable. Null means that the single-node cluster was abandoned. */
+  /** Called once a newer layout is durable, or with null once this node has abandoned its single-node cluster. */
   readonly onChanged: (layout: Layout | null, now: MonotonicMs) => void;
 }
 
@@ -78,7 +79,7 @@ export class LayoutState {
     return this.#layout !== null && findMember(this.#layout, this.#deps.self) !== undefined;
   }
 
-  /** Adopts the layout if it is newer. Returns false if it cannot be this node's first layout. */
+  /** Adopts the layout if it is newer. Returns false if this node has no layout yet and may not adopt this one. */
   offer(layout: Layout, from: NodeId | null): boolean {
     if (this.#layout === null && this.#changingTo === null && !this.#deps.canAdoptFirst(layout, from)) return false;
     if (this.#changingTo === null) {

@@ -6,9 +6,9 @@
  * ```
  * The request is repeated until the layout marks this node as leaving, and again if the rebalance is aborted. After
  * removal, the node waits until a majority of the voters has persisted the new layout, because it might hold the only
- * copy. It then notifies its predecessor (best effort) and may stop. The last member simply stops and keeps its data. A
- * node that becomes a member again before stopping starts over.
- * Source: protocol#cleanup, L9; `leave` in the original Chord exercise.
+ * copy of that layout. It then notifies its ring predecessor (best effort) and may stop. The last member simply stops
+ * and keeps its data. A node that becomes a member again before stopping starts over.
+ * Source: protocol#cleanup, L9.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -28,8 +28,8 @@ import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /**
- * How long a leaving node waits after becoming the only member. A joining node whose rebalance was aborted retries
- * within a second of becoming reachable and can then take over the data.
+ * How long a leaving node waits before stopping if it has become the only member. A node whose join was aborted retries
+ * within a second of becoming reachable, and can then take over the data.
  */
 const LAST_MEMBER_WAIT_MS = 5_000;
 
@@ -123,7 +123,9 @@ export class Leave {
     } else if (ownEntry.state !== 'leaving') this.#sendLeave(layout);
   }
 
-  /** Resumes a leave that started before a restart. Being replaced does not count as leaving. */
+  /**
+   * Resumes a leave that started before a restart. A replaced member is also marked `leaving`, but did not request it.
+   */
   #resume(layout: Layout): void {
     const { self } = this.#deps;
     if (
@@ -152,7 +154,8 @@ export class Leave {
   }
 
   /**
-   * Polls for newer layouts. They are no longer announced to this node, but replica cleanup needs them until it exits.
+   * Polls for newer layouts after this node has left. Members no longer announce them to it, but it needs them to clean
+   * up its replicas until it exits.
    */
   #pollLayout(layout: Layout, now: MonotonicMs): void {
     if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;

@@ -33,7 +33,7 @@ interface MemberEntry {
   observedForMs: number;
 }
 
-/** `updated`: disseminate the new state. `correction`: the sender's state is stale. */
+/** `updated`: the entry changed the local state, which must be gossiped. `correction`: the sender's state is stale. */
 export type RumorOutcome = 'updated' | 'correction' | 'unchanged';
 
 /** Caps the downtime added per tick. A paused process resumes with stale state and has observed nothing meanwhile. */
@@ -42,7 +42,7 @@ const MAX_DOWNTIME_STEP_MS = 1_000;
 const INITIAL_RUMOR: Rumor = { incarnation: 0, state: 'alive', accusers: [] };
 
 export interface MemberTableOptions {
-  /** Time a suspect has to refute, before scaling by cluster size. */
+  /** How long a suspect has to refute the suspicion, before scaling by cluster size. */
   readonly suspicionBaseMs: number;
   /** How long a node that announced a restart is exempt from suspicion. */
   readonly restartGraceMs: number;
@@ -97,7 +97,7 @@ export class MemberTable {
     });
     const isUpdated = merged !== member.rumor;
     if (isUpdated) this.#set(member, merged, now);
-    // Within one outage, which only a higher incarnation ends, use the longest reported downtime.
+    // An outage lasts until the incarnation increases. Use the longest downtime that any node reports for it.
     if (merged.state === 'down' && entry.state === 'down' && entry.incarnation === merged.incarnation)
       member.downForMs = Math.max(member.downForMs, entry.downForMs);
     if (isUpdated) return 'updated';

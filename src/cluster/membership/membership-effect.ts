@@ -23,16 +23,18 @@ export type MembershipEffect =
     }
   | { readonly kind: 'reply'; readonly id: number; readonly reply: PeerReply }
   /**
-   * Writes, each completed by `persisted`. `adopt` also discards the given ranges, the slot and the catch-up progress.
+   * The next three are disk writes, each completed by a `persisted` event. `adopt` saves a layout and discards the
+   * given token ranges, the Paxos acceptor state and the streaming progress of the previous layout.
    */
   | { readonly kind: 'adopt'; readonly tag: number; readonly layout: Layout; readonly discards: readonly TokenRange[] }
   | { readonly kind: 'save-slot'; readonly tag: number; readonly slot: LayoutSlot }
   | { readonly kind: 'save-bootstrap-node'; readonly tag: number; readonly bootstrapNode: NodeId }
   /**
-   * Abandons a single-node cluster. The driver rechecks that the store is empty, or responds with `abandon-rejected`.
+   * Abandons this node's single-node cluster so that it can join another. If the store is not empty, the driver
+   * responds with `abandon-rejected` instead.
    */
   | { readonly kind: 'abandon'; readonly tag: number; readonly clusterId: ClusterId }
-  /** Records the log position that a peer reported (R16). */
+  /** Records the boot count and write-ahead log position that a peer reported (R16). */
   | { readonly kind: 'record-peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
   /** Requests authorization to bootstrap. Completed by `bootstrap-authorized` or `bootstrap-denied`. */
   | { readonly kind: 'authorize-bootstrap' }

@@ -8,7 +8,9 @@ import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { DiskHealth, PeerReply, PeerRequest } from '../../rpc/protocol/message.ts';
 
-/** Request kinds handled by the state machine. Position checks (R16) are handled outside it. */
+/**
+ * Request kinds handled by the state machine, by their wire names. Log position checks (R16) are handled outside it.
+ */
 export const MEMBERSHIP_KINDS = [
   'ping',
   'probe',
@@ -23,7 +25,7 @@ export const MEMBERSHIP_KINDS = [
   'layout-accept',
   'recover-prepare',
   'recover-adopt',
-  'caught', // Catch-up report.
+  'caught', // Reports the token ranges that a node has finished streaming.
 ] as const;
 
 export type MembershipKind = (typeof MEMBERSHIP_KINDS)[number];
@@ -39,7 +41,9 @@ export type CallFailureKind = 'not-sent' | 'no-reply' | 'wrong-node';
 export interface HealthSample {
   /** p99 event-loop delay. */
   readonly loopDelayMs: number;
-  /** Client latency slowdown on this node: 0 at the baseline, 1 at twice the baseline. */
+  /**
+   * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
+   */
   readonly slowdown: number;
   readonly disk: DiskHealth;
 }
@@ -64,16 +68,18 @@ export type MembershipEvent =
   | { readonly kind: 'persisted'; readonly tag: number }
   /** The single-node cluster was not abandoned because it holds data. */
   | { readonly kind: 'abandon-rejected'; readonly tag: number }
-  /** The cluster and persisted epoch from a peer's frame or HELLO. Null and 0 if the peer has no layout. */
+  /**
+   * The cluster ID and layout epoch that a peer reported in a frame or handshake, or null and 0 if it has no layout.
+   */
   | {
       readonly kind: 'peer-seen';
       readonly peer: PeerIdentity;
       readonly clusterId: ClusterId | null;
       readonly epoch: Epoch;
     }
-  /** A layout attached to another message, such as a register reply from a newer epoch. */
+  /** A layout that arrived with another message, such as a reply from a replica that is in a newer epoch. */
   | { readonly kind: 'layout-seen'; readonly layout: Layout }
-  /** This node has durably caught up on these ranges in this epoch. */
+  /** This node has finished streaming the token ranges with these end tokens in this epoch, and the data is durable. */
   | { readonly kind: 'caught'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
   | ({ readonly kind: 'health' } & HealthSample)
   /**
@@ -94,11 +100,11 @@ export type MembershipEvent =
     }
   /** Bootstrap is authorized: the installation has no record of another cluster. */
   | { readonly kind: 'bootstrap-authorized' }
-  /** Bootstrap is not authorized, at least for now. */
+  /** Bootstrap is not authorized. A later request may still succeed. */
   | { readonly kind: 'bootstrap-denied'; readonly detail: string }
   /** Bootstraps a single-node cluster. */
   | { readonly kind: 'bootstrap' }
-  /** Removes down members that the orchestrator has scaled away. */
+  /** Removes the named members if they are down. The orchestrator has scaled down and will not restart them. */
   | { readonly kind: 'orphans'; readonly names: readonly string[] }
   /** Decommissions a member. The caller repeats the event until the member has left. */
   | { readonly kind: 'remove'; readonly nodeId: NodeId }

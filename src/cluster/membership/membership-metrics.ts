@@ -9,7 +9,10 @@ import type { ExchangeResult } from './exchange.ts';
 export type ProbeKind = 'direct' | 'indirect';
 /** `error`: the probe was not sent, or the address belongs to a different node. */
 export type ProbeResult = 'ack' | 'timeout' | 'error';
-/** `no_ring`: the seed is not in a cluster. `rejected`: the join was rejected, or the seed is in another cluster. */
+/**
+ * Metric label values. `no_ring`: the seed node is not in a cluster. `rejected`: the join was rejected, or the seed
+ * node is in another cluster.
+ */
 export type JoinAttempt = 'ok' | 'no_ring' | 'rejected' | 'unreachable';
 
 export interface MembershipMetrics {
@@ -28,7 +31,7 @@ export interface MembershipMetrics {
 /** The failure detector's view of one peer, for the per-peer gauges. */
 export interface PeerSuspicion {
   readonly nodeId: NodeId;
-  /** 0 if healthy, the fraction of the miss limit while pings are failing, 1 if suspect, and 2 if down. */
+  /** 0 if healthy, missed pings divided by the miss limit while pings are failing, 1 if suspect, and 2 if down. */
   readonly level: number;
   /** Null if there has been no contact since this process started. */
   readonly lastContactAt: MonotonicMs | null;

@@ -12,7 +12,7 @@ import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
 export interface DurableState {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
-  /** Ends of the ranges caught up in the current epoch. */
+  /** End tokens of the ranges that this node has finished streaming in this epoch. */
   readonly caughtUp: ReadonlySet<Position>;
   readonly promisedBootstrapNode: NodeId | null;
 }
@@ -23,9 +23,8 @@ export interface MembershipOptions {
   readonly boot: number;
   readonly zone: string;
   readonly weight: number;
-  /** Ring parameters used when bootstrapping. When joining, M must match the cluster's. */
+  /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
   readonly ring: TokenAllocationOptions;
-  /** Whether bootstrap requires authorization. */
   readonly needsBootstrapAuthorization: boolean;
   readonly times: MembershipTimes;
   readonly rules: Rules;
@@ -43,24 +42,29 @@ export interface MembershipTimes {
    * Timeout of a ping sent on another node's behalf. Must be below pingTimeoutMs so that the result arrives in time.
    */
   readonly probeTimeoutMs: number;
-  /** Reachable successors that each node pings. More gives more independent detections at the cost of more messages. */
+  /**
+   * Number of reachable ring successors that each node pings. A higher value gives more independent detections at the
+   * cost of more messages.
+   */
   readonly pingTargetsMax: number;
   /** Nodes contacted per gossip round and per indirect probe round. */
   readonly fanOut: number;
   readonly gossipIntervalMs: number;
-  /** Each update is transmitted retransmitMultiplier * ceil(log10(n + 1)) times. */
+  /** Each gossip update is transmitted retransmitMultiplier * ceil(log10(members + 1)) times. */
   readonly retransmitMultiplier: number;
-  /** A suspect has suspicionBaseMs * max(1, log10 n) to refute. */
+  /** A suspect is marked down unless it refutes the suspicion within suspicionBaseMs * max(1, log10(members)). */
   readonly suspicionBaseMs: number;
   /** How long a node that announced a restart is exempt from suspicion. */
   readonly restartGraceMs: number;
-  /** Downtime before automatic removal. Null disables it. */
+  /** Downtime before a member is removed automatically (the --out-after flag). Null disables automatic removal. */
   readonly outAfterMs: number | null;
   /** Downtime that a node must observe directly before proposing a removal. */
   readonly minObservedDownMs: number;
-  /** Timeout of recovery requests. The survivor may have to persist a layout first. */
+  /** Timeout of forced-recovery requests, whose receiver may have to persist a layout before replying. */
   readonly recoveryTimeoutMs: number;
-  /** How long a node abstains from layout votes after promising a recovery. Covers both recovery phases. */
+  /**
+   * How long a node abstains from layout votes after agreeing to a forced recovery. Must cover both recovery phases.
+   */
   readonly recoverFenceMs: number;
   /** Interval for polling the addresses of members removed by a recovery. */
   readonly forkPollMs: number;
@@ -70,18 +74,18 @@ export interface MembershipTimes {
   readonly requestTimeoutMs: number;
   /** A pending join or leave expires unless it is repeated within this time. */
   readonly pendingChangeTtlMs: number;
-  /** How long a joining node uses one contact before trying another. */
+  /** How long a joining node sends its join requests to one member before trying another. */
   readonly contactMs: number;
-  /** Interval for repeating catch-up reports, so that a new layout leader receives them. */
+  /** Interval at which a node resends its streaming progress, so that a new layout leader receives it. */
   readonly reportMs: number;
-  /** Delay before another voter takes over a change from the layout leader. Jitter is added. */
+  /** Delay, plus jitter, before another voter proposes a change that the layout leader has not completed. */
   readonly takeoverDelayMs: number;
   /** Initial backoff after a failed voting round. Doubles up to proposalBackoffMaxMs. */
   readonly proposalBackoffMs: number;
   readonly proposalBackoffMaxMs: number;
   /** Age at which a blocked rebalance is aborted (L6). */
   readonly abortAfterMs: number;
-  /** How long a finished rebalance waits for live stragglers. */
+  /** How long a rebalance that could complete waits for the remaining live replicas to finish streaming. */
   readonly settleMs: number;
 }
 

@@ -4,7 +4,7 @@
  * ```
  *                    Bootstrap   Join   Leave             membership requests
  *                         \       |       /
- *   FailureDetector --> LayoutLeader -> ChainDriver       planning and voting
+ *   FailureDetector --> LayoutLeader -> ChainDriver planning and voting
  *   (MemberTable)               \   /
  *                            LayoutState                  newest persisted layout
  *                                 |
@@ -82,7 +82,10 @@ export class Membership {
   readonly #bootstrap: Bootstrap;
   readonly #join: Join;
   readonly #leave: Leave;
-  /** Peers that reported a newer epoch. Each reports it only once, so the entry is kept until a fetch succeeds. */
+  /**
+   * Peers that reported a newer epoch. A peer reports each epoch only once, so its entry is kept until the layout is
+   * fetched.
+   */
   readonly #newerEpochPeers = new Map<NodeId, NewerEpochPeer>();
   #isFetching = false;
   #view: ClusterView | null = null;
@@ -114,7 +117,7 @@ export class Membership {
     const table = this.#table;
     const { rules } = options;
     const shared = { self, exchange, layoutState, table, times, rules };
-    // The fork labels seed the random streams, so renaming one changes every simulated run.
+    // The labels passed to random.fork() are seeds, so renaming one changes every simulated run.
     const failureDetector = new FailureDetector({ ...shared, boot, metrics, random: random.fork('failure-watch') });
     this.#failureDetector = failureDetector;
     const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
@@ -166,7 +169,7 @@ export class Membership {
     return this.isIdle ? Math.max(tickMs, this.#failureDetector.nextPingMs(now)) : tickMs;
   }
 
-  /** Whether only pings are due. An idle node ticks less often. */
+  /** Whether the only pending work is periodic pings. An idle node ticks less often. */
   get isIdle(): boolean {
     return (
       this.#layoutState.isIdle &&
@@ -181,14 +184,16 @@ export class Membership {
   // ------------------------------------------------------------------------------------------------------- getters
 
   /**
-   * Returns the current view, or null without a layout. The reference changes only when the contents do. A removed node
-   * still has a view.
+   * Returns the current view, or null if this node has no layout. The same object is returned until the view changes. A
+   * node that was removed from the cluster still has a view.
    */
   clusterView(): ClusterView | null {
     return this.#view;
   }
 
-  /** Returns the highest client slowdown among the neighbors: 0 at baseline latency, 1 at twice the baseline. */
+  /**
+   * Returns the largest increase in client latency that a ring neighbor reports: 0 at its baseline, 1 at twice that.
+   */
   getNeighborSlowdown(now: MonotonicMs): number {
     return this.#failureDetector.getNeighborSlowdown(now);
   }
@@ -367,7 +372,10 @@ export class Membership {
     }
   }
 
-  /** Replies once the layout is durable. Includes the local layout only if it is newer. */
+  /**
+   * Adopts an announced layout and replies once it is durable. The reply includes the local layout only if that is
+   * newer.
+   */
   #serveAnnounce(id: number, from: NodeId, incoming: Layout, now: MonotonicMs): void {
     this.#layoutState.offer(incoming, from);
     const isQueued = this.#layoutState.whenSettled(() => {

@@ -1,4 +1,7 @@
-/** Tracks the client latency slowdown that neighbors report in their pings. */
+/**
+ * Tracks the slowdown that ring neighbors report in their pings, which is how far their client request latency has
+ * risen above its baseline.
+ */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 

@@ -1,6 +1,7 @@
 /**
  * Tracks the nodes that recently reported a slow or nearly full disk. Reports arrive with pings, so in a large cluster
- * they cover only neighbors. They influence replica ordering and admission, never quorum rules.
+ * they cover only ring neighbors. They affect the order in which replicas are queried and whether uploads are admitted,
+ * but never quorum rules.
  * Source: protocol#liveness, protocol#overload.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -22,7 +23,7 @@ export class PeerOverload {
   >();
   #overload: Overload = NO_OVERLOAD;
 
-  /** The reference changes only when the contents do. */
+  /** Returns the same object until the set of overloaded nodes changes. */
   get current(): Overload {
     return this.#overload;
   }

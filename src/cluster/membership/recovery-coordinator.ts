@@ -7,7 +7,7 @@
  *       v                                   v  or newer layout          v  timeout
  *    rejected                            rejected                    unknown (check dht status)
  * ```
- * Without a majority, every survivor must agree on the base layout and that each lost member is down. Concurrent
+ * There is no majority, so all survivors must agree on the current layout and on which members are down. Concurrent
  * recoveries cannot create two clusters: a survivor adopts only the layout of its latest promised ballot, and the
  * coordinator adopts last. Promises need not be persisted, because a restarted node has none and rejects the adoption.
  * After promising, a node abstains from layout votes for a while, so that a vote cannot race the recovery.
@@ -33,8 +33,9 @@ import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /**
- * The epoch jumps by this plus a random amount, to exceed anything the lost members may have decided and to avoid
- * colliding with another recovery. MAX_RECOVERIES jumps stay below 2^32, the limit of the key index.
+ * A recovery raises the epoch by this plus a random amount, to exceed any epoch that the lost members may have decided
+ * and to avoid colliding with another recovery. After MAX_RECOVERIES such jumps, the epoch still fits in the 32 bits
+ * that the storage index has for it.
  */
 const MIN_EPOCH_JUMP = 2 ** 16;
 const EPOCH_JUMP_RANGE = 2 ** 25;
@@ -65,7 +66,10 @@ export class RecoveryCoordinator {
   readonly #deps: RecoveryCoordinatorDeps;
   #attempt: Attempt | null = null;
   #rounds = 0;
-  /** The latest recovery promise, including one to this node's own attempt. */
+  /**
+   * The latest recovery ballot that this node has promised, possibly its own. A recovery ballot's `hlc` field holds a
+   * round number, not a timestamp.
+   */
   #promise: { readonly ballot: Ballot; readonly at: MonotonicMs } | null = null;
 
   constructor(deps: RecoveryCoordinatorDeps) {
@@ -206,7 +210,6 @@ export class RecoveryCoordinator {
 
   // ------------------------------------------------------------------------------------------------------ survivor
 
-  /** Handles recover-prepare. */
   servePrepare(id: number, from: NodeId, request: RecoverPrepareRequest, now: MonotonicMs): void {
     const { exchange, layoutState } = this.#deps;
     layoutState.offer(request.layout, from);

@@ -7,9 +7,9 @@ import type { Layout } from '../../common/domain/layout.ts';
 
 /** Nodes that reported an overloaded disk, possibly including this node. */
 export interface Overload {
-  /** Queried last. */
+  /** Nodes with slow disks, which are queried last. */
   readonly slow: ReadonlySet<NodeId>;
-  /** These reject client uploads. */
+  /** Nodes with full disks, which reject client uploads. */
   readonly full: ReadonlySet<NodeId>;
 }
 
@@ -18,7 +18,7 @@ export const NO_OVERLOAD: Overload = { slow: new Set(), full: new Set() };
 export interface ClusterView {
   readonly self: NodeId;
   readonly layout: Layout;
-  /** Nodes that are down or suspect. They are queried last and skipped by the ring pointers. */
+  /** Nodes that are down or suspect. They are queried last and are never reported as ring neighbors. */
   readonly unreachable: ReadonlySet<NodeId>;
   readonly overload: Overload;
 }
@@ -28,9 +28,9 @@ export interface ViewSource {
   /** Returns null until there is a layout. Do not keep the result across an await. */
   current(): ClusterView | null;
   /**
-   * Returns null if register messages may be served now. Otherwise, await the promise and check again. The gate is
-   * closed while a newer layout is being persisted (R14), and after a restart until the log position is confirmed
-   * (R16).
+   * Returns null if replica requests may be served now. Otherwise, the caller must await the promise and call this
+   * again. Requests are blocked while a newer layout is being persisted (R14), and after a restart until peers confirm
+   * that no log entries were lost (R16).
    */
   gate(): Promise<void> | null;
   /** Adopts a layout received from a peer if it is newer. Resolves once it is durable and current, or was ignored. */

@@ -2,7 +2,7 @@
  * Maps ring positions to replica sets. Every operation does this lookup, so an index is built once per layout. A lookup
  * is a binary search and does not allocate.
  *
- * A range is moving only if its old and new replica sets have different members. A change of order needs no data
+ * A range is moving only if a rebalance changes the members of its replica set. A change of order alone needs no data
  * transfer and no joint quorum.
  */
 import { must } from '../../common/domain/assert.ts';
@@ -54,12 +54,12 @@ export function findMember(layout: Layout, nodeId: NodeId): LayoutMember | undef
   return getIndex(layout).members.get(nodeId);
 }
 
-/** Returns the effective replication factor, min(n, members), not counting joining members. */
+/** Returns the replication factor, capped at the number of members that have finished joining. */
 export function getEffectiveReplicas(layout: Layout): number {
   return Math.min(layout.replicas, layout.members.filter((member) => member.state !== 'joining').length);
 }
 
-/** Whether the two replica sets differ. */
+/** Whether the replica sets before and after the rebalance have different members. */
 export function isMovingRange(range: Pick<LayoutRange, 'old' | 'new'>): boolean {
   return range.old.length !== range.new.length || range.old.some((nodeId) => !range.new.includes(nodeId));
 }

@@ -1,9 +1,9 @@
 /**
- * Chord pointers (predecessor, successor and successor list), derived from the layout and node reachability. They
- * expose the ring of the original Chord exercise and never determine ownership.
+ * A node's ring neighbors (Chord's predecessor, successor and successor list), derived from the layout and node
+ * reachability. They are reported to peers and operators but never determine data ownership.
  *
- * The pointer ring consists of token 0 of each active or joining member. A decided join or leave is therefore visible
- * immediately, before any data has moved. A leaving node can still compute its own pointers.
+ * Each active or joining member is placed on the ring at its first token. A decided join or leave is therefore visible
+ * immediately, before any data has moved. A leaving node can still compute its own neighbors.
  *
  * Invariants: following `successor` visits every reachable node once, and a lone node is its own successor and
  * predecessor. Ties are broken by nodeId. Cost: O(members) per call.

@@ -1,13 +1,14 @@
 /**
  * Computes the preference list: the n distinct nodes that replicate a key, in order.
  *
- * Walks clockwise from the key's position and takes each new node, skipping zones that are already used while unused
- * zones remain. Skipped nodes are then appended in the order they were encountered.
+ * Walks clockwise from the key's position and selects each node not yet seen. While some zone has no replica, nodes in
+ * zones that already have one are skipped. Skipped nodes are then appended in the order they were encountered.
  *
- * Invariants: the list is deterministic, has no duplicates and has length min(n, members). It depends only on the
- * tokens visited, and a walk that starts later never ends earlier. Token allocation relies on both properties.
+ * Invariants: the list is deterministic, has no duplicates and has length min(n, members). Token allocation also relies
+ * on two properties: the list depends only on the tokens visited, and a walk that starts at a later token never ends at
+ * an earlier one.
  * Cost: O(log T + tokens visited) for T tokens.
- * Rejected: hashing n times with salts, because catch-up needs contiguous ranges.
+ * Rejected: hashing n times with salts, because streaming needs contiguous token ranges.
  * Source: [Dynamo] "Replication", extended with zones; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';

@@ -1,13 +1,13 @@
 /**
- * Finds the token ranges that a node does or does not replicate, for catch-up and cleanup respectively. Adjacent ranges
- * are merged, including across position 0.
+ * Finds the token ranges that a node replicates (to stream them) or does not replicate (to clean them up). Adjacent
+ * ranges are merged, including across position 0.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { TokenRange } from '../../common/domain/ring-position.ts';
 import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
-/** Returns the ranges whose old or new replica set includes the node. */
+/** Returns the ranges that the node replicates before or after the current rebalance. */
 export function findRangesHeldBy(layout: Layout, nodeId: NodeId): TokenRange[] {
   return filterRanges(layout, (sets) => sets.all.includes(nodeId));
 }
@@ -17,7 +17,7 @@ export function findRangesNotHeldBy(layout: Layout, nodeId: NodeId): TokenRange[
   return filterRanges(layout, (sets) => !sets.all.includes(nodeId));
 }
 
-/** Returns the non-moving ranges that both nodes replicate. The result is symmetric in `a` and `b`. */
+/** Returns the ranges that both nodes replicate, excluding any that are being rebalanced. */
 export function findSharedRanges(layout: Layout, a: NodeId, b: NodeId): TokenRange[] {
   return filterRanges(layout, (sets) => !sets.isMoving && sets.all.includes(a) && sets.all.includes(b));
 }

@@ -7,7 +7,10 @@ import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 export interface RingShare {
   /** Fraction for which the member is first in the preference list. Sums to 1 over all members. */
   readonly ownedShare: number;
-  /** Fraction for which the member is an old or new replica. Sums to the replication factor in a stable layout. */
+  /**
+   * Fraction that the member replicates, before or after any rebalance in progress. Sums to the replication factor in a
+   * stable layout.
+   */
   readonly heldShare: number;
 }
 

@@ -1,18 +1,16 @@
 /**
- * Allocates tokens for a joining member. Token 0 is always its key. Each further token is the best of C candidates
- * hashed from the member's name, where the best candidate minimizes the variance of load per unit of weight. Sixteen
- * such tokens balance better than 256 random ones.
+ * Allocates tokens for a joining member. The first token is always the hash of its address (its Chord node key). Each
+ * further token is chosen from `candidatesPerToken` hashes of the member's name, to minimize the variance of load per
+ * unit of weight. Sixteen such tokens balance better than 256 random ones.
  *
  * Load counts all replicas, using the real zone-aware preference lists. Primary ownership adds a small term, which
- * decides when every member stores everything (members <= n). Tokens are chosen greedily, then re-chosen with the
- * others in place.
+ * breaks the tie when the cluster is so small that every member stores everything. Tokens are chosen greedily, and
+ * later passes choose each one again with the others in place.
  *
- * Invariants: the result depends only on the joining node, the current members and C. Tokens after token 0 are unique
- * on the ring. Token 0 may collide, in which case nodeId breaks the tie. If the ring is too small, the member gets
- * fewer tokens. One token per node gives the classic Chord ring.
- * Cost: passes * tokens * C evaluations, each covering only the ranges that the candidate affects.
- * Rejected: bisecting the widest range (1.4 times the mean load for up to ten nodes); more candidates instead of a
- * second pass.
+ * Invariants: the result is deterministic. Only a first token can collide with another token, in which case nodeId
+ * breaks the tie. If the ring has too few free positions, the member gets fewer tokens.
+ * Rejected: bisecting the widest range, which leaves a node with 1.4 times the mean load in clusters of up to ten
+ * nodes; trying more candidates instead of making more passes.
  * Source: [Dynamo] "Ensuring Uniform Load distribution"; [Cassandra] "Token allocation".
  */
 import { must } from '../../common/domain/assert.ts';
@@ -37,7 +35,7 @@ export interface TokenRequest {
 
 export interface TokenAllocationOptions {
   readonly keyBits: number;
-  /** The replication factor n. */
+  /** The replication factor. */
   readonly replicas: number;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
@@ -45,12 +43,13 @@ export interface TokenAllocationOptions {
 
 /** Optimization passes over all tokens. A fourth pass brought no improvement. */
 const PASSES = 3;
-/** Weight of primary ownership relative to stored load. At 0.5, the imbalance for 30 nodes exceeds 1.10. */
+/**
+ * Weight of primary ownership relative to stored load. At 0.5, the fullest of 30 nodes stores over 1.10 times the mean.
+ */
 const OWNERSHIP_WEIGHT = 0.2;
 /** Hash attempts per candidate before the ring is considered full. */
 const ATTEMPTS_PER_CANDIDATE = 8;
 
-/** Returns the tokens of a joining member. tokens[0] is its key. */
 export function allocateTokens(
   joiningNode: TokenRequest,
   current: readonly WeightedMember[],
@@ -154,7 +153,8 @@ class BalanceScore {
   }
 
   /**
-   * Recounts only the affected ranges: the token's own, the next one, and earlier ones whose walk reaches the token.
+   * Inserts or removes a token and recomputes the load of only the affected ranges: the one that ends at the token, the
+   * next one, and earlier ones whose preference-list walk reaches the token.
    */
   #change(position: Position, memberIndex: number, sign: 1 | -1): void {
     const { positions, tokenOwners } = this.#ring;

@@ -1,8 +1,8 @@
 /**
- * The sorted tokens of a set of members, used for preference-list walks.
+ * The sorted tokens of a set of members, used to compute preference lists.
  *
- * Token 0 can collide when M is small. Ties are ordered by nodeId, which leaves the later token an empty range. Members
- * are indexed in nodeId order so that walks need no string comparisons. Cost: O(T log T) to build for T tokens.
+ * Two members can have the same first token if the ring has few positions. Ties are ordered by nodeId, which leaves the
+ * later token an empty range. Members are indexed in nodeId order so that lookups need no string comparisons.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';

@@ -1,13 +1,11 @@
 /**
- * Detects lost state after a restart. Before the node serves register messages, a majority of the members must confirm
- * that its recovered log position is not below the last position they saw. A single rejection proves that state was
- * lost, and the node must rejoin under a new identity. A new node has nothing to confirm.
+ * Detects lost state after a restart. Before the node serves replica requests, a majority of the members must confirm
+ * that the log position it recovered from disk is not below the last position that it reported to them. A single
+ * rejection proves that state was lost, and the node must rejoin under a new identity. A new node has nothing to
+ * confirm.
  *
- * ```
- *   pending --majority confirms---> confirmed
- *   pending --any member rejects--> lost
- * ```
- * The node counts itself. Otherwise a three-node cluster with one node down could not restart another.
+ * The node counts toward its own majority. Otherwise, in a three-node cluster with one node down, no other node could
+ * be restarted.
  * Source: protocol R16.
  */
 import type { NodeId } from '../../../common/domain/ids.ts';
@@ -65,7 +63,7 @@ export class BootConfirmation {
   }
 
   #countConfirmations(): { confirmed: number; needed: number } {
-    // Lost members cannot confirm, so they do not count toward the majority.
+    // Members in state `lost` are down and being removed, so they are excluded from the majority.
     const members = (this.#deps.layout()?.members ?? []).filter((m) => m.state !== 'lost');
     const confirmed = members.filter((m) => this.#confirmedBy.has(m.nodeId)).length;
     return { confirmed, needed: Math.floor(members.length / 2) + 1 };

@@ -11,7 +11,7 @@ import type { Meter } from '../../../common/ports/meter.ts';
 const KINDS = ['direct', 'indirect'] as const;
 const RESULTS = ['ack', 'timeout', 'error'] as const;
 const PROBE_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
-/** Three misses take 1 to 2 s, or up to 8 times longer with a poor local health score. */
+/** Detection needs three missed pings, which take 1 to 2 s, or up to 8 times longer if the local node is stalling. */
 const DETECTION_SECONDS = [0.25, 0.5, 0.75, 1, 1.25, 1.5, 1.75, 2, 2.5, 3, 4, 5, 7.5, 10, 15, 30, 60];
 
 export interface FailureDetectorSnapshot {

@@ -2,8 +2,8 @@
  * Runs the membership state machine: feeds it ticks, messages and results one at a time, executes its effects in order,
  * and exposes the current cluster view.
  *
- * The gate is closed while a newer layout is being persisted. The store has already discarded registers for that
- * layout, so the node can serve neither the old epoch nor the new one (R14).
+ * While a newer layout is being persisted, the layout barrier blocks replica requests. The store has already discarded
+ * the data that the newer layout invalidates, so the node can serve neither epoch until the write is durable (R14).
  */
 import { assertNever, must } from '../../../common/domain/assert.ts';
 import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
@@ -37,7 +37,6 @@ export interface RingMemberEvents {
   onIdentityLost: (detail: string) => void;
   onRecovered: (layout: Layout) => void;
   onRecoveryRejected: (detail: string) => void;
-  /** A disk write failed. */
   onDiskFailed: (error: unknown) => void;
 }
 
@@ -50,7 +49,10 @@ export interface MembershipDriverDeps {
   readonly rules: Rules;
   /** The fsynced log position to report to peers. Stays at the recovered position until the boot is confirmed (R16). */
   readonly position: () => number;
-  /** Whether the local store has never held a register. Only then may a single-node cluster be abandoned. */
+  /**
+   * Whether the local store has never held a record. Only then may the node abandon its single-node cluster to join
+   * another.
+   */
   readonly isEmpty: () => boolean;
   readonly recordPeerPosition: (peer: NodeId, boot: number, position: number) => void;
   /** Called before bootstrapping a cluster. Null if no authorization is required. */
@@ -64,7 +66,6 @@ export interface MembershipDriverOptions {
   readonly requestsMax: number;
 }
 
-/** Maximum events processed in one dispatch call. */
 const MAX_EVENTS_PER_DISPATCH = 10_000;
 
 export class MembershipDriver implements ViewSource {
@@ -76,7 +77,6 @@ export class MembershipDriver implements ViewSource {
   #isAuthorizing = false;
   #nextRequestId = 1;
   #timer: Timer | null = null;
-  /** When the next tick is due. */
   #tickAt: MonotonicMs | null = null;
   #wasIdle = false;
   #isStopped = false;
@@ -84,7 +84,7 @@ export class MembershipDriver implements ViewSource {
   #view: ClusterView | null = null;
   /** Layout adoptions that are not yet durable. */
   #pendingAdoptions = 0;
-  /** Register messages are blocked until the recovered log position is confirmed (R16). */
+  /** Replica requests are blocked until peers confirm that this node lost no log entries in its restart (R16). */
   #isConfirmed: boolean;
   #gate: { readonly promise: Promise<void>; readonly open: () => void } | null = null;
 
@@ -145,7 +145,10 @@ export class MembershipDriver implements ViewSource {
     });
   }
 
-  /** Records the persisted epoch from a peer's frame or HELLO. Peers of other clusters are rejected earlier. */
+  /**
+   * Records the layout epoch that a peer reported in a frame or handshake. The transport has already rejected peers of
+   * other clusters.
+   */
   onPeerSeen(peer: PeerIdentity, epoch: Epoch): void {
     this.dispatch({
       kind: 'peer-seen',
@@ -182,8 +185,8 @@ export class MembershipDriver implements ViewSource {
   }
 
   /**
-   * Moves the next tick earlier when the machine stops being idle. An overdue tick is left alone so that it reports its
-   * lag.
+   * Moves the next tick earlier when the state machine stops being idle. An overdue tick is not rescheduled, so that
+   * its delay is still measured.
    */
   #wakeUp(): void {
     const { clock, membership } = this.#deps;

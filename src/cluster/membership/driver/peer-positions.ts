@@ -1,6 +1,6 @@
 /**
- * Tracks the highest (boot, fsynced log position) that each peer has reported. A peer that restarts with less has lost
- * acknowledged state, for example through a restored snapshot or a corrupt log tail, and must not vote.
+ * Tracks the highest boot count and fsynced log position that each peer has reported. A peer that restarts with lower
+ * values has lost acknowledged state, for example through a restored snapshot or a corrupt log tail, and must not vote.
  *
  * The in-memory value is exact. It is persisted at most once per `saveIntervalMs` per peer, so that pings do not fill
  * the log.

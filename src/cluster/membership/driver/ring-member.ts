@@ -156,12 +156,15 @@ export class RingMember {
     );
   }
 
-  /** Returns the log position to report to peers, which stays at the recovered position until that is confirmed. */
+  /**
+   * Returns the write-ahead log position to report to peers. After a restart, it does not advance until a majority has
+   * confirmed that no log entries were lost.
+   */
   position(): number {
     return this.confirmation.isConfirmed ? this.#store.durablePosition() : this.#store.recoveredPosition;
   }
 
-  /** Records the persisted epoch and log position from a peer's frame or HELLO. */
+  /** Records the layout epoch and log position that a peer reported in a frame or handshake. */
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
     this.#positions.record(peer.nodeId, reported);
     this.driver.onPeerSeen(peer, epoch);

@@ -7,7 +7,11 @@ import { buildStableLayout, buildMember, toSortableNodeId, position } from '../r
 const a = toSortableNodeId('a');
 const ring = buildStableLayout([buildMember('a', [64]), buildMember('b', [128]), buildMember('c', [192])]);
 
-function withSince(epoch: number, sinceByRange: readonly (readonly (readonly [NodeId, number])[])[]): Layout {
+/** Builds a layout in which each range has a `since` map: the epoch in which each node became its replica. */
+function withReplicaStartEpochs(
+  epoch: number,
+  sinceByRange: readonly (readonly (readonly [NodeId, number])[])[],
+): Layout {
   const ends = [64, 128, 192];
   return {
     ...ring,
@@ -22,23 +26,23 @@ function withSince(epoch: number, sinceByRange: readonly (readonly (readonly [No
 }
 
 describe('adoption', () => {
-  const next = withSince(9, [[[a, 8]], [[a, 5]], [[toSortableNodeId('b'), 9]]]);
+  const next = withReplicaStartEpochs(9, [[[a, 8]], [[a, 5]], [[toSortableNodeId('b'), 9]]]);
 
-  test("discards ranges whose `since` epoch is later than the node's current epoch", () => {
+  test('discards the ranges of which the node became a replica after its current epoch', () => {
     expect(planAdoption({ ...ring, epoch: 7 }, next, a).discards).toEqual([{ from: 192, to: 64 }]);
     expect(planAdoption({ ...ring, epoch: 8 }, next, a).discards).toEqual([]);
     expect(planAdoption({ ...ring, epoch: 4 }, next, a).discards).toEqual([{ from: 192, to: 128 }]);
   });
 
-  test('a node without a layout discards every range in which it has a `since` epoch', () => {
+  test('a node without a layout discards every range that it gained after the initial layout', () => {
     expect(planAdoption(null, next, a).discards).toEqual([{ from: 192, to: 128 }]);
     expect(planAdoption(null, ring, a).discards).toEqual([]);
   });
 
   test('merges adjacent discarded ranges, including across position 0', () => {
-    const all = withSince(9, [[[a, 8]], [[a, 9]], [[a, 8]]]);
+    const all = withReplicaStartEpochs(9, [[[a, 8]], [[a, 9]], [[a, 8]]]);
     expect(planAdoption({ ...ring, epoch: 7 }, all, a).discards).toEqual([{ from: 192, to: 192 }]);
-    const outer = withSince(9, [[[a, 8]], [], [[a, 9]]]);
+    const outer = withReplicaStartEpochs(9, [[[a, 8]], [], [[a, 9]]]);
     expect(planAdoption({ ...ring, epoch: 7 }, outer, a).discards).toEqual([{ from: 128, to: 64 }]);
   });
 

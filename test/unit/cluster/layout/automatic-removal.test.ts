@@ -56,7 +56,7 @@ const getBlockReason = (layout: Layout, input: RemovalInput, options = OPTIONS):
 };
 
 describe('automatic removal of a down member', () => {
-  test('is due after outAfterMs of downtime and minObservedDownMs of local observation', () => {
+  test('is due once the member has been down for outAfterMs, of which this node observed minObservedDownMs', () => {
     expect(findMembersDueForRemoval(createLayout(4), withDown([1]), OPTIONS)).toEqual(new Set([member(1)]));
     expect(
       decideRemovals(createLayout(4), withDown([1], { downForMs: 599_000, observedForMs: 30_000 }), OPTIONS).get(

@@ -34,7 +34,7 @@ describe('initial layout', () => {
     expect(layout.members.map((m) => m.nodeId)).toEqual(layout.members.map((m) => m.nodeId).sort());
   });
 
-  test('with one token per node, ranges end at the Chord node keys', () => {
+  test('with one token per node, each range ends at the hash of a node address (its Chord key)', () => {
     const layout = bootstrapLayout(['localhost:1', 'localhost:2', 'localhost:3', 'localhost:4'], 1);
     const keys = [1, 2, 3, 4].map((port) => nodeKey({ host: 'localhost', port }, 16)).sort((a, b) => a - b);
     expect(layout.ranges.map((range) => range.end)).toEqual(keys);

@@ -44,7 +44,7 @@ const prepare = (ballot = low, requestLayout = layout): ChainRequest => ({
 const accept = (ballot = low, value = valueX): ChainRequest => ({ kind: 'accept', layout, ballot, value });
 
 describe('layout acceptor', () => {
-  test('adopts a newer layout from the request before reading its slot', () => {
+  test('adopts a newer layout from the request before using its stored promise', () => {
     const stale = { ...layout, epoch: 3 };
     const staleSlot = {
       promised: createChainBallot(stale, 99, c),
@@ -181,7 +181,7 @@ describe('layout proposer', () => {
     ]);
   });
 
-  test('a probe completes a partially accepted round and is otherwise idle', () => {
+  test('without a value of its own, completes a partially accepted round or else does nothing', () => {
     expect(
       run(null, [
         [a, promised({ ballot: low, value: valueX })],

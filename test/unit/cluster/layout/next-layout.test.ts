@@ -81,7 +81,7 @@ describe('a stable layout', () => {
     expect(planNextLayout(layout, steadyState(layout), OPTIONS)).toBeNull();
   });
 
-  test('adds a live joining node to the new replica sets, keeping the old sets and voters', () => {
+  test('adds a live joining node to the target replica sets and leaves the source sets and voters unchanged', () => {
     const moving = next(
       layout,
       steadyState(layout, { joins: [buildJoiningNode('e:1')], live: liveSet(layout, id('e:1')) }),
@@ -166,7 +166,7 @@ describe('a stable layout', () => {
     expect(findMember(moving, id('b:1'))?.state).toBe('lost');
   });
 
-  test('merging ranges preserves the old and new replica sets at every position', () => {
+  test('keeps the source and target replica sets of every position when it merges ranges', () => {
     let current = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
     for (const name of ['e:1', 'f:1', 'g:1']) {
       const moving = next(
@@ -183,7 +183,7 @@ describe('a stable layout', () => {
     }
   });
 
-  test('does not merge adjacent ranges that differ in `old` or `since`', () => {
+  test('does not merge adjacent ranges that differ in their source replicas or replica start epochs', () => {
     const two = bootstrapLayout(['a:1', 'b:1'], 1);
     const moving = next(two, steadyState(two, { leaves: new Set([id('b:1')]) }));
     for (const { end } of two.ranges) expect(findReplicaSets(moving, end).old).toEqual(findReplicaSets(two, end).old);
@@ -253,7 +253,7 @@ describe('a transitional layout', () => {
   );
   const after = ids(moving).filter((nodeId) => nodeId !== id('a:1'));
 
-  test('waits until a quorum of `new` has caught up on every moving range', () => {
+  test('waits until a quorum of the target replicas has caught up on every moving range', () => {
     expect(planNextLayout(moving, steadyState(moving, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
     expect(
       getRebalanceProgress(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, [after[0] as NodeId]) })),
@@ -267,7 +267,7 @@ describe('a transitional layout', () => {
     ).toBeNull();
   });
 
-  test('completes immediately when every live member of `new` has caught up', () => {
+  test('completes immediately when every live target replica has caught up', () => {
     const stable = next(moving, steadyState(moving, { caughtUp: caughtUpBy(moving, after) }));
     expect(stable).toMatchObject({ epoch: 3, phase: 'stable' });
     expect(ids(stable)).toEqual(after);
@@ -280,7 +280,7 @@ describe('a transitional layout', () => {
     expect(next(moving, withoutOne).phase).toBe('stable');
   });
 
-  test('waits settleMs for live stragglers', () => {
+  test('waits settleMs for the remaining live replicas once a quorum has caught up', () => {
     const quorumCaughtUp = steadyState(moving, { caughtUp: caughtUpBy(moving, after.slice(1)), caughtUpForMs: 2_999 });
     expect(getRebalanceProgress(moving, quorumCaughtUp)).toBe('quorum');
     expect(planNextLayout(moving, quorumCaughtUp, OPTIONS)).toBeNull();
@@ -323,7 +323,7 @@ describe('a transitional layout', () => {
     for (const sets of getAllReplicaSets(moving)) expect(findReplicaSets(aborted, sets.end).old).toEqual(sets.old);
   });
 
-  test('is aborted if a moving range lacks a live quorum of `old` or `new`', () => {
+  test('is aborted if a moving range lacks a live quorum of its source or target replicas', () => {
     const leaving = next(layout, steadyState(layout, { leaves: new Set([id('a:1')]) }));
     expect(planNextLayout(leaving, steadyState(leaving, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
     const live = new Set([id('c:1'), id('d:1')]);
@@ -363,7 +363,7 @@ describe('voters', () => {
     expect(chooseVoters(current, [a, b, c, d, e], new Set([c, d, e]), seenBy(c, e))).toEqual([c, d, e]);
   });
 
-  test('number 1 for up to 2 members, 3 for 3 to 6 and 5 for 7 or more, and are retained', () => {
+  test('are 1 for up to 2 members, 3 for up to 6 and otherwise 5, and stay voters as the cluster grows', () => {
     let layout = bootstrapLayout(['n0:1']);
     const counts: number[] = [layout.voters.length];
     for (let i = 1; i < 8; i++) {
@@ -393,7 +393,7 @@ describe('voters', () => {
 });
 
 describe('the effective replication factor', () => {
-  test('follows min(n, members): 1, 2, 3, 2, 1', () => {
+  test('follows the member count as the cluster grows to 3 members and shrinks to 1', () => {
     let layout = bootstrapLayout(['a:1']);
     const replicaCount = (): number[] => [...new Set(layout.ranges.map((range) => range.old.length))];
     expect(replicaCount()).toEqual([1]);
@@ -422,13 +422,13 @@ describe('the effective replication factor', () => {
   });
 });
 
-describe('since', () => {
+describe('the epoch in which a node became a replica of a range (`since`)', () => {
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
   const e = id('e:1');
   const start = (seen: ReadonlyMap<NodeId, Epoch>): Layout =>
     next(layout, steadyState(layout, { joins: [buildJoiningNode('e:1')], live: liveSet(layout, e), seen }));
 
-  test('is the transitional epoch for a new replica and unset for existing replicas', () => {
+  test('is the epoch of the rebalance for an added replica and unset for existing replicas', () => {
     const moving = start(new Map(ids(layout).map((nodeId) => [nodeId, 1])));
     for (const range of moving.ranges) {
       for (const nodeId of new Set([...range.old, ...range.new])) {
@@ -439,7 +439,7 @@ describe('since', () => {
   });
 
   test('is kept in the stable layout until the member reports the epoch', () => {
-    // When a leaves, every other member gains ranges. Member b does not report the new epoch.
+    // When member a leaves, every other member gains ranges. Member b does not report the new epoch.
     const b = id('b:1');
     const seenExceptB = (source: Layout): Map<NodeId, Epoch> =>
       new Map(ids(source).map((nodeId) => [nodeId, nodeId === b ? 1 : source.epoch]));
@@ -468,7 +468,7 @@ describe('since', () => {
     expect(sinceEpochs).toEqual(new Set([4]));
   });
 
-  test('splits ranges only while it is needed', () => {
+  test('keeps otherwise equal ranges separate only until the member reports the epoch', () => {
     const b = id('b:1');
     const moving = next(layout, steadyState(layout, { leaves: new Set([id('a:1')]) }));
     const seen = new Map<NodeId, Epoch>(ids(moving).map((nodeId) => [nodeId, nodeId === b ? 1 : 2]));

@@ -80,7 +80,7 @@ describe('a recovery layout', () => {
           expect(sets.new).toHaveLength(Math.min(layout.replicas, survivorCount));
           const majority = Math.floor(sets.old.length / 2) + 1;
           const responders = sets.old.filter(isSurvivor);
-          // The survivors are a quorum of `old`, so the rebalance can complete.
+          // The survivors are a quorum of the source replica set (`old`), so the rebalance can complete.
           expect(responders.length).toBeGreaterThanOrEqual(majority);
           if (isMajority(before, isSurvivor)) expect(sets.old).toEqual(before);
           else {
@@ -162,7 +162,7 @@ describe('a recovery layout', () => {
 });
 
 describe('recovery assessment', () => {
-  test('reports no need and no data loss while the voters and all ranges have a quorum (property)', () => {
+  test('reports that no recovery is needed while the voters and all ranges have a quorum (property)', () => {
     fc.assert(
       fc.property(cases, ({ layout, lostIds }) => {
         const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
@@ -208,7 +208,7 @@ describe('recovery assessment', () => {
 describe('cluster availability', () => {
   const layout = createLayout(3, 3);
 
-  test('survives without some members if the others have a quorum of `old` and `new` for some range', () => {
+  test('remains if the other members have a quorum of both the source and target replicas of some range', () => {
     const moving: Layout = {
       ...layout,
       phase: 'moving',
@@ -220,7 +220,7 @@ describe('cluster availability', () => {
     expect(hasQuorumWithout(moving, members(0, 2), members(0))).toBe(false);
   });
 
-  test('needs a quorum of `new` only during a recovery, which cannot be aborted', () => {
+  test('requires a quorum of the target replicas only during a recovery, which cannot be aborted', () => {
     const moving: Layout = {
       ...layout,
       epoch: RECORD.epoch,

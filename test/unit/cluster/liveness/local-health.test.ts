@@ -16,7 +16,7 @@ describe('local health', () => {
     expect(health.timeoutFactor).toBe(1);
   });
 
-  test('a longer delay discards the round, raises awareness and suppresses suspicion for one period', () => {
+  test('a longer delay invalidates pings in flight, raises the Lifeguard awareness score and pauses suspicion', () => {
     expect(health.recordLag(1550, at(1600))).toBe(true);
     expect(health.awareness).toBe(4);
     expect(health.timeoutFactor).toBe(5);
@@ -30,7 +30,7 @@ describe('local health', () => {
     expect(health.timeoutFactor).toBe(8);
   });
 
-  test('each on-time period lowers awareness by 1', () => {
+  test('each period without a delay lowers awareness by 1', () => {
     health.recordLag(950, at(1000));
     expect(health.awareness).toBe(2);
     for (let ms = 1050; ms <= 2000; ms += 50) health.recordLag(0, at(ms));

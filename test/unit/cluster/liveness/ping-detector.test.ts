@@ -30,7 +30,7 @@ describe('ping detector', () => {
     expect(detector.takeDue(at(500))).toEqual([a]);
   });
 
-  test('batches half-due pings with a due one and reports the next due time', () => {
+  test('when a ping is due, also sends those at least halfway through their period', () => {
     detector.watch([a]);
     expect(detector.takeDue(at(0))).toEqual([a]);
     detector.watch([a, b]);
@@ -57,7 +57,7 @@ describe('ping detector', () => {
     expect(detector.getStatus(a)).toBe('up');
   });
 
-  test('after a refutation, a node stays unconfirmed until it replies or a new indirect probe fails', () => {
+  test('after refuting a suspicion, a node stays unconfirmed until it replies or a new indirect probe fails', () => {
     const [, before] = miss(3);
     detector.recordProbeResult(a, before ?? 0, false);
     expect(detector.getStatus(a)).toBe('unresponsive');
@@ -71,7 +71,7 @@ describe('ping detector', () => {
     expect(detector.getStatus(a)).toBe('unresponsive');
   });
 
-  test('a refutation does not change the link-bad or up status', () => {
+  test('a refutation does not change the status of a node that is up or indirectly reachable', () => {
     const [, round] = miss(3);
     detector.recordProbeResult(a, round ?? 0, true);
     detector.recordRefutation(a);
@@ -101,7 +101,7 @@ describe('ping detector', () => {
     expect(miss(5)).toEqual([null, 1, null, null, 2]);
   });
 
-  test('a node is link-bad if an indirect probe succeeds and unresponsive if it fails', () => {
+  test('a node is indirectly reachable if an indirect probe succeeds and unresponsive if it fails', () => {
     miss(3);
     detector.recordProbeResult(a, 1, true);
     expect(detector.getStatus(a)).toBe('link-bad');

@@ -44,7 +44,7 @@ function measureRemovalMs(cluster: MembershipRing, observer: string, target: str
 }
 
 describe('a member that stays down', () => {
-  test('is removed after the failure detection time plus outAfterMs', () => {
+  test('is removed once its failure is detected and the removal delay (outAfterMs) has passed', () => {
     const cluster = createCluster(a, b, c, d);
     cluster.crash(c);
     const elapsedMs = measureRemovalMs(cluster, a, c, 60_000) ?? 0;
@@ -74,7 +74,7 @@ describe('a member that stays down', () => {
     expect(cluster.checkPointers([a, b, c, d])).toEqual([]);
   });
 
-  test('keeps its downtime across a layout leader restart, but is observed again before removal', () => {
+  test('keeps its accumulated downtime when the other nodes restart, but they must observe it before removing it', () => {
     const cluster = createCluster(a, b, c, d, e);
     const victim = NAMES.find(
       (name) => !cluster.machine(a).clusterView()?.layout.voters.includes(cluster.node(name).disk.nodeId),
@@ -103,7 +103,7 @@ describe('a member that stays down', () => {
     expect(listMembers(cluster, a)).toEqual([...NAMES]);
   });
 
-  test('gets the restart grace period plus outAfterMs if it announced a restart', () => {
+  test('is removed only after an additional grace period if it announced a restart', () => {
     const cluster = createCluster(a, b, c, d);
     cluster.dispatch(c, { kind: 'stopping' });
     cluster.run(cluster.nowMs + 100);

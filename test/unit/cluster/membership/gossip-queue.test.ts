@@ -6,7 +6,7 @@ const a = 'a'.repeat(32) as NodeId;
 const b = 'b'.repeat(32) as NodeId;
 
 describe('gossip queue', () => {
-  test('transmits an update multiplier * ceil(log10(n + 1)) times', () => {
+  test('transmits an update multiplier * ceil(log10(members + 1)) times', () => {
     for (const [members, expectedCount] of [
       [3, 4],
       [10, 8],

@@ -1,6 +1,6 @@
 /**
- * Membership in a managed installation: the external cluster record that gates bootstrap, and removal of orphaned
- * members.
+ * Membership under an orchestrator such as Kubernetes. The cluster ID is recorded outside the nodes to prevent a second
+ * bootstrap, and members that a scale-down has orphaned are removed.
  */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
@@ -31,8 +31,8 @@ function createCluster(seed: number): MembershipRing {
 const areMembers = (cluster: MembershipRing, names: readonly string[]): boolean =>
   cluster.checkPointers(names).length === 0 && names.every((name) => cluster.machine(name).state.kind === 'member');
 
-describe('a cluster with an external record', () => {
-  test('bootstraps once the record names the bootstrap node', () => {
+describe('a cluster whose ID is recorded externally', () => {
+  test('bootstraps once the ID of the bootstrap node is recorded', () => {
     const cluster = createCluster(1);
     for (const name of INITIAL_NAMES) cluster.start(name, start);
     expect(cluster.run(20_000, () => areMembers(cluster, INITIAL_NAMES))).toBe(true);
@@ -71,7 +71,7 @@ describe('members reported as orphaned', () => {
     return cluster;
   }
 
-  test.each(NAMES.slice(0, 3))('are removed if down, whichever member reports them: %s', (reporter) => {
+  test.each(NAMES.slice(0, 3))('are removed if they are down (reported by %s)', (reporter) => {
     const cluster = createFiveNodeCluster();
     let remaining: readonly string[] = NAMES;
     for (const orphan of ['dht-4:7400', 'dht-3:7400']) {

@@ -52,7 +52,7 @@ describe('convergence in an idle cluster', () => {
     }
   });
 
-  test.each([2, 3, 5, 10])('ring pointers converge within 3 s after one of %i nodes crashes', (count) => {
+  test.each([2, 3, 5, 10])('ring neighbors converge within 3 s after one of %i nodes crashes', (count) => {
     for (const mode of ['connection-refused', 'timeout'] as const) {
       for (const seed of [1, 2, 3, 4]) {
         const members = names.slice(0, count);
@@ -85,7 +85,7 @@ describe('convergence in an idle cluster', () => {
     expect(cluster.run(startedMs + 2000, () => cluster.checkPointers(members).length === 0)).toBe(true);
   });
 
-  test('a node in a planned restart is skipped immediately and never suspected', () => {
+  test('a node that announces a restart stops being a ring neighbor immediately and is never suspected', () => {
     const members = names.slice(0, 5);
     const { cluster } = growCluster(6, members);
     const victim = members[2] as string;

@@ -102,7 +102,7 @@ describe('joining', () => {
     expect(cluster.machine(a).state.kind).toBe('failed');
   });
 
-  test('rejects a node with a different M', () => {
+  test('rejects a node with a different number of key bits (M)', () => {
     const cluster = createCluster(a, b);
     const other = new MembershipRing(2, { ...options, ring: { ...ringConfig, keyBits: 20 } });
     cluster.nodes.set(d, other.node(d));
@@ -111,7 +111,7 @@ describe('joining', () => {
     expect(cluster.node(d).outcome.joinFailure).toContain('M = 16');
   });
 
-  test('an empty single-node cluster is abandoned to join the cluster of the seeds', () => {
+  test('a node abandons its empty single-node cluster to join the cluster of its seed nodes', () => {
     const cluster = createCluster(a, b);
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);

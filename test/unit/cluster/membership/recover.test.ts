@@ -205,7 +205,7 @@ describe('recovery of three-node and five-node clusters', () => {
     }
   });
 
-  test('lost members that return as a quorum may have accepted writes, so they report a fork', () => {
+  test('removed members that kept a quorum during a partition report a fork when it heals', () => {
     const cluster = createCluster(a, b, c, d, e);
     for (const name of [c, d, e]) cluster.disconnect(a, name);
     for (const name of [c, d, e]) cluster.disconnect(b, name);

@@ -183,6 +183,7 @@ test('a node readmitted by a stale join request gossips that it is alive', () =>
 describe('a voter', () => {
   const layout = bootstrapLayout('a:1');
   const voter = (): Machine => new Machine('b:1', { ...NEW_DISK, layout });
+  // In layout ballots, the `hlc` field holds a round counter, not a timestamp.
   const ballot = { epoch: 2, hlc: 7, nodeId: toNodeId('a:1') };
   const value = planNextLayout(
     layout,
@@ -221,7 +222,7 @@ describe('a voter', () => {
     expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'rejected' });
   });
 
-  test('does not vote for recoverFenceMs after promising a recovery', () => {
+  test('does not vote for the duration of recoverFenceMs after agreeing to a forced recovery', () => {
     const machine = voter();
     expect(
       machine.findReply(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
@@ -387,7 +388,7 @@ describe('a node whose name is taken by another node', () => {
     machine.persist();
   };
 
-  test('reclaims the name only once per start, so two live nodes cannot alternate', () => {
+  test('reclaims the name only once per start, so two live nodes cannot keep replacing each other', () => {
     const machine = new Machine(self, { ...NEW_DISK, layout: stable(1, toNodeId(self)) });
     announce(machine, stable(3, other));
     expect(machine.state).toBe('joining');

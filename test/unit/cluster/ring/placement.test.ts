@@ -40,7 +40,7 @@ describe('placement', () => {
     for (const at of [0, 63, 64, 65, 255]) expect(findReplicaSets(one, position(at)).old).toEqual([a]);
   });
 
-  test('a range is moving if its replica sets differ, ignoring order', () => {
+  test('a range is moving if its replica sets before and after the rebalance have different members', () => {
     const layout: Layout = {
       ...ring,
       phase: 'moving',
@@ -114,7 +114,7 @@ describe('replicated ranges', () => {
     expect(findRangesNotHeldBy(ring, c)).toEqual([{ from: 192, to: 64 }]);
   });
 
-  test('are the whole ring for members and empty for non-members under full replication', () => {
+  test('cover the whole ring for a member and nothing for a non-member if every member replicates everything', () => {
     const all = buildStableLayout(ring.members, { replicas: 3 });
     expect(findRangesHeldBy(all, a)).toEqual([{ from: 192, to: 192 }]);
     expect(findRangesNotHeldBy(all, a)).toEqual([]);

@@ -5,7 +5,7 @@ import { buildStableLayout, buildMember, NO_NODE_IDS, toSortableNodeId, position
 const labels = (members: readonly { readonly name: string }[]): string =>
   members.map((m) => m.name.replace(':7000', '')).join(' ');
 
-describe('pointers', () => {
+describe('ring neighbors', () => {
   const ring = buildStableLayout([
     buildMember('a', [50, 1]),
     buildMember('b', [100, 2]),
@@ -15,7 +15,7 @@ describe('pointers', () => {
     buildMember('f', [250]),
   ]);
 
-  test('follow token 0 clockwise and stop at four successors', () => {
+  test('are ordered clockwise by their first token and include at most four successors', () => {
     const result = computePointers(ring, toSortableNodeId('c'), NO_NODE_IDS);
     expect(result?.predecessor.name).toBe('b:7000');
     expect(result?.successor.name).toBe('d:7000');

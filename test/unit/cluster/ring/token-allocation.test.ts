@@ -69,7 +69,7 @@ describe('token allocation', () => {
     expect(computeMaxLoadRatio(members)).toBeLessThanOrEqual(1.1);
   });
 
-  test('token 0 is the node key, and all tokens are distinct', () => {
+  test('the first token is the hash of the node address, and all tokens are distinct', () => {
     const members = grow(names(10, (i) => `localhost:${7400 + i}`));
     for (const member of members) expect(member.tokens[0]).toBe(nodeKey(parseAddress(member.name) as NodeAddress, 48));
     const tokens = members.flatMap((member) => member.tokens);
@@ -77,7 +77,7 @@ describe('token allocation', () => {
     expect(new Set(tokens).size).toBe(160);
   });
 
-  test('a single token is the Chord node key', () => {
+  test('with one token per node, the token is the hash of the node address (its Chord key)', () => {
     const [a, b] = grow(
       names(2, (i) => `localhost:${5000 + i}`),
       { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
@@ -104,7 +104,7 @@ describe('token allocation', () => {
     expect(new Set(extraTokens).size).toBe(extraTokens.length);
     expect(extraTokens.length).toBeLessThan(30 * 15);
     for (const member of members) {
-      // Tokens avoid existing positions, but the key of a later node may still collide with one.
+      // Additional tokens avoid occupied positions, but the first token of a later node may still collide with one.
       const earlierKeys = keys.slice(0, members.indexOf(member) + 1);
       expect(
         without([...member.tokens], keys[members.indexOf(member)]).some((token) => earlierKeys.includes(token)),
