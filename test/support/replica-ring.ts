@@ -124,7 +124,7 @@ export class FakeViews implements ViewSource {
     return this.view;
   }
 
-  gate(): Promise<void> | null {
+  layoutBarrier(): Promise<void> | null {
     return this.closed;
   }
 

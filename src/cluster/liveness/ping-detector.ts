@@ -7,7 +7,7 @@
  *
  * ```
  *   up --miss--> 1 miss --miss--> 2 misses, probe --miss--> unconfirmed --probes fail----> unresponsive
- *    ^                                                           |-------probe succeeds--> link-bad
+ *    ^                                                           |-------probe succeeds--> indirectly-reachable
  *    +----------------------- ack, from any state ---------------+
  * ```
  * This class does no I/O: the caller sends pings and reports the results. Pings in flight during a local stall are
@@ -29,7 +29,7 @@ export interface PingDetectorOptions {
  * `up`: fewer than `missesMax` misses. `indirectly-reachable`: direct pings fail but an indirect probe succeeded.
  * `unconfirmed`: indirect probes are pending. `unresponsive`: direct pings and indirect probes both failed.
  */
-export type PingStatus = 'up' | 'link-bad' | 'unconfirmed' | 'unresponsive';
+export type PingStatus = 'up' | 'indirectly-reachable' | 'unconfirmed' | 'unresponsive';
 
 /** Timers can fire slightly early. A ping due within this margin is sent now instead of on the next tick. */
 const TIMER_SLACK_MS = 5;
@@ -148,7 +148,7 @@ export class PingDetector {
     if (target === undefined || target.misses < this.#options.missesMax) return 'up';
     switch (target.probe) {
       case 'acked':
-        return 'link-bad';
+        return 'indirectly-reachable';
       case 'failed':
         return 'unresponsive';
       case 'none':

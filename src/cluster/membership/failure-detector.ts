@@ -25,7 +25,7 @@ import type {
   ProbeRequest,
 } from '../../rpc/protocol/message.ts';
 import type { Overload } from '../ring/cluster-view.ts';
-import { computePointers } from '../ring/pointers.ts';
+import { computeNeighbors } from '../ring/neighbors.ts';
 import { ContactTracker } from './contact-tracker.ts';
 import type { ExchangeResult, Exchange } from './exchange.ts';
 import { Gossip } from './gossip.ts';
@@ -114,7 +114,7 @@ export class FailureDetector {
   isUp(nodeId: NodeId): boolean {
     if (nodeId === this.#deps.self.nodeId) return true;
     const status = this.#pingDetector.getStatus(nodeId);
-    return this.#deps.table.state(nodeId) === 'alive' && (status === 'up' || status === 'link-bad');
+    return this.#deps.table.state(nodeId) === 'alive' && (status === 'up' || status === 'indirectly-reachable');
   }
 
   getLiveness(nodeId: NodeId): MemberLiveness {
@@ -261,8 +261,8 @@ export class FailureDetector {
     this.#recordContact(request.from.nodeId, now);
     const corrections = this.#gossip.apply(request.gossip, now);
     this.#refreshUnreachable(now);
-    const ringPointers =
-      layoutState.layout === null ? null : computePointers(layoutState.layout, self.nodeId, this.#unreachable);
+    const ringNeighbors =
+      layoutState.layout === null ? null : computeNeighbors(layoutState.layout, self.nodeId, this.#unreachable);
     exchange.emit({
       kind: 'reply',
       id,
@@ -271,8 +271,8 @@ export class FailureDetector {
         from: self,
         boot: this.#getBootPosition(),
         health: this.#getNodeHealth(),
-        predecessor: ringPointers === null ? null : toNodeRef(ringPointers.predecessor),
-        successors: ringPointers === null ? [] : ringPointers.successors.map(toNodeRef),
+        predecessor: ringNeighbors === null ? null : toNodeRef(ringNeighbors.predecessor),
+        successors: ringNeighbors === null ? [] : ringNeighbors.successors.map(toNodeRef),
         gossip: this.#gossip.selectEntries(request.from.nodeId, corrections),
       },
     });

@@ -32,7 +32,7 @@ import type {
   NodeRef,
 } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { ChainDriver } from './chain-driver.ts';
+import type { LayoutPaxosDriver } from './layout-paxos-driver.ts';
 import type { Exchange } from './exchange.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -55,7 +55,7 @@ export interface LayoutLeaderDeps {
   readonly exchange: Exchange;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
-  readonly chain: ChainDriver;
+  readonly paxos: LayoutPaxosDriver;
   readonly random: Random;
   readonly times: MembershipTimes;
   readonly rules: Rules;
@@ -274,7 +274,7 @@ export class LayoutLeader {
 
   /** Proposes the next layout if there is work to do and this node is the leader or has taken over. */
   maybePropose(now: MonotonicMs): void {
-    const { chain, layoutState, rules, self, times } = this.#deps;
+    const { paxos, layoutState, rules, self, times } = this.#deps;
     const { layout } = layoutState;
     if (layout === null || !layout.voters.includes(self.nodeId)) return;
     const hasPendingVote = layoutState.slot.accepted !== null;
@@ -285,13 +285,13 @@ export class LayoutLeader {
     }
     if (layout.phase === 'moving') this.#updateProgress(layout, now);
     if (
-      !chain.canPropose(now) ||
+      !paxos.canPropose(now) ||
       !this.#shouldPropose(layout, now) ||
       (this.#nextPlanAt !== null && !isAtOrAfter(now, this.#nextPlanAt))
     )
       return;
     const proposal = planNextLayout(layout, this.#buildPlanInput(layout, removals, now), times, rules);
-    if (proposal !== null || hasPendingVote) chain.propose(proposal, now);
+    if (proposal !== null || hasPendingVote) paxos.propose(proposal, now);
     else this.#nextPlanAt = plusMs(now, REPLAN_DELAY_MS);
   }
 

@@ -14,7 +14,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { planAdoption, isNewerLayout } from '../layout/adoption.ts';
-import { EMPTY_SLOT, type LayoutSlot } from '../layout/chain-acceptor.ts';
+import { EMPTY_SLOT, type LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import { compareLineage } from '../layout/lineage.ts';
 import { findMember } from '../ring/placement.ts';
 import type { Exchange } from './exchange.ts';

@@ -19,7 +19,7 @@ import { isMajority } from '../layout/next-layout.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import { nodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
-import { computePointers, findSuccessor } from '../ring/pointers.ts';
+import { computeNeighbors, findSuccessor } from '../ring/neighbors.ts';
 import type { Exchange } from './exchange.ts';
 import { type FailureDetector, toNodeRef } from './failure-detector.ts';
 import { findMemberWithSameName } from './join.ts';
@@ -198,7 +198,7 @@ export class Leave {
     const predecessor =
       successor === null
         ? null
-        : (computePointers(layout, successor.nodeId, failureDetector.unreachable)?.predecessor ?? null);
+        : (computeNeighbors(layout, successor.nodeId, failureDetector.unreachable)?.predecessor ?? null);
     if (successor !== null && predecessor !== null) {
       exchange.request<'notify'>(
         predecessor,

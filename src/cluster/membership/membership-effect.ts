@@ -9,7 +9,7 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { LogFields } from '../../common/ports/log.ts';
 import type { PeerReply } from '../../rpc/protocol/message.ts';
-import type { LayoutSlot } from '../layout/chain-acceptor.ts';
+import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import type { MembershipRequest } from './membership-event.ts';
 
 export type MembershipEffect =

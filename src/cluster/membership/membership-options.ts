@@ -4,7 +4,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { LayoutSlot } from '../layout/chain-acceptor.ts';
+import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
 

@@ -4,7 +4,7 @@
  * ```
  *                    Bootstrap   Join   Leave             membership requests
  *                         \       |       /
- *   FailureDetector --> LayoutLeader -> ChainDriver planning and voting
+ *   FailureDetector --> LayoutLeader -> LayoutPaxosDriver planning and voting
  *   (MemberTable)               \   /
  *                            LayoutState                  newest persisted layout
  *                                 |
@@ -25,9 +25,9 @@ import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, NodeRef, PeerReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../ring/cluster-view.ts';
 import { isMovingRange, findMember } from '../ring/placement.ts';
-import { findSuccessor } from '../ring/pointers.ts';
+import { findSuccessor } from '../ring/neighbors.ts';
 import { Bootstrap } from './bootstrap.ts';
-import { ChainDriver, type ChainDriverDeps } from './chain-driver.ts';
+import { LayoutPaxosDriver, type LayoutPaxosDriverDeps } from './layout-paxos-driver.ts';
 import { Exchange } from './exchange.ts';
 import { FailureDetector, type MemberLiveness } from './failure-detector.ts';
 import { ForkDetector, type ClusterFork } from './fork-detector.ts';
@@ -75,7 +75,7 @@ export class Membership {
   readonly #table: MemberTable;
   readonly #layoutState: LayoutState;
   readonly #failureDetector: FailureDetector;
-  readonly #chain: ChainDriver;
+  readonly #paxos: LayoutPaxosDriver;
   readonly #leader: LayoutLeader;
   readonly #recovery: RecoveryCoordinator;
   readonly #forkDetector: ForkDetector;
@@ -121,15 +121,15 @@ export class Membership {
     const failureDetector = new FailureDetector({ ...shared, boot, metrics, random: random.fork('failure-watch') });
     this.#failureDetector = failureDetector;
     const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
-    const isFenced: ChainDriverDeps['isFenced'] = (at) => this.#recovery.isFenced(at);
-    this.#chain = new ChainDriver({ ...shared, self: self.nodeId, boot, isFenced, random: random.fork('chain') });
+    const isFenced: LayoutPaxosDriverDeps['isFenced'] = (at) => this.#recovery.isFenced(at);
+    this.#paxos = new LayoutPaxosDriver({ ...shared, self: self.nodeId, boot, isFenced, random: random.fork('chain') });
     this.#recovery = new RecoveryCoordinator({ ...shared, isUp, random: random.fork('recover') });
     this.#forkDetector = new ForkDetector(shared);
     this.#leader = new LayoutLeader(
       {
         ...shared,
         isUp,
-        chain: this.#chain,
+        paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
         random: random.fork('steward'),
       },
@@ -358,7 +358,7 @@ export class Membership {
         return this.#serveAnnounce(id, from.nodeId, request.layout, now);
       case 'layout-prepare':
       case 'layout-accept':
-        return this.#chain.serve(id, from.nodeId, request, now);
+        return this.#paxos.serve(id, from.nodeId, request, now);
       case 'recover-prepare':
         return this.#recovery.servePrepare(id, from.nodeId, request, now);
       case 'recover-adopt':
@@ -443,7 +443,7 @@ export class Membership {
       });
     }
     this.#failureDetector.onLayoutChanged();
-    this.#chain.onLayoutChanged();
+    this.#paxos.onLayoutChanged();
     this.#recovery.onLayoutChanged();
     this.#forkDetector.onLayoutChanged();
     this.#leader.onLayoutChanged(layout);

@@ -32,7 +32,7 @@ export interface ViewSource {
    * again. Requests are blocked while a newer layout is being persisted (R14), and after a restart until peers confirm
    * that no log entries were lost (R16).
    */
-  gate(): Promise<void> | null;
+  layoutBarrier(): Promise<void> | null;
   /** Adopts a layout received from a peer if it is newer. Resolves once it is durable and current, or was ignored. */
   adopt(layout: Layout): Promise<void>;
 }

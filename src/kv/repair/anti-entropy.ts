@@ -162,7 +162,7 @@ export class AntiEntropy {
   async #compare(peer: NodeId): Promise<SyncOutcome> {
     const { views, store } = this.#deps;
     const view = views.current();
-    if (view === null || views.gate() !== null || !this.#deps.hasSpaceForRepair()) return 'failed';
+    if (view === null || views.layoutBarrier() !== null || !this.#deps.hasSpaceForRepair()) return 'failed';
     const { layout, self } = view;
     const member = findMember(layout, peer);
     const ranges = findSharedRanges(layout, self, peer);
@@ -233,6 +233,6 @@ export class AntiEntropy {
 
   #isCurrent(epoch: Epoch): boolean {
     const { views } = this.#deps;
-    return views.gate() === null && views.current()?.layout.epoch === epoch;
+    return views.layoutBarrier() === null && views.current()?.layout.epoch === epoch;
   }
 }

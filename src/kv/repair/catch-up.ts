@@ -204,7 +204,8 @@ export class CatchUp {
 
   async #syncPendingRanges(generation: number): Promise<void> {
     // Wait until the new layout is durable and in effect.
-    for (let gate = this.#deps.views.gate(); gate !== null; gate = this.#deps.views.gate()) await gate;
+    for (let barrier = this.#deps.views.layoutBarrier(); barrier !== null; barrier = this.#deps.views.layoutBarrier())
+      await barrier;
     if (generation !== this.#generation) return;
     const queue = [...this.#pendingRanges.values()];
     const worker = async (): Promise<void> => {

@@ -28,7 +28,7 @@ export class DigestSource {
 
   async digests(from: NodeId, { epoch, root, pages }: DigestsRequest): Promise<DigestsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const view = views.current();
     const stale = checkEpochFence(views, epoch, rules);
     if (stale !== null || view === null) return stale ?? { kind: 'stale-epoch', epoch: 0, layout: null };

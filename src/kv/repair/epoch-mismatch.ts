@@ -1,7 +1,7 @@
 /**
  * Rejects a repair request from a different layout epoch. The layout can change during any await. Callers must
- * therefore first await `views.gate()`, which is pending while a new layout is being persisted, and then call this
- * function and read the store in one synchronous step. Source: protocol R3, R14.
+ * therefore first await `views.layoutBarrier()`, which is pending while a new layout is being persisted, and then call
+ * this function and read the store in one synchronous step. Source: protocol R3, R14.
  *
  * @returns Null if the epochs match. Otherwise a `stale-epoch` reply, which includes the local layout if it is newer.
  */
@@ -13,7 +13,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 export function checkEpochFence(views: ViewSource, epoch: Epoch, rules: Rules): StaleEpochReply | null {
   const layout = views.current()?.layout ?? null;
   if (!rules.epochFence && layout !== null) return null;
-  if (layout !== null && layout.epoch === epoch && views.gate() === null) return null;
+  if (layout !== null && layout.epoch === epoch && views.layoutBarrier() === null) return null;
   const isNewer = layout !== null && layout.epoch > epoch;
   return { kind: 'stale-epoch', epoch: layout?.epoch ?? 0, layout: isNewer ? layout : null };
 }

@@ -148,7 +148,7 @@ export class RangeSync {
   /** Returns whether the task's epoch is still in effect and no newer layout is being persisted. */
   #isCurrent(): boolean {
     const { views } = this.#deps;
-    return views.gate() === null && views.current()?.layout.epoch === this.#task.epoch;
+    return views.layoutBarrier() === null && views.current()?.layout.epoch === this.#task.epoch;
   }
 
   /** Fetches the next page from at least `requiredReplies` sources. Resolves to null if too few reply. */

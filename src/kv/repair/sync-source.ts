@@ -57,7 +57,7 @@ export class SyncSource {
   /** Returns a page of a token range's registers in key order, or `stale-epoch` if the epochs differ. */
   async page(request: PageRequest): Promise<PageReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const stale = checkEpochFence(views, request.epoch, rules);
     if (stale !== null) return stale;
     const range = { from: request.from, to: request.to };
@@ -83,7 +83,7 @@ export class SyncSource {
   /** Returns records with their inline bodies for as many of the requested keys as fit in one frame. */
   async records(request: RecordsRequest): Promise<RecordsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const stale = checkEpochFence(views, request.epoch, rules);
     if (stale !== null) return stale;
     const records: TransferredRecord[] = [];
@@ -130,7 +130,7 @@ export class SyncSource {
    */
   async confirm(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const stale = checkEpochFence(views, request.epoch, rules);
     if (stale !== null) return stale;
     const states = request.entries.map(({ key, accepted }): ReceiptsReply['states'][number] => {

@@ -116,7 +116,7 @@ export class TombstoneGc {
 
   #isCurrent(layout: Layout): boolean {
     const { views } = this.#deps;
-    return views.gate() === null && views.current()?.layout.epoch === layout.epoch;
+    return views.layoutBarrier() === null && views.current()?.layout.epoch === layout.epoch;
   }
 
   #isDue({ version, accepted }: TombstoneEntry, replicaIndex: number): boolean {

@@ -49,7 +49,7 @@ export class TombstoneSource {
 
   async compare({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const stale = checkEpochFence(views, epoch, rules);
     if (stale !== null) return stale;
     // The requester's clock is probably ahead. An empty reply makes it skip these tombstones for now.
@@ -65,7 +65,7 @@ export class TombstoneSource {
 
   async purge({ epoch, entries }: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
     const { store, views, rules, onPurged } = this.#deps;
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const stale = checkEpochFence(views, epoch, rules);
     if (stale !== null) return stale;
     const purgeable = entries.filter(

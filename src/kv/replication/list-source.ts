@@ -65,7 +65,7 @@ export class ListSource {
   /** Returns the next keys, or `stale-epoch` if the epochs differ. */
   async list(request: ListRequest): Promise<ListReply | StaleEpochReply> {
     const { store, views, operations } = this.#deps;
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const view = views.current();
     if (view?.layout.epoch !== request.epoch) return buildStaleEpochReply(view?.layout ?? null, request.epoch);
     const isReplicatedHere = ({ key }: NamedEntry): boolean =>

@@ -1,10 +1,10 @@
 /**
  * Replica-side handlers for PREPARE, ACCEPT, READ, body fetches and `inspect`.
  *
- * Each Paxos handler first awaits `views.gate()`, which is pending while a new cluster layout is being persisted. It
- * then checks the epoch, decides and applies the change in one synchronous step, and replies once the reported state is
- * durable. After any other await, such as fetching a missing body, it starts over from the epoch check. While a large
- * body is downloading, the replica replies `body-pulling`.
+ * Each Paxos handler first awaits `views.layoutBarrier()`, which is pending while a new cluster layout is being
+ * persisted. It then checks the epoch, decides and applies the change in one synchronous step, and replies once the
+ * reported state is durable. After any other await, such as fetching a missing body, it starts over from the epoch
+ * check. While a large body is downloading, the replica replies `body-pulling`.
  *
  * As the volume fills up, the replica first rejects bodies from clients and then also bodies from other replicas. It
  * never rejects a request without a body for lack of space. Source: protocol#overload, R1, R3, R5, R6, R14; [CASPaxos]
@@ -119,7 +119,7 @@ export class Replica {
     const { store, views, rules } = this.#deps;
     const staged =
       request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
-    while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
     // Only client writes carry a body in PREPARE. If the other replicas choose the record, this one can still fetch the
@@ -153,7 +153,7 @@ export class Replica {
     const body = request.record.kind === 'object' ? request.record.body : null;
     let wasFetched = false;
     for (;;) {
-      while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
+      while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
       const register = this.#resolveRegister(request.epoch, request.name);
       if (register.kind !== 'admitted') return register;
       const { key, layout, state } = register;
@@ -205,7 +205,7 @@ export class Replica {
 
   async read(request: ReadRequest, deadlineMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {
     const { store, views, operations } = this.#deps;
-    while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
     const { key, head, state } = register;
@@ -238,7 +238,7 @@ export class Replica {
     deadlineMs: number,
   ): Promise<BallotsReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
-    while (views.gate() !== null) if (!(await this.#waitForGate(deadlineMs))) return buildExpiredFault();
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
     const accepted: (Ballot | null)[] = [];
     for (const key of keys) {
       const fence = this.#checkFence(epoch, key);
@@ -311,13 +311,13 @@ export class Replica {
    * Waits until no new layout is being persisted. The caller must check again, because another layout may arrive before
    * it resumes. Resolves to false if the deadline has passed.
    */
-  async #waitForGate(deadlineMs: number): Promise<boolean> {
+  async #waitForBarrier(deadlineMs: number): Promise<boolean> {
     const {
       views,
       sleeper: { clock },
     } = this.#deps;
     const startedAt = clock.monotonicNow();
-    for (let gate = views.gate(); gate !== null; gate = views.gate()) await gate;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     return deadlineMs === NO_DEADLINE || elapsedMs(startedAt, clock.monotonicNow()) < deadlineMs;
   }
 

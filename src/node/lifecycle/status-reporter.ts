@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
-import { computePointers } from '../../cluster/ring/pointers.ts';
+import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { hasher, nodeKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -53,7 +53,7 @@ export class StatusReporter {
     const { store } = this.#parts;
     const { keyBits } = this.#node.options.ring;
     const view = this.#parts.member.driver.current();
-    const neighbors = view === null ? null : computePointers(view.layout, view.self, view.unreachable);
+    const neighbors = view === null ? null : computeNeighbors(view.layout, view.self, view.unreachable);
     const { state, detail } = this.state();
     // A node outside any cluster is its own successor and predecessor.
     const self: AddressView = { ...this.#parts.address, key: nodeKey(this.#parts.address, keyBits) };
@@ -220,8 +220,8 @@ export class StatusReporter {
         state: view === null && this.#isAwaitingJoinCommand() ? 'starting' : 'joining',
         detail: membership.state.detail,
       };
-    // After a restart, the gate blocks replica requests until peers confirm that the log has lost no writes (R16).
-    if (driver.gate() !== null && !confirmation.isConfirmed)
+    // After a restart, the barrier blocks replica requests until peers confirm that the log has lost no writes (R16).
+    if (driver.layoutBarrier() !== null && !confirmation.isConfirmed)
       return { state: 'starting', detail: confirmation.waitReason };
     return { state: 'serving', detail: `serving in epoch ${view.layout.epoch}` };
   }

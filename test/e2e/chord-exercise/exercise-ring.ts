@@ -83,7 +83,7 @@ export function formatChordAddress(address: ChordAddress | null): string {
 }
 
 /** Describes the first incorrect successor or predecessor pointer, or returns null. */
-export function checkPointers(nodes: readonly ChordNodeState[], names: readonly string[]): string | null {
+export function checkNeighbors(nodes: readonly ChordNodeState[], names: readonly string[]): string | null {
   const ring = buildExpectedRing(names);
   for (const node of nodes) {
     const nodeName = formatChordAddress(node);

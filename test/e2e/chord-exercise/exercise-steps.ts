@@ -10,7 +10,7 @@ import {
   KEY_BITS,
   findExpectedOwner,
   checkOwnership,
-  checkPointers,
+  checkNeighbors,
   formatChordAddress,
 } from './exercise-ring.ts';
 
@@ -87,7 +87,7 @@ export class ExerciseSteps {
     const name = this.#ring.names[0] ?? '';
     await this.#ring.start(name, null);
     this.#members = [name];
-    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () => checkPointers(await this.#getStates(), this.#members));
+    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () => checkNeighbors(await this.#getStates(), this.#members));
     const state = await this.#ring.getState(name);
     assertEqual('name', formatChordAddress(state), name);
     assertEqual('key', state.key, computeNodeKey(name));
@@ -105,7 +105,7 @@ export class ExerciseSteps {
     const seed = this.#members[this.#members.length >> 1] ?? this.#members[0] ?? '';
     await this.#ring.start(name, seed);
     this.#members = [...this.#members, name];
-    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () => checkPointers(await this.#getStates(), this.#members));
+    await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () => checkNeighbors(await this.#getStates(), this.#members));
   }
 
   async #put(): Promise<void> {
@@ -163,7 +163,7 @@ export class ExerciseSteps {
 
   async #checkRing(): Promise<string | null> {
     const state = await this.#getStates();
-    return checkPointers(state, this.#members) ?? checkOwnership(state, this.#members, this.files);
+    return checkNeighbors(state, this.#members) ?? checkOwnership(state, this.#members, this.files);
   }
 
   #getStates(): Promise<ChordNodeState[]> {

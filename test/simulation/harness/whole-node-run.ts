@@ -7,7 +7,7 @@
  *
  * 3. Quiescence: within a time limit, every node must serve in one stable layout.
  *
- * 4. Checks: reads, histories, durability, bodies and pointers. Then one node crashes and every key is read again.
+ * 4. Checks: reads, histories, durability, bodies and neighbors. Then one node crashes and every key is read again.
  *
  * 5. Shutdown: every node stops gracefully without leaking resources.
  */
@@ -24,7 +24,7 @@ import { checkLinearizability } from './checkers/linearizability.ts';
 import { checkListing } from './checkers/listings.ts';
 import { OBJECT_MODEL } from './checkers/object-model.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
-import { checkPointers } from './checkers/pointers.ts';
+import { checkNeighbors } from './checkers/neighbors.ts';
 import { LivenessCore } from './liveness-core.ts';
 import { DisasterRun } from './disaster.ts';
 import type { LivenessPlan, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
@@ -342,9 +342,9 @@ export class WholeNodeRun {
   }
 
   async #check(): Promise<void> {
-    const arePointersCorrect = (): boolean => checkPointers(this.#cluster.views()).length === 0;
-    if (!(await this.#sim.waitUntil(arePointersCorrect, 5000, 50)))
-      checkPointers(this.#cluster.views()).forEach((violation) => this.#sim.fail(violation));
+    const areNeighborsCorrect = (): boolean => checkNeighbors(this.#cluster.views()).length === 0;
+    if (!(await this.#sim.waitUntil(areNeighborsCorrect, 5000, 50)))
+      checkNeighbors(this.#cluster.views()).forEach((violation) => this.#sim.fail(violation));
     for (const node of this.#cluster.nodes()) {
       const program = node.program();
       if (program === null) continue;

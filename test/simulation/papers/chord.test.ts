@@ -6,7 +6,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import { NO_OVERLOAD } from '../../../src/cluster/ring/cluster-view.ts';
 import { findOwner } from '../../../src/cluster/ring/owner.ts';
-import { computePointers, findSuccessor } from '../../../src/cluster/ring/pointers.ts';
+import { computeNeighbors, findSuccessor } from '../../../src/cluster/ring/neighbors.ts';
 import {
   buildStableLayout,
   buildMember,
@@ -75,17 +75,17 @@ describe('"The Base Chord Protocol": circle with m = 6, ten nodes and five keys'
 
   test('"Impact of Node Joins on Lookups": successor and predecessor are each other\'s inverse', () => {
     for (const member of ring.members) {
-      const next = computePointers(ring, member.nodeId, NO_NODE_IDS)?.successor;
-      expect(next && computePointers(ring, next.nodeId, NO_NODE_IDS)?.predecessor.nodeId).toBe(member.nodeId);
+      const next = computeNeighbors(ring, member.nodeId, NO_NODE_IDS)?.successor;
+      expect(next && computeNeighbors(ring, next.nodeId, NO_NODE_IDS)?.predecessor.nodeId).toBe(member.nodeId);
     }
   });
 
   test('"Failure and Replication": the next in the successor list replaces a successor that does not respond', () => {
     const down = new Set(['N14', 'N21'].map(toSortableNodeId));
     expect(
-      computePointers(ring, toSortableNodeId('N08'), NO_NODE_IDS)?.successors.map((m) => m.name.slice(0, 3)),
+      computeNeighbors(ring, toSortableNodeId('N08'), NO_NODE_IDS)?.successors.map((m) => m.name.slice(0, 3)),
     ).toEqual(['N14', 'N21', 'N32', 'N38']);
-    expect(computePointers(ring, toSortableNodeId('N08'), down)?.successor.name).toBe('N32:7000');
+    expect(computeNeighbors(ring, toSortableNodeId('N08'), down)?.successor.name).toBe('N32:7000');
     expect(findOwnerName(buildRing(6, nodes, 3), 10, ['N14'])).toBe('N21');
     expect(findOwnerName(buildRing(6, nodes, 3), 10, ['N14', 'N21'])).toBe('N32');
   });

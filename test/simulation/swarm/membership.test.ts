@@ -8,7 +8,7 @@ import { runMembershipStress } from '../harness/membership/membership-stress.ts'
 const SEEDS = 300;
 const BOOTSTRAP_SEEDS = 1000;
 
-test(`${SEEDS} randomized runs converge to one ring with correct pointers and no pending join or leave`, () => {
+test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors and no pending join or leave`, () => {
   const totals: Record<string, number> = {};
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { violations, counts } = runMembershipStress(seed);

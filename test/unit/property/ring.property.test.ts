@@ -8,7 +8,7 @@ import { createInitialLayout } from '../../../src/cluster/layout/initial-layout.
 import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
 import { findRangesHeldBy, findRangesNotHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
 import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
-import { computePointers } from '../../../src/cluster/ring/pointers.ts';
+import { computeNeighbors } from '../../../src/cluster/ring/neighbors.ts';
 import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
 import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
 import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
@@ -125,15 +125,15 @@ describe('any ring', () => {
         let pos = up[0]?.nodeId;
         while (pos !== undefined && !visited.has(pos)) {
           visited.add(pos);
-          const nodePointers = computePointers(layout, pos, unreachable);
-          if (nodePointers === null) throw new Error('Expected pointers for a member.');
-          expect(computePointers(layout, nodePointers.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(pos);
-          expect(nodePointers.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
+          const nodeNeighbors = computeNeighbors(layout, pos, unreachable);
+          if (nodeNeighbors === null) throw new Error('Expected neighbors for a member.');
+          expect(computeNeighbors(layout, nodeNeighbors.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(pos);
+          expect(nodeNeighbors.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
           const self = up.find((m) => m.nodeId === pos);
           const distance =
-            ((self?.tokens[0] ?? 0) - (nodePointers.predecessor.tokens[0] as number) + RING_SIZE) % RING_SIZE;
+            ((self?.tokens[0] ?? 0) - (nodeNeighbors.predecessor.tokens[0] as number) + RING_SIZE) % RING_SIZE;
           covered += distance;
-          pos = nodePointers.successor.nodeId;
+          pos = nodeNeighbors.successor.nodeId;
         }
         expect(visited.size).toBe(up.length);
         // The sum is 0 if all reachable nodes have the same key. One interval is then the whole ring.
@@ -220,7 +220,7 @@ describe('a membership change', () => {
             expect(findReplicaSets(moving, position(pos)).new).toEqual(findReplicaSets(stable, position(pos)).old);
             expect(findReplicaSets(stable, position(pos)).old).toHaveLength(Math.min(3, stable.members.length));
           }
-          expect(computePointers(stable, stable.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();
+          expect(computeNeighbors(stable, stable.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();
           layout = stable;
         }
       }),

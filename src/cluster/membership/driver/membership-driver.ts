@@ -86,14 +86,14 @@ export class MembershipDriver implements ViewSource {
   #pendingAdoptions = 0;
   /** Replica requests are blocked until peers confirm that this node lost no log entries in its restart (R16). */
   #isConfirmed: boolean;
-  #gate: { readonly promise: Promise<void>; readonly open: () => void } | null = null;
+  #barrier: { readonly promise: Promise<void>; readonly open: () => void } | null = null;
 
   constructor(deps: MembershipDriverDeps, options: MembershipDriverOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#layout = deps.state.layout();
     this.#isConfirmed = this.#layout === null;
-    this.#updateGate();
+    this.#updateBarrier();
   }
 
   // ------------------------------------------------------------------------------------------------- ViewSource
@@ -102,13 +102,13 @@ export class MembershipDriver implements ViewSource {
     return this.#deps.membership.clusterView();
   }
 
-  gate(): Promise<void> | null {
-    return this.#gate?.promise ?? null;
+  layoutBarrier(): Promise<void> | null {
+    return this.#barrier?.promise ?? null;
   }
 
   async adopt(layout: Layout): Promise<void> {
     this.dispatch({ kind: 'layout-seen', layout });
-    while (this.#pendingAdoptions > 0 && this.#gate !== null && this.#isConfirmed) await this.#gate.promise;
+    while (this.#pendingAdoptions > 0 && this.#barrier !== null && this.#isConfirmed) await this.#barrier.promise;
   }
 
   // ----------------------------------------------------------------------------------------------------- running
@@ -120,7 +120,7 @@ export class MembershipDriver implements ViewSource {
   /** Call once a majority has confirmed the recovered log position, or if there is nothing to confirm. */
   confirm(): void {
     this.#isConfirmed = true;
-    this.#updateGate();
+    this.#updateBarrier();
   }
 
   /** Stops processing events and fails all pending requests. */
@@ -131,7 +131,7 @@ export class MembershipDriver implements ViewSource {
     this.#replies.clear();
     this.#pendingAdoptions = 0;
     this.#isConfirmed = true;
-    this.#updateGate();
+    this.#updateBarrier();
   }
 
   /** Handles a membership request. Resolves with the state machine's reply. */
@@ -278,7 +278,7 @@ export class MembershipDriver implements ViewSource {
     const { clock, rules, state } = this.#deps;
     const shouldDiscard = rules.discardsStaleRanges && rules.discardWithLayout;
     this.#pendingAdoptions += 1;
-    this.#updateGate();
+    this.#updateBarrier();
     this.#persist(tag, state.adoptLayout(layout, shouldDiscard ? discards : []), true);
     if (!rules.discardWithLayout)
       clock.after(this.#options.tickMs, () => {
@@ -310,7 +310,7 @@ export class MembershipDriver implements ViewSource {
       () => {
         if (isAdoption) this.#pendingAdoptions -= 1;
         this.dispatch({ kind: 'persisted', tag });
-        this.#updateGate();
+        this.#updateBarrier();
       },
       (error: unknown) => {
         this.#deps.events.onDiskFailed(error);
@@ -318,17 +318,17 @@ export class MembershipDriver implements ViewSource {
     );
   }
 
-  #updateGate(): void {
+  #updateBarrier(): void {
     const isClosed = !this.#isConfirmed || this.#pendingAdoptions > 0;
-    if (isClosed && this.#gate === null) {
+    if (isClosed && this.#barrier === null) {
       let open: (() => void) | null = null;
       const promise = new Promise<void>((resolve) => {
         open = resolve;
       });
-      this.#gate = { promise, open: must<() => void>(open, 'gate resolver') };
-    } else if (!isClosed && this.#gate !== null) {
-      const { open } = this.#gate;
-      this.#gate = null;
+      this.#barrier = { promise, open: must<() => void>(open, 'barrier resolver') };
+    } else if (!isClosed && this.#barrier !== null) {
+      const { open } = this.#barrier;
+      this.#barrier = null;
       open();
     }
   }

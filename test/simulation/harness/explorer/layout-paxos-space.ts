@@ -15,18 +15,18 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { isNewerLayout } from '../../../../src/cluster/layout/adoption.ts';
 import {
-  stepChainAcceptor,
+  stepLayoutAcceptor,
   EMPTY_SLOT,
-  type ChainReply,
-  type ChainRequest,
+  type LayoutPaxosReply,
+  type LayoutPaxosRequest,
   type LayoutSlot,
-} from '../../../../src/cluster/layout/chain-acceptor.ts';
+} from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
 import {
-  createChainBallot,
-  stepChainProposer,
+  createLayoutBallot,
+  stepLayoutProposer,
   startProposal,
   type ProposerState,
-} from '../../../../src/cluster/layout/chain-proposer.ts';
+} from '../../../../src/cluster/layout/layout-paxos-proposer.ts';
 import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { planScopeLayout, type LayoutPaxosScope } from './layout-paxos-scope.ts';
@@ -195,7 +195,7 @@ export class LayoutPaxosSpace implements StateSpace {
       packed,
       visit,
       (draft) => {
-        draft.proposals[proposalIndex] = startProposal(layout, createChainBallot(layout, hlc, self), change).state;
+        draft.proposals[proposalIndex] = startProposal(layout, createLayoutBallot(layout, hlc, self), change).state;
       },
       () =>
         `${this.#formatNode(node)} begins proposal ${proposalIndex} after ${formatLayoutLabel(layout)}: ` +
@@ -219,7 +219,7 @@ export class LayoutPaxosSpace implements StateSpace {
         });
       }
       if (value === null) continue;
-      const request: ChainRequest = { kind: 'accept', layout, ballot, value };
+      const request: LayoutPaxosRequest = { kind: 'accept', layout, ballot, value };
       if (phase === 'accepting' && !proposal.accepts.has(voter))
         this.#sendRequest(packed, visit, { proposalIndex, node, request, isLost: false });
       this.#sendRequest(packed, visit, { proposalIndex, node, request, isLost: true });
@@ -237,7 +237,7 @@ export class LayoutPaxosSpace implements StateSpace {
     }: {
       readonly proposalIndex: number;
       readonly node: number;
-      readonly request: ChainRequest;
+      readonly request: LayoutPaxosRequest;
       readonly isLost: boolean;
     },
   ): void {
@@ -256,18 +256,18 @@ export class LayoutPaxosSpace implements StateSpace {
     );
   }
 
-  #vote(draft: Draft, node: number, request: ChainRequest): ChainReply {
+  #vote(draft: Draft, node: number, request: LayoutPaxosRequest): LayoutPaxosReply {
     const self = must(this.#scope.nodes[node], 'a node');
     const { rules } = this.#scope;
     const current = must(draft.nodes[node], 'a node');
     if (!rules.adoptBeforeSlot && request.layout.epoch > (current.layout?.epoch ?? 0)) {
-      const step = stepChainAcceptor({ self, layout: request.layout, slot: current.slot }, request);
+      const step = stepLayoutAcceptor({ self, layout: request.layout, slot: current.slot }, request);
       this.#adopt(draft, node, request.layout);
       if (step.kind !== 'adopt') return step.reply;
     }
     for (;;) {
       const cell = must(draft.nodes[node], 'a node');
-      const step = stepChainAcceptor({ self, layout: cell.layout, slot: cell.slot }, request);
+      const step = stepLayoutAcceptor({ self, layout: cell.layout, slot: cell.slot }, request);
       if (step.kind === 'adopt') {
         this.#adopt(draft, node, step.layout);
         continue;
@@ -282,12 +282,12 @@ export class LayoutPaxosSpace implements StateSpace {
     }
   }
 
-  #handleReply(draft: Draft, proposalIndex: number, node: number, reply: ChainReply): void {
+  #handleReply(draft: Draft, proposalIndex: number, node: number, reply: LayoutPaxosReply): void {
     const received =
       reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
     const proposal = draft.proposals[proposalIndex] ?? null;
     if (proposal === null) return;
-    const { state, effects } = stepChainProposer(proposal, must(this.#scope.nodes[node], 'a node'), received);
+    const { state, effects } = stepLayoutProposer(proposal, must(this.#scope.nodes[node], 'a node'), received);
     draft.proposals[proposalIndex] = state;
     const proposer = must(this.#scope.proposals[proposalIndex], 'a proposal').node;
     for (const effect of effects) {
@@ -323,7 +323,7 @@ export class LayoutPaxosSpace implements StateSpace {
     });
   }
 
-  #chooseIfMajority(draft: Draft, { layout, ballot, value }: ChainRequest & { readonly kind: 'accept' }): void {
+  #chooseIfMajority(draft: Draft, { layout, ballot, value }: LayoutPaxosRequest & { readonly kind: 'accept' }): void {
     const isAccepted = (voter: NodeId): boolean => {
       const cell = must(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
       return (

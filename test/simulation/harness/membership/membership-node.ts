@@ -8,7 +8,7 @@ import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { EMPTY_SLOT, type LayoutSlot } from '../../../../src/cluster/layout/chain-acceptor.ts';
+import { EMPTY_SLOT, type LayoutSlot } from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
 import { Membership } from '../../../../src/cluster/membership/membership.ts';
 import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';
 import type { MembershipTimes } from '../../../../src/cluster/membership/membership-options.ts';

@@ -15,7 +15,7 @@ import type { MembershipEvent } from '../../../../src/cluster/membership/members
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import type { PeerReply } from '../../../../src/rpc/protocol/message.ts';
 import { isMovingRange, findMember } from '../../../../src/cluster/ring/placement.ts';
-import { computePointers } from '../../../../src/cluster/ring/pointers.ts';
+import { computeNeighbors } from '../../../../src/cluster/ring/neighbors.ts';
 import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 import { EventQueue } from '../event-queue.ts';
 import { SimRandom, between, chance } from '../sim-random.ts';
@@ -142,7 +142,7 @@ export class MembershipRing {
   }
 
   /** Compares each named member's view with a ring of exactly those members, and returns the differences. */
-  checkPointers(names: readonly string[]): readonly string[] {
+  checkNeighbors(names: readonly string[]): readonly string[] {
     const violations: string[] = [];
     const epochs = new Set<number>();
     const findDeadMembers = (layout: Layout): ReadonlySet<string> =>
@@ -161,13 +161,13 @@ export class MembershipRing {
           ),
       );
       if (missing.length > 0) violations.push(`${name} is missing members ${missing.join()}`);
-      const actual = JSON.stringify(computePointers(view.layout, view.self, view.unreachable));
+      const actual = JSON.stringify(computeNeighbors(view.layout, view.self, view.unreachable));
       const expected = JSON.stringify(
-        computePointers(view.layout, view.self, findDeadMembers(view.layout) as ReadonlySet<never>),
+        computeNeighbors(view.layout, view.self, findDeadMembers(view.layout) as ReadonlySet<never>),
       );
       if (actual !== expected)
         violations.push(
-          `${name} has incorrect pointers, unreachable: ` +
+          `${name} has incorrect ring neighbors, unreachable: ` +
             `${[...view.unreachable].map((id) => findMember(view.layout, id)?.name).join()}`,
         );
     }

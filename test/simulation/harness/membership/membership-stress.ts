@@ -1,7 +1,7 @@
 /**
  * Membership stress run for one seed. After bootstrap, nodes crash, restart, lose disks, join, leave and are
  * partitioned for 30 seconds, with a random subset of fault kinds per seed. Then faults stop and the cluster must
- * converge: joins and leaves complete, pointers are correct, and all nodes share one epoch.
+ * converge: joins and leaves complete, ring neighbors are correct, and all nodes share one epoch.
  *
  * A wipe permanently loses a node identity. The cluster tolerates one such loss at a time, so the next wipe waits until
  * the replacement is a member of a stable layout. A wiped node's old disk may later be reattached, which counts as
@@ -304,7 +304,7 @@ class MembershipStress {
       );
       if (staleMember !== undefined) violations.push(`${staleMember} still lists lost node ${name} as a member`);
     }
-    if (violations.length === 0) violations.push(...this.#ring.checkPointers(staying));
+    if (violations.length === 0) violations.push(...this.#ring.checkNeighbors(staying));
     if (this.#ring.clusters.size > 1) violations.push(`I2: ${this.#ring.clusters.size} clusters`);
     return violations;
   }

@@ -75,7 +75,7 @@ describe('ping detector', () => {
     const [, round] = miss(3);
     detector.recordProbeResult(a, round ?? 0, true);
     detector.recordRefutation(a);
-    expect(detector.getStatus(a)).toBe('link-bad');
+    expect(detector.getStatus(a)).toBe('indirectly-reachable');
     detector.recordAck(a);
     detector.recordRefutation(a);
     expect(detector.getStatus(a)).toBe('up');
@@ -104,9 +104,9 @@ describe('ping detector', () => {
   test('a node is indirectly reachable if an indirect probe succeeds and unresponsive if it fails', () => {
     miss(3);
     detector.recordProbeResult(a, 1, true);
-    expect(detector.getStatus(a)).toBe('link-bad');
+    expect(detector.getStatus(a)).toBe('indirectly-reachable');
     miss(2, 1500);
-    expect(detector.getStatus(a)).toBe('link-bad');
+    expect(detector.getStatus(a)).toBe('indirectly-reachable');
     detector.recordProbeResult(a, 2, false);
     expect(detector.getStatus(a)).toBe('unresponsive');
   });

@@ -50,7 +50,7 @@ describe('a member that stays down', () => {
     const elapsedMs = measureRemovalMs(cluster, a, c, 60_000) ?? 0;
     expect(elapsedMs).toBeGreaterThan(OUT_AFTER_MS);
     expect(elapsedMs).toBeLessThan(OUT_AFTER_MS + 10_000);
-    expect(cluster.run(cluster.nowMs + 2_000, () => cluster.checkPointers([a, b, d]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 2_000, () => cluster.checkNeighbors([a, b, d]).length === 0)).toBe(true);
   });
 
   test('is kept in a three-node cluster, which reports the reason', () => {
@@ -71,10 +71,10 @@ describe('a member that stays down', () => {
       cluster.start(c, join([a]));
       cluster.run(cluster.nowMs + 3000);
     }
-    expect(cluster.checkPointers([a, b, c, d])).toEqual([]);
+    expect(cluster.checkNeighbors([a, b, c, d])).toEqual([]);
   });
 
-  test('keeps its accumulated downtime when the other nodes restart, but they must observe it before removing it', () => {
+  test('keeps its downtime when the other nodes restart, but they must observe it before removing it', () => {
     const cluster = createCluster(a, b, c, d, e);
     const victim = NAMES.find(
       (name) => !cluster.machine(a).clusterView()?.layout.voters.includes(cluster.node(name).disk.nodeId),
@@ -99,7 +99,7 @@ describe('a member that stays down', () => {
     for (const name of NAMES) expect(listMembers(cluster, name)).toEqual([...NAMES]);
     cluster.blockedLinks.clear();
     cluster.run(cluster.nowMs + OUT_AFTER_MS);
-    expect(cluster.checkPointers(NAMES)).toEqual([]);
+    expect(cluster.checkNeighbors(NAMES)).toEqual([]);
     expect(listMembers(cluster, a)).toEqual([...NAMES]);
   });
 
@@ -121,7 +121,7 @@ describe('a removed member that returns', () => {
     expect(measureRemovalMs(cluster, a, c, 60_000)).not.toBeNull();
     const removalEpoch = cluster.machine(a).clusterView()?.layout.epoch ?? 0;
     cluster.start(c, null);
-    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
     expect(cluster.node(c).disk.nodeId).toBe(nodeId);
     expect(cluster.node(c).outcome.left).toBe(false);
     expect(cluster.machine(c).clusterView()?.layout.epoch).toBeGreaterThan(removalEpoch);
@@ -149,7 +149,7 @@ describe('a removed member that returns', () => {
     expect(
       slow.run(
         slow.nowMs + 40_000,
-        () => slow.checkPointers([a, b, c, d]).length === 0 && slow.machine(c).state.kind === 'member',
+        () => slow.checkNeighbors([a, b, c, d]).length === 0 && slow.machine(c).state.kind === 'member',
       ),
     ).toBe(true);
     expect(slow.node(c).outcome.left).toBe(false);

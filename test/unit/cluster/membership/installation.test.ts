@@ -29,7 +29,7 @@ function createCluster(seed: number): MembershipRing {
 }
 
 const areMembers = (cluster: MembershipRing, names: readonly string[]): boolean =>
-  cluster.checkPointers(names).length === 0 && names.every((name) => cluster.machine(name).state.kind === 'member');
+  cluster.checkNeighbors(names).length === 0 && names.every((name) => cluster.machine(name).state.kind === 'member');
 
 describe('a cluster whose ID is recorded externally', () => {
   test('bootstraps once the ID of the bootstrap node is recorded', () => {

@@ -20,10 +20,10 @@ function growCluster(seed: number, members: readonly string[]): { cluster: Membe
     const startedMs = cluster.nowMs;
     cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join(members[cluster.random.below(i)] as string));
     const joinedNames = members.slice(0, i + 1);
-    const isDone = (): boolean => cluster.checkPointers(joinedNames).length === 0 && cluster.node(name).outcome.joined;
+    const isDone = (): boolean => cluster.checkNeighbors(joinedNames).length === 0 && cluster.node(name).outcome.joined;
     if (!cluster.run(startedMs + 10_000, isDone))
       throw new Error(
-        `join of ${name}: ${cluster.checkPointers(joinedNames).join('; ')} ${cluster.machine(name).state.detail}`,
+        `join of ${name}: ${cluster.checkNeighbors(joinedNames).join('; ')} ${cluster.machine(name).state.detail}`,
       );
     slowestMs = Math.max(slowestMs, cluster.nowMs - startedMs);
     cluster.run(cluster.nowMs + 1000);
@@ -47,7 +47,7 @@ describe('convergence in an idle cluster', () => {
       const isDone = (): boolean =>
         cluster.node(leavingNode).outcome.left &&
         others.every((name) => cluster.machine(name).clusterView()?.layout.members.length === others.length) &&
-        cluster.checkPointers(others).length === 0;
+        cluster.checkNeighbors(others).length === 0;
       expect(cluster.run(startedMs + 2000, isDone)).toBe(true);
     }
   });
@@ -63,11 +63,11 @@ describe('convergence in an idle cluster', () => {
         const startedMs = cluster.nowMs;
         if (mode === 'timeout') for (const other of others) cluster.disconnect(victim, other);
         cluster.crash(victim);
-        if (!cluster.run(startedMs + 3000, () => cluster.checkPointers(others).length === 0)) {
-          throw new Error(`${mode}, seed ${seed}: ${cluster.checkPointers(others).join('; ')}`);
+        if (!cluster.run(startedMs + 3000, () => cluster.checkNeighbors(others).length === 0)) {
+          throw new Error(`${mode}, seed ${seed}: ${cluster.checkNeighbors(others).join('; ')}`);
         }
         cluster.run(startedMs + 8000);
-        expect(cluster.checkPointers(others)).toEqual([]);
+        expect(cluster.checkNeighbors(others)).toEqual([]);
         const victimId = cluster.node(victim).disk.nodeId;
         expect(others.map((name) => cluster.machine(name).memberLiveness(victimId))).toEqual(others.map(() => 'down'));
       }
@@ -82,7 +82,7 @@ describe('convergence in an idle cluster', () => {
     cluster.run(cluster.nowMs + 10_000);
     const startedMs = cluster.nowMs;
     cluster.start(victim, join(first));
-    expect(cluster.run(startedMs + 2000, () => cluster.checkPointers(members).length === 0)).toBe(true);
+    expect(cluster.run(startedMs + 2000, () => cluster.checkNeighbors(members).length === 0)).toBe(true);
   });
 
   test('a node that announces a restart stops being a ring neighbor immediately and is never suspected', () => {
@@ -92,7 +92,7 @@ describe('convergence in an idle cluster', () => {
     const others = members.filter((name) => name !== victim);
     const startedMs = cluster.nowMs;
     cluster.dispatch(victim, { kind: 'stopping' });
-    expect(cluster.run(startedMs + 300, () => cluster.checkPointers(others).length === 0)).toBe(true);
+    expect(cluster.run(startedMs + 300, () => cluster.checkNeighbors(others).length === 0)).toBe(true);
     cluster.crash(victim);
     cluster.run(cluster.nowMs + 20_000);
     const victimId = cluster.node(victim).disk.nodeId;

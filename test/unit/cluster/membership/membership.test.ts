@@ -19,8 +19,8 @@ function createCluster(...names: readonly string[]): MembershipRing {
     cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
     cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
-  cluster.run(cluster.nowMs + 1000, () => cluster.checkPointers(names).length === 0);
-  expect(cluster.checkPointers(names)).toEqual([]);
+  cluster.run(cluster.nowMs + 1000, () => cluster.checkNeighbors(names).length === 0);
+  expect(cluster.checkNeighbors(names)).toEqual([]);
   return cluster;
 }
 
@@ -53,7 +53,7 @@ describe('bootstrap', () => {
     expect(cluster.machine(a).state.detail).toContain(c);
     expect(cluster.node(b).disk.promisedBootstrapNode).toBe(cluster.node(a).disk.nodeId);
     cluster.start(c, joinEvent);
-    expect(cluster.run(8000, () => cluster.checkPointers(initialNames).length === 0)).toBe(true);
+    expect(cluster.run(8000, () => cluster.checkNeighbors(initialNames).length === 0)).toBe(true);
     expect(getEpoch(cluster, c)).toBe(1);
     expect(cluster.clusters.size).toBe(1);
   });
@@ -64,7 +64,7 @@ describe('bootstrap', () => {
       const initialNames = [a, b, c].map((other) => (other === name ? name.replace('localhost', '127.0.0.1') : other));
       cluster.start(name, join(initialNames, { initialNames }));
     }
-    expect(cluster.run(8000, () => cluster.checkPointers([a, b, c]).length === 0)).toBe(true);
+    expect(cluster.run(8000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
     expect(cluster.clusters.size).toBe(1);
   });
 
@@ -88,7 +88,7 @@ describe('bootstrap', () => {
     cluster.run(5000);
     cluster.wipe(a);
     cluster.start(a, joinEvent);
-    expect(cluster.run(15_000, () => cluster.checkPointers(initialNames).length === 0)).toBe(true);
+    expect(cluster.run(15_000, () => cluster.checkNeighbors(initialNames).length === 0)).toBe(true);
     expect(cluster.clusters.size).toBe(1);
   });
 });
@@ -116,7 +116,7 @@ describe('joining', () => {
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
     cluster.dispatch(c, join([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkPointers([a, b, c]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
     expect(cluster.node(c).outcome.joinFailure).toBeNull();
   });
 
@@ -150,7 +150,7 @@ describe('joining', () => {
     expect(
       cluster.run(
         cluster.nowMs + 10_000,
-        () => cluster.checkPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+        () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
       ),
     ).toBe(true);
     const memberD = () =>
@@ -165,7 +165,7 @@ describe('joining', () => {
     expect(
       cluster.run(
         cluster.nowMs + 20_000,
-        () => cluster.machine(d).state.kind === 'member' && cluster.checkPointers([a, b, c, d]).length === 0,
+        () => cluster.machine(d).state.kind === 'member' && cluster.checkNeighbors([a, b, c, d]).length === 0,
       ),
     ).toBe(true);
     expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: originalDisk.nodeId, state: 'member' }]);
@@ -175,7 +175,7 @@ describe('joining', () => {
     const cluster = createCluster(a, b, c);
     const originalDisk = cluster.node(c).disk;
     const isIntact = (): boolean =>
-      cluster.checkPointers([a, b, c]).length === 0 &&
+      cluster.checkNeighbors([a, b, c]).length === 0 &&
       [a, b, c].every((name) => cluster.machine(name).state.kind === 'member');
     for (const name of [c, a, b]) {
       cluster.wipe(name);
@@ -240,7 +240,7 @@ describe('leaving', () => {
     cluster.crash(d);
     cluster.start(d, join([a]));
     expect(cluster.run(cluster.nowMs + 20_000, () => cluster.node(d).outcome.left)).toBe(true);
-    expect(cluster.checkPointers([a, b, c])).toEqual([]);
+    expect(cluster.checkNeighbors([a, b, c])).toEqual([]);
   });
 
   test('a node that is readmitted by a stale join request leaves again', () => {
@@ -272,7 +272,7 @@ describe('leaving', () => {
     expect(cluster.run(cluster.nowMs + 20_000, () => !isMemberFor(a) && cluster.machine(d).state.kind === 'left')).toBe(
       true,
     );
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkPointers([a, b, c]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
   });
 
   test('a duplicate leave request is ignored after its sender has left and rejoined', () => {
@@ -290,7 +290,7 @@ describe('leaving', () => {
     const isMember = (): boolean =>
       cluster.node(a).disk.layout?.members.some((member) => member.name === d && member.state === 'member') === true;
     expect(
-      cluster.run(cluster.nowMs + 5000, () => isMember() && cluster.checkPointers([a, b, c, d]).length === 0),
+      cluster.run(cluster.nowMs + 5000, () => isMember() && cluster.checkNeighbors([a, b, c, d]).length === 0),
     ).toBe(true);
     for (const [i, name] of [a, b, c].entries())
       cluster.dispatch(name, { kind: 'request', id: 1_000_000 + i, from, epoch, request: { kind: 'leave', nodeId } });
@@ -307,7 +307,7 @@ describe('leaving', () => {
     expect(
       cluster.run(
         cluster.nowMs + 5000,
-        () => cluster.checkPointers([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+        () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
       ),
     ).toBe(true);
   });
@@ -320,7 +320,7 @@ describe('outages', () => {
     cluster.start(d, join([a]));
     cluster.run(cluster.nowMs + 8000, () => cluster.node(d).outcome.joined);
     cluster.start(c, join([a]));
-    expect(cluster.run(cluster.nowMs + 3000, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 3000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
   });
 
   test('a link failure makes a node unreachable only for the peer on that link', () => {
@@ -336,7 +336,7 @@ describe('outages', () => {
     );
     expect(affectedNodes).toEqual([a]);
     cluster.blockedLinks.clear();
-    expect(cluster.run(cluster.nowMs + 1500, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 1500, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
   });
 
   test('membership changes block without a majority of voters and resume when it is restored', () => {
@@ -349,6 +349,6 @@ describe('outages', () => {
     expect(cluster.machine(a).pendingChanges.joins).toEqual([d]);
     cluster.start(b, join([a]));
     cluster.start(c, join([a]));
-    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkPointers([a, b, c, d]).length === 0)).toBe(true);
+    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
   });
 });

@@ -30,7 +30,7 @@ function createCluster(...names: readonly string[]): MembershipRing {
     cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
   cluster.run(cluster.nowMs + 5000);
-  expect(cluster.checkPointers(names)).toEqual([]);
+  expect(cluster.checkNeighbors(names)).toEqual([]);
   return cluster;
 }
 
@@ -50,7 +50,7 @@ function runUntilStable(cluster: MembershipRing, names: readonly string[], timeo
   return cluster.run(
     cluster.nowMs + timeoutMs,
     () =>
-      cluster.checkPointers(names).length === 0 &&
+      cluster.checkNeighbors(names).length === 0 &&
       names.every(
         (name) =>
           getLayout(cluster, name)?.phase === 'stable' && getLayout(cluster, name)?.members.length === names.length,

@@ -5,7 +5,7 @@ import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { EMPTY_SLOT } from '../../../../src/cluster/layout/chain-acceptor.ts';
+import { EMPTY_SLOT } from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import { Membership } from '../../../../src/cluster/membership/membership.ts';

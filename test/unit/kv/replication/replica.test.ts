@@ -158,10 +158,12 @@ describe('the epoch fence', () => {
     const first = new Promise<void>((resolve) => {
       openFirst = resolve;
     });
-    // `gate()` returns a promise while a layout is being persisted. Return null only once, as if another layout
+    // The barrier is a promise while a layout is being persisted. Return null only once, as if another layout
     // followed.
-    const gates = [first, first, null, second, second, null, null];
-    jest.spyOn(views, 'gate').mockImplementation(() => gates[Math.min(checkCount++, gates.length - 1)] ?? null);
+    const barriers = [first, first, null, second, second, null, null];
+    jest
+      .spyOn(views, 'layoutBarrier')
+      .mockImplementation(() => barriers[Math.min(checkCount++, barriers.length - 1)] ?? null);
     const reply = replica.prepare(prepare(5), 1_000);
     openFirst();
     expect(await isSettled(reply)).toBe(false);

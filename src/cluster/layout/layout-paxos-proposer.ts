@@ -16,7 +16,7 @@ import { assert, assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { ChainReply, ChainRequest, ChainVote } from './chain-acceptor.ts';
+import type { LayoutPaxosReply, LayoutPaxosRequest, LayoutPaxosVote } from './layout-paxos-acceptor.ts';
 
 export interface ProposerState {
   /** The current layout, whose voters choose the next one. */
@@ -25,14 +25,14 @@ export interface ProposerState {
   /** The proposer's own value, or null for a probe. */
   readonly proposal: Layout | null;
   readonly phase: 'preparing' | 'accepting' | 'ended';
-  readonly promises: ReadonlyMap<NodeId, ChainVote | null>;
+  readonly promises: ReadonlyMap<NodeId, LayoutPaxosVote | null>;
   /** The value sent with ACCEPT. */
   readonly value: Layout | null;
   readonly accepts: ReadonlySet<NodeId>;
 }
 
 export type ProposerEffect =
-  | { readonly kind: 'send'; readonly to: readonly NodeId[]; readonly request: ChainRequest }
+  | { readonly kind: 'send'; readonly to: readonly NodeId[]; readonly request: LayoutPaxosRequest }
   /** The value is chosen as the next layout. The caller must adopt and announce it. */
   | { readonly kind: 'decided'; readonly layout: Layout }
   /** A peer returned a newer layout. Adopt it; the round is over. */
@@ -51,7 +51,7 @@ export interface ProposerStep {
  * Builds a ballot for instance layout.epoch + 1. `counter` must exceed every counter that this node has used or seen in
  * a rejection. It is stored in the ballot's `hlc` field, which holds a timestamp only in per-key Paxos.
  */
-export function createChainBallot(layout: Layout, counter: number, self: NodeId): Ballot {
+export function createLayoutBallot(layout: Layout, counter: number, self: NodeId): Ballot {
   return { epoch: layout.epoch + 1, hlc: counter, nodeId: self };
 }
 
@@ -63,7 +63,7 @@ export function startProposal(layout: Layout, ballot: Ballot, proposal: Layout |
   };
 }
 
-export function stepChainProposer(state: ProposerState, from: NodeId, reply: ChainReply): ProposerStep {
+export function stepLayoutProposer(state: ProposerState, from: NodeId, reply: LayoutPaxosReply): ProposerStep {
   if (state.phase === 'ended') return { state, effects: [] };
   if (reply.kind === 'layout') {
     return reply.layout.epoch > state.layout.epoch
@@ -86,7 +86,7 @@ export function stepChainProposer(state: ProposerState, from: NodeId, reply: Cha
   }
 }
 
-function onPromise(state: ProposerState, from: NodeId, reply: ChainReply & { kind: 'promised' }): ProposerStep {
+function onPromise(state: ProposerState, from: NodeId, reply: LayoutPaxosReply & { kind: 'promised' }): ProposerStep {
   if (state.phase !== 'preparing' || compareBallots(reply.ballot, state.ballot) !== 0) return { state, effects: [] };
   const promises = new Map(state.promises).set(from, reply.accepted);
   if (!isQuorum(state, promises.size)) return { state: { ...state, promises }, effects: [] };
@@ -109,7 +109,7 @@ function onAccepted(state: ProposerState, from: NodeId, ballot: Ballot): Propose
     : { state: next, effects: [] };
 }
 
-function findHighestVote(votes: readonly (ChainVote | null)[]): ChainVote | null {
+function findHighestVote(votes: readonly (LayoutPaxosVote | null)[]): LayoutPaxosVote | null {
   return votes.reduce(
     (best, vote) => (vote !== null && (best === null || compareBallots(vote.ballot, best.ballot) > 0) ? vote : best),
     null,

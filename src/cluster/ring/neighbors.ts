@@ -15,7 +15,7 @@ import { MAX_SUCCESSORS } from '../../common/domain/limits.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { findMember } from './placement.ts';
 
-export interface Pointers {
+export interface RingNeighbors {
   readonly predecessor: LayoutMember;
   readonly successor: LayoutMember;
   /** Up to MAX_SUCCESSORS reachable nodes in clockwise order, or just this node if it is alone. */
@@ -23,7 +23,7 @@ export interface Pointers {
 }
 
 /** Returns null if `self` is not a member. */
-export function computePointers(layout: Layout, self: NodeId, unreachable: ReadonlySet<NodeId>): Pointers | null {
+export function computeNeighbors(layout: Layout, self: NodeId, unreachable: ReadonlySet<NodeId>): RingNeighbors | null {
   const ownEntry = findMember(layout, self);
   if (ownEntry === undefined) return null;
   const others = listReachableMembers(layout, unreachable).filter((member) => member !== ownEntry);

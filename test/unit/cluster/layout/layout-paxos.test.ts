@@ -3,19 +3,19 @@ import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import {
-  stepChainAcceptor,
+  stepLayoutAcceptor,
   EMPTY_SLOT,
   type AcceptorState,
-  type ChainReply,
-  type ChainRequest,
-} from '../../../../src/cluster/layout/chain-acceptor.ts';
+  type LayoutPaxosReply,
+  type LayoutPaxosRequest,
+} from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
 import {
-  createChainBallot,
-  stepChainProposer,
+  createLayoutBallot,
+  stepLayoutProposer,
   startProposal,
   type ProposerEffect,
   type ProposerState,
-} from '../../../../src/cluster/layout/chain-proposer.ts';
+} from '../../../../src/cluster/layout/layout-paxos-proposer.ts';
 import { buildStableLayout, buildMember, toSortableNodeId } from '../ring/ring-fixture.ts';
 
 const [a, b, c] = ['a', 'b', 'c'].map(toSortableNodeId) as [NodeId, NodeId, NodeId];
@@ -27,8 +27,8 @@ const layout = buildStableLayout(
 );
 const valueX: Layout = { ...layout, epoch: 5, replicas: 2 };
 const valueY: Layout = { ...layout, epoch: 5, replicas: 1 };
-const low = createChainBallot(layout, 10, a);
-const high = createChainBallot(layout, 20, b);
+const low = createLayoutBallot(layout, 10, a);
+const high = createLayoutBallot(layout, 20, b);
 
 const voter = (change: Partial<AcceptorState> = {}): AcceptorState => ({
   self: a,
@@ -36,34 +36,34 @@ const voter = (change: Partial<AcceptorState> = {}): AcceptorState => ({
   slot: EMPTY_SLOT,
   ...change,
 });
-const prepare = (ballot = low, requestLayout = layout): ChainRequest => ({
+const prepare = (ballot = low, requestLayout = layout): LayoutPaxosRequest => ({
   kind: 'prepare',
   layout: requestLayout,
   ballot,
 });
-const accept = (ballot = low, value = valueX): ChainRequest => ({ kind: 'accept', layout, ballot, value });
+const accept = (ballot = low, value = valueX): LayoutPaxosRequest => ({ kind: 'accept', layout, ballot, value });
 
 describe('layout acceptor', () => {
   test('adopts a newer layout from the request before using its stored promise', () => {
     const stale = { ...layout, epoch: 3 };
     const staleSlot = {
-      promised: createChainBallot(stale, 99, c),
-      accepted: { ballot: createChainBallot(stale, 99, c), value: layout },
+      promised: createLayoutBallot(stale, 99, c),
+      accepted: { ballot: createLayoutBallot(stale, 99, c), value: layout },
     };
-    expect(stepChainAcceptor(voter({ layout: stale, slot: staleSlot }), prepare())).toEqual({ kind: 'adopt', layout });
-    expect(stepChainAcceptor(voter({ layout: null }), accept())).toEqual({ kind: 'adopt', layout });
+    expect(stepLayoutAcceptor(voter({ layout: stale, slot: staleSlot }), prepare())).toEqual({ kind: 'adopt', layout });
+    expect(stepLayoutAcceptor(voter({ layout: null }), accept())).toEqual({ kind: 'adopt', layout });
   });
 
   test('replies with its own layout if the request has an older one', () => {
     const own = { ...layout, epoch: 5 };
-    expect(stepChainAcceptor(voter({ layout: own }), prepare())).toEqual({
+    expect(stepLayoutAcceptor(voter({ layout: own }), prepare())).toEqual({
       kind: 'reply',
       reply: { kind: 'layout', layout: own },
     });
   });
 
   test('does not vote unless it is a voter', () => {
-    expect(stepChainAcceptor(voter({ self: toSortableNodeId('d') }), prepare())).toEqual({
+    expect(stepLayoutAcceptor(voter({ self: toSortableNodeId('d') }), prepare())).toEqual({
       kind: 'reply',
       reply: { kind: 'layout', layout },
     });
@@ -72,11 +72,11 @@ describe('layout acceptor', () => {
   test('promises only strictly higher ballots and returns its accepted value', () => {
     const accepted = { ballot: low, value: valueX };
     const state = voter({ slot: { promised: low, accepted } });
-    expect(stepChainAcceptor(state, prepare(low))).toEqual({
+    expect(stepLayoutAcceptor(state, prepare(low))).toEqual({
       kind: 'reply',
       reply: { kind: 'rejected', promised: low },
     });
-    expect(stepChainAcceptor(state, prepare(high))).toEqual({
+    expect(stepLayoutAcceptor(state, prepare(high))).toEqual({
       kind: 'vote',
       slot: { promised: high, accepted },
       reply: { kind: 'promised', ballot: high, accepted },
@@ -85,49 +85,49 @@ describe('layout acceptor', () => {
 
   test('accepts a ballot at or above its promise, idempotently', () => {
     const slot = { promised: low, accepted: { ballot: low, value: valueX } };
-    expect(stepChainAcceptor(voter({ slot: { promised: low, accepted: null } }), accept(low))).toEqual({
+    expect(stepLayoutAcceptor(voter({ slot: { promised: low, accepted: null } }), accept(low))).toEqual({
       kind: 'vote',
       slot,
       reply: { kind: 'accepted', ballot: low },
     });
-    expect(stepChainAcceptor(voter({ slot }), accept(low))).toEqual({
+    expect(stepLayoutAcceptor(voter({ slot }), accept(low))).toEqual({
       kind: 'vote',
       slot,
       reply: { kind: 'accepted', ballot: low },
     });
-    expect(stepChainAcceptor(voter({ slot: { promised: high, accepted: null } }), accept(low))).toEqual({
+    expect(stepLayoutAcceptor(voter({ slot: { promised: high, accepted: null } }), accept(low))).toEqual({
       kind: 'reply',
       reply: { kind: 'rejected', promised: high },
     });
   });
 
   test('asserts that a value is for the next epoch', () => {
-    expect(() => stepChainAcceptor(voter(), accept(low, { ...valueX, epoch: 6 }))).toThrow('next epoch');
+    expect(() => stepLayoutAcceptor(voter(), accept(low, { ...valueX, epoch: 6 }))).toThrow('next epoch');
   });
 });
 
 /** Feeds replies to a proposer and returns the effects that follow the initial PREPARE. */
 function run(
   proposal: Layout | null,
-  replies: readonly (readonly [NodeId, ChainReply])[],
+  replies: readonly (readonly [NodeId, LayoutPaxosReply])[],
   ballot = high,
 ): { effects: ProposerEffect[]; state: ProposerState } {
   let { state } = startProposal(layout, ballot, proposal);
   const effects: ProposerEffect[] = [];
   for (const [from, reply] of replies) {
-    const step = stepChainProposer(state, from, reply);
+    const step = stepLayoutProposer(state, from, reply);
     state = step.state;
     effects.push(...step.effects);
   }
   return { effects, state };
 }
 
-const promised = (accepted: { ballot: typeof low; value: Layout } | null = null): ChainReply => ({
+const promised = (accepted: { ballot: typeof low; value: Layout } | null = null): LayoutPaxosReply => ({
   kind: 'promised',
   ballot: high,
   accepted,
 });
-const acceptedReply: ChainReply = { kind: 'accepted', ballot: high };
+const acceptedReply: LayoutPaxosReply = { kind: 'accepted', ballot: high };
 
 describe('layout proposer', () => {
   test('sends PREPARE to the voters of the current layout', () => {
@@ -152,7 +152,7 @@ describe('layout proposer', () => {
   });
 
   test('proposes the accepted value with the highest ballot without treating it as decided', () => {
-    const older = { ballot: createChainBallot(layout, 1, c), value: valueX };
+    const older = { ballot: createLayoutBallot(layout, 1, c), value: valueX };
     const newer = { ballot: low, value: valueY };
     for (const [first, second] of [
       [older, newer],
@@ -198,7 +198,7 @@ describe('layout proposer', () => {
 
   test('ignores duplicate replies, non-voters and replies for other ballots', () => {
     const d = toSortableNodeId('d');
-    const other: ChainReply = { kind: 'promised', ballot: low, accepted: null };
+    const other: LayoutPaxosReply = { kind: 'promised', ballot: low, accepted: null };
     expect(
       run(valueX, [
         [a, promised()],
@@ -218,8 +218,8 @@ describe('layout proposer', () => {
   });
 
   test('stops on a higher promise or a newer layout', () => {
-    const higher = createChainBallot(layout, 30, c);
-    const rejection: ChainReply = { kind: 'rejected', promised: higher };
+    const higher = createLayoutBallot(layout, 30, c);
+    const rejection: LayoutPaxosReply = { kind: 'rejected', promised: higher };
     expect(
       run(valueX, [
         [a, rejection],
@@ -241,8 +241,8 @@ describe('layout proposer', () => {
   test('two competing rounds against real acceptors decide one value', () => {
     const slots = new Map([a, b, c].map((id) => [id, EMPTY_SLOT]));
     expect(slots.get(a)?.promised).toEqual(ZERO_BALLOT);
-    const send = (id: NodeId, request: ChainRequest): ChainReply => {
-      const step = stepChainAcceptor({ self: id, layout, slot: slots.get(id) ?? EMPTY_SLOT }, request);
+    const send = (id: NodeId, request: LayoutPaxosRequest): LayoutPaxosReply => {
+      const step = stepLayoutAcceptor({ self: id, layout, slot: slots.get(id) ?? EMPTY_SLOT }, request);
       if (step.kind === 'adopt') throw new Error('Unexpected layout adoption.');
       if (step.kind === 'vote') slots.set(id, step.slot);
       return step.reply;

@@ -15,10 +15,10 @@ import type { Layout } from '../../common/domain/layout.ts';
 /** A voter's promise and accepted value for instance layout.epoch + 1. */
 export interface LayoutSlot {
   readonly promised: Ballot;
-  readonly accepted: ChainVote | null;
+  readonly accepted: LayoutPaxosVote | null;
 }
 
-export interface ChainVote {
+export interface LayoutPaxosVote {
   readonly ballot: Ballot;
   readonly value: Layout;
 }
@@ -26,12 +26,12 @@ export interface ChainVote {
 export const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };
 
 /** In both requests, `layout` is the current layout, whose voters choose the next one. */
-export type ChainRequest =
+export type LayoutPaxosRequest =
   | { readonly kind: 'prepare'; readonly layout: Layout; readonly ballot: Ballot }
   | { readonly kind: 'accept'; readonly layout: Layout; readonly ballot: Ballot; readonly value: Layout };
 
-export type ChainReply =
-  | { readonly kind: 'promised'; readonly ballot: Ballot; readonly accepted: ChainVote | null }
+export type LayoutPaxosReply =
+  | { readonly kind: 'promised'; readonly ballot: Ballot; readonly accepted: LayoutPaxosVote | null }
   | { readonly kind: 'accepted'; readonly ballot: Ballot }
   /** Rejects a prepare or accept because the slot holds an equal or higher promise. */
   | { readonly kind: 'rejected'; readonly promised: Ballot }
@@ -49,11 +49,11 @@ export type AcceptorStep =
   /** Persist this layout, which clears the slot, then process the request again. */
   | { readonly kind: 'adopt'; readonly layout: Layout }
   /** Persist the slot, then send the reply. */
-  | { readonly kind: 'vote'; readonly slot: LayoutSlot; readonly reply: ChainReply }
+  | { readonly kind: 'vote'; readonly slot: LayoutSlot; readonly reply: LayoutPaxosReply }
   /** No state change. Send the reply once earlier votes are durable. */
-  | { readonly kind: 'reply'; readonly reply: ChainReply };
+  | { readonly kind: 'reply'; readonly reply: LayoutPaxosReply };
 
-export function stepChainAcceptor(state: AcceptorState, request: ChainRequest): AcceptorStep {
+export function stepLayoutAcceptor(state: AcceptorState, request: LayoutPaxosRequest): AcceptorStep {
   const { layout, slot } = state;
   if (layout === null || request.layout.epoch > layout.epoch) return { kind: 'adopt', layout: request.layout };
   if (request.layout.epoch < layout.epoch || !layout.voters.includes(state.self))
@@ -73,7 +73,7 @@ export function stepChainAcceptor(state: AcceptorState, request: ChainRequest): 
   }
 }
 
-function vote(slot: LayoutSlot, reply: ChainReply): AcceptorStep {
+function vote(slot: LayoutSlot, reply: LayoutPaxosReply): AcceptorStep {
   return { kind: 'vote', slot, reply };
 }
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { computePointers, findSuccessor } from '../../../../src/cluster/ring/pointers.ts';
+import { computeNeighbors, findSuccessor } from '../../../../src/cluster/ring/neighbors.ts';
 import { buildStableLayout, buildMember, NO_NODE_IDS, toSortableNodeId, position } from './ring-fixture.ts';
 
 const labels = (members: readonly { readonly name: string }[]): string =>
@@ -16,20 +16,20 @@ describe('ring neighbors', () => {
   ]);
 
   test('are ordered clockwise by their first token and include at most four successors', () => {
-    const result = computePointers(ring, toSortableNodeId('c'), NO_NODE_IDS);
+    const result = computeNeighbors(ring, toSortableNodeId('c'), NO_NODE_IDS);
     expect(result?.predecessor.name).toBe('b:7000');
     expect(result?.successor.name).toBe('d:7000');
     expect(labels(result?.successors ?? [])).toBe('d f e a');
   });
 
   test('wrap around 0', () => {
-    const result = computePointers(ring, toSortableNodeId('e'), NO_NODE_IDS);
+    const result = computeNeighbors(ring, toSortableNodeId('e'), NO_NODE_IDS);
     expect(result?.predecessor.name).toBe('f:7000');
     expect(result?.successor.name).toBe('a:7000');
   });
 
   test('skip nodes that are down', () => {
-    const result = computePointers(
+    const result = computeNeighbors(
       ring,
       toSortableNodeId('c'),
       new Set([toSortableNodeId('b'), toSortableNodeId('d')]),
@@ -39,8 +39,8 @@ describe('ring neighbors', () => {
   });
 
   test('a node that is alone is its own successor and predecessor', () => {
-    const alone = computePointers(buildStableLayout([buildMember('a', [7])]), toSortableNodeId('a'), NO_NODE_IDS);
-    const last = computePointers(
+    const alone = computeNeighbors(buildStableLayout([buildMember('a', [7])]), toSortableNodeId('a'), NO_NODE_IDS);
+    const last = computeNeighbors(
       ring,
       toSortableNodeId('a'),
       new Set(ring.members.map((m) => m.nodeId).filter((id) => id !== toSortableNodeId('a'))),
@@ -58,20 +58,20 @@ describe('ring neighbors', () => {
       { ...buildMember('c', [150]), state: 'leaving' },
       buildMember('d', [200]),
     ]);
-    expect(labels(computePointers(moving, toSortableNodeId('a'), NO_NODE_IDS)?.successors ?? [])).toBe('b d');
-    expect(computePointers(moving, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('d:7000');
-    expect(computePointers(moving, toSortableNodeId('c'), NO_NODE_IDS)?.predecessor.name).toBe('b:7000');
+    expect(labels(computeNeighbors(moving, toSortableNodeId('a'), NO_NODE_IDS)?.successors ?? [])).toBe('b d');
+    expect(computeNeighbors(moving, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('d:7000');
+    expect(computeNeighbors(moving, toSortableNodeId('c'), NO_NODE_IDS)?.predecessor.name).toBe('b:7000');
   });
 
   test('order nodes at the same position by node ID', () => {
     const colliding = buildStableLayout([buildMember('a', [50]), buildMember('b', [50]), buildMember('c', [50])]);
-    expect(computePointers(colliding, toSortableNodeId('a'), NO_NODE_IDS)?.successor.name).toBe('b:7000');
-    expect(computePointers(colliding, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('a:7000');
-    expect(computePointers(colliding, toSortableNodeId('b'), NO_NODE_IDS)?.predecessor.name).toBe('a:7000');
+    expect(computeNeighbors(colliding, toSortableNodeId('a'), NO_NODE_IDS)?.successor.name).toBe('b:7000');
+    expect(computeNeighbors(colliding, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('a:7000');
+    expect(computeNeighbors(colliding, toSortableNodeId('b'), NO_NODE_IDS)?.predecessor.name).toBe('a:7000');
   });
 
   test('are null for a non-member', () => {
-    expect(computePointers(ring, toSortableNodeId('x'), NO_NODE_IDS)).toBeNull();
+    expect(computeNeighbors(ring, toSortableNodeId('x'), NO_NODE_IDS)).toBeNull();
   });
 
   test('findSuccessor returns the first node at or after a position', () => {

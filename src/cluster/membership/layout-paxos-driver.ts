@@ -16,14 +16,14 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { stepChainAcceptor, type ChainReply, type ChainRequest } from '../layout/chain-acceptor.ts';
+import { stepLayoutAcceptor, type LayoutPaxosReply, type LayoutPaxosRequest } from '../layout/layout-paxos-acceptor.ts';
 import {
-  createChainBallot,
-  stepChainProposer,
+  createLayoutBallot,
+  stepLayoutProposer,
   startProposal,
   type ProposerState,
   type ProposerStep,
-} from '../layout/chain-proposer.ts';
+} from '../layout/layout-paxos-proposer.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, LayoutAcceptRequest, LayoutPrepareRequest, PeerReply } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
@@ -34,7 +34,7 @@ import type { MembershipTimes } from './membership-options.ts';
 /** The number of distinct boots that a ballot can encode. */
 const BOOT_RANGE = 2 ** 24;
 
-export interface ChainDriverDeps {
+export interface LayoutPaxosDriverDeps {
   readonly self: NodeId;
   readonly boot: number;
   readonly exchange: Exchange;
@@ -52,15 +52,15 @@ interface Round {
   outstanding: number;
 }
 
-export class ChainDriver {
-  readonly #deps: ChainDriverDeps;
+export class LayoutPaxosDriver {
+  readonly #deps: LayoutPaxosDriverDeps;
   #round: Round | null = null;
   /** The highest round number used locally or seen in a rejection. */
   #roundNumber = 0;
   #backoffUntil: MonotonicMs | null = null;
   #failures = 0;
 
-  constructor(deps: ChainDriverDeps) {
+  constructor(deps: LayoutPaxosDriverDeps) {
     this.#deps = deps;
   }
 
@@ -76,13 +76,13 @@ export class ChainDriver {
     }
     const isQueued = layoutState.whenSettled((at) => {
       if (this.#deps.isFenced(at)) return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
-      const chainRequest: ChainRequest =
+      const paxosRequest: LayoutPaxosRequest =
         request.kind === 'layout-prepare'
           ? { kind: 'prepare', layout: request.layout, ballot: request.ballot }
           : { kind: 'accept', layout: request.layout, ballot: request.ballot, value: request.value };
-      const step = stepChainAcceptor(
+      const step = stepLayoutAcceptor(
         { self: this.#deps.self, layout: layoutState.layout, slot: layoutState.slot },
-        chainRequest,
+        paxosRequest,
       );
       switch (step.kind) {
         case 'adopt':
@@ -128,7 +128,7 @@ export class ChainDriver {
     if (layout === null || !this.canPropose(now)) return;
     this.#roundNumber += 1;
     const counter = this.#roundNumber * BOOT_RANGE + (this.#deps.boot % BOOT_RANGE);
-    const step = startProposal(layout, createChainBallot(layout, counter, this.#deps.self), proposal);
+    const step = startProposal(layout, createLayoutBallot(layout, counter, this.#deps.self), proposal);
     const round: Round = { proposer: step.state, outstanding: 0 };
     this.#round = round;
     this.#applyStep(round, step, now);
@@ -171,7 +171,7 @@ export class ChainDriver {
     }
   }
 
-  #sendToVoter(round: Round, voter: NodeId, request: ChainRequest): void {
+  #sendToVoter(round: Round, voter: NodeId, request: LayoutPaxosRequest): void {
     const { exchange, rules, times } = this.#deps;
     const { phase, layout } = round.proposer;
     const advertise = findMember(layout, voter)?.advertise ?? '';
@@ -179,10 +179,10 @@ export class ChainDriver {
     const onResult = (result: ExchangeResult<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
       if (this.#round !== round) return;
       if (result.kind === 'reply') {
-        const reply = toChainReply(result.reply);
+        const reply = toPaxosReply(result.reply);
         const effectiveReply = reply?.kind === 'promised' && !rules.adoptHighest ? { ...reply, accepted: null } : reply;
         if (effectiveReply !== null)
-          this.#applyStep(round, stepChainProposer(round.proposer, voter, effectiveReply), now);
+          this.#applyStep(round, stepLayoutProposer(round.proposer, voter, effectiveReply), now);
       }
       if (this.#round !== round || round.proposer.phase !== phase) return;
       round.outstanding -= 1;
@@ -246,7 +246,7 @@ function listAllMembers(
   return [...decided.members, ...removed].map(({ nodeId, advertise }) => ({ nodeId, advertise }));
 }
 
-function toPeerReply(requestKind: 'layout-prepare' | 'layout-accept', reply: ChainReply): PeerReply {
+function toPeerReply(requestKind: 'layout-prepare' | 'layout-accept', reply: LayoutPaxosReply): PeerReply {
   switch (reply.kind) {
     case 'promised':
       return { kind: 'layout-prepare-reply', state: 'promised', promised: reply.ballot, accepted: reply.accepted };
@@ -267,9 +267,9 @@ function buildRejection(requestKind: 'layout-prepare' | 'layout-accept', promise
     : { kind: 'layout-accept-reply', state: 'rejected', promised };
 }
 
-function toChainReply(
+function toPaxosReply(
   reply: Extract<PeerReply, { kind: 'layout-prepare-reply' | 'layout-accept-reply' | 'layout-reply' }>,
-): ChainReply | null {
+): LayoutPaxosReply | null {
   switch (reply.kind) {
     case 'layout-reply':
       return reply.layout === null ? null : { kind: 'layout', layout: reply.layout };

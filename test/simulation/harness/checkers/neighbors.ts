@@ -18,7 +18,7 @@ const formatAddress = (node: PlacedNode | null): string => (node === null ? 'non
  *
  * @param views - One per member; all members must be up.
  */
-export function checkPointers(views: readonly NodeView[]): readonly string[] {
+export function checkNeighbors(views: readonly NodeView[]): readonly string[] {
   const ring = [...views].sort((a, b) => a.key - b.key || (a.nodeId < b.nodeId ? -1 : 1));
   return ring.flatMap((view, index) => {
     const addressAt = (offset: number): string =>
