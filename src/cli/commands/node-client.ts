@@ -71,7 +71,8 @@ export class NodeClient {
     // If the source cannot be reopened for a retry, report the failure that caused the retry.
     const open = (): Promise<OpenFile> =>
       upload.open().catch((error: unknown) => {
-        if (lastFailure === null) throw error;
+        // The retry loop reports an unknown outcome itself.
+        if (lastFailure === null || lastFailure.exitCode === EXIT.UNKNOWN) throw error;
         const { exitCode, message, code } = lastFailure;
         throw new CommandFailure(exitCode, `${message}; ${getErrorMessage(error)}`, code);
       });
