@@ -16,17 +16,17 @@ generatorOptions:
 configMapGenerator:
   - name: dht-loadtest-lib
     files:
-      - lib/responses.ts
+      - lib/idempotency-key.ts
       - lib/journeys.ts
       - lib/key-checker.ts
       - lib/keys.ts
-      - lib/thresholds.ts
       - lib/log-lines.ts
-      - lib/idempotency-key.ts
       - lib/payload.ts
       - lib/profile.ts
       - lib/report-text.ts
       - lib/report.ts
+      - lib/responses.ts
+      - lib/thresholds.ts
   - name: dht-loadtest-k6
     files:
       - k6/config.ts
