@@ -225,7 +225,8 @@ export class CatchUp {
     }
     this.#deps.log.debug('Catch-up incomplete; retry scheduled', {
       epoch: this.#epoch,
-      rangesLeft: this.#pendingRanges.size,
+      // `arcsLeft` is the public log field name.
+      arcsLeft: this.#pendingRanges.size,
     });
     this.#scheduleRetry();
   }

@@ -1,4 +1,4 @@
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
@@ -37,6 +37,14 @@ test('retries after a delay if the volume is full', async () => {
   expect(catchUp.progress()).toBe(null);
 });
 
+test('logs the number of pending ranges in the public field arcsLeft', async () => {
+  const { catchUp, joiningNode, call, debug } = createFixture();
+  call.mockResolvedValue({ kind: 'not-sent', detail: 'unreachable' });
+  catchUp.onLayout(joiningNode.views.view.layout);
+  await flushMicrotasks();
+  expect(debug).toHaveBeenCalledWith('Catch-up incomplete; retry scheduled', { epoch: 2, arcsLeft: 1 });
+});
+
 /** Sets up a rebalance in which node d replaces node b and must catch up. */
 function createFixture() {
   const cluster = new ReplicaRing(4, (ids) =>
@@ -57,11 +65,13 @@ function createFixture() {
       ),
     ]),
   );
-  const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => ({
-    kind: 'reply',
-    from: target.nodeId,
-    reply: await sources.get(target.nodeId)?.page(request as never),
-  });
+  const call = jest.fn(
+    async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => ({
+      kind: 'reply',
+      from: target.nodeId,
+      reply: await sources.get(target.nodeId)?.page(request as never),
+    }),
+  );
   const disk = { isFull: false, caughtUpRanges: new Set<Position>() };
   const state = {
     layout: () => joiningNode.views.view.layout,
@@ -73,6 +83,7 @@ function createFixture() {
     },
   } as unknown as NodeStateStore;
   const transfers: string[] = [];
+  const debug = jest.fn();
   const catchUp = new CatchUp(
     {
       caller: { call: call as unknown as PeerCaller['call'] },
@@ -81,7 +92,7 @@ function createFixture() {
       rules: ALL_RULES,
       downloads: joiningNode.downloads,
       clock: cluster.clock,
-      log: silentLog,
+      log: { ...silentLog, debug },
       state,
       writeBack: () => Promise.resolve(true),
       throttle: () => Promise.resolve(),
@@ -94,5 +105,5 @@ function createFixture() {
     },
     { pageEntriesMax: 10, recordKeysMax: 4, callTimeoutMs: 500, rangeConcurrency: 2, retryMs: 1_000 },
   );
-  return { catchUp, joiningNode, transfers, cluster, disk };
+  return { catchUp, joiningNode, transfers, cluster, disk, call, debug };
 }
