@@ -38,7 +38,7 @@ import type {
   LoadedRecord,
   NodeStateStore,
   ObjectSource,
-  RegisterHead,
+  RegisterSummary,
   RegisterStore,
   StoreTotals,
 } from './register-store.ts';
@@ -284,7 +284,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#lock.release();
   }
 
-  head(key: ObjectKey): RegisterHead | null {
+  head(key: ObjectKey): RegisterSummary | null {
     return this.#state.head(key);
   }
 
@@ -292,11 +292,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.watermark(key);
   }
 
-  get promiseFloor(): Ballot {
+  get recoveredPromiseCeiling(): Ballot {
     return this.#state.node.floor;
   }
 
-  async load(key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null> {
+  async load(key: ObjectKey, head: RegisterSummary): Promise<LoadedRecord | null> {
     if (head.kind === 'none') return null;
     const { position, bytes } = this.#locateRecord(key, head);
     const cached = this.#recordCache.view(position);
@@ -356,12 +356,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#scanForName(key);
   }
 
-  settled(key: ObjectKey): Promise<void> {
-    return this.#options.resolveBeforeSync ? Promise.resolve() : this.#log.settled(key);
+  whenDurable(key: ObjectKey): Promise<void> {
+    return this.#options.resolveBeforeSync ? Promise.resolve() : this.#log.whenDurable(key);
   }
 
-  isSettled(key: ObjectKey): boolean {
-    return this.#options.resolveBeforeSync || this.#log.isSettled(key);
+  isKeyDurable(key: ObjectKey): boolean {
+    return this.#options.resolveBeforeSync || this.#log.isKeyDurable(key);
   }
 
   flushed(): Promise<void> {
@@ -464,7 +464,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       return Promise.reject(error as Error);
     }
     this.#log.defer();
-    return this.settled(key);
+    return this.whenDurable(key);
   }
 
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
@@ -570,7 +570,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /**
    * Returns where the record that `head` describes is now stored. If it has been overwritten, returns its old location.
    */
-  #locateRecord(key: ObjectKey, head: RegisterHead): RecordLocation {
+  #locateRecord(key: ObjectKey, head: RegisterSummary): RecordLocation {
     const entry = this.#state.index.find(key);
     if (entry === null || !equalBallots(entry.accepted, head.accepted)) return head.recordAt as RecordLocation;
     return { position: entry.recordAt, bytes: entry.recordBytes };

@@ -5,7 +5,7 @@
  *
  * Every change is applied to the in-memory index *immediately*, so a handler can check and update in one synchronous
  * step. The method resolves once the change is fsynced, and a handler must reply only after that (R1). Reads use
- * `settled` to wait for earlier changes to the key.
+ * `whenDurable` to wait for earlier changes to the key.
  *
  * A change rejected with DHT_ERR_DISK_FULL, DHT_ERR_INDEX_FULL or DHT_ERR_OVERLOADED had no effect. Any other rejection
  * is a disk failure and the process exits, because the on-disk state is unknown after a failed fsync.
@@ -22,7 +22,7 @@ import type { ObjectRecord } from '../common/domain/stored-object.ts';
 export type { TokenRange };
 
 /** Immutable snapshot of a register's in-memory index entry. */
-export interface RegisterHead {
+export interface RegisterSummary {
   readonly promised: Ballot;
   /** ZERO_BALLOT if nothing has been accepted. */
   readonly accepted: Ballot;
@@ -36,7 +36,7 @@ export interface RegisterHead {
   readonly recordAt: unknown;
 }
 
-export interface ScanEntry extends RegisterHead {
+export interface ScanEntry extends RegisterSummary {
   readonly key: ObjectKey;
 }
 
@@ -99,22 +99,22 @@ export interface NamedEntry {
 }
 
 export interface RegisterStore {
-  /** Returns null if this node has no register for the key. */
-  head(key: ObjectKey): RegisterHead | null;
+  /** Returns the register's metadata without reading its record, or null if this node has no register for the key. */
+  head(key: ObjectKey): RegisterSummary | null;
   /** Returns the watermark of the key's bucket. */
   watermark(key: ObjectKey): Ballot;
   /** Promises up to this ballot, for any key, may have been lost in a crash. ZERO_BALLOT if none were. */
-  readonly promiseFloor: Ballot;
+  readonly recoveredPromiseCeiling: Ballot;
   /**
-   * Loads the head's record from the cache or with one positioned read. Returns null if nothing is accepted, or if the
-   * head is so stale that its segment has been removed.
+   * Loads the record that `head` describes, from the cache or with one positioned read. Returns null if nothing is
+   * accepted, or if `head` is so stale that its segment has been removed.
    *
    * @throws DHT_ERR_DATA_DAMAGED if the record is corrupt. Reporting it as absent would lose an acknowledged write.
    */
-  load(key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null>;
+  load(key: ObjectKey, head: RegisterSummary): Promise<LoadedRecord | null>;
   /** Resolves when all changes to the key so far are durable, except the promises that `promise` may log later. */
-  settled(key: ObjectKey): Promise<void>;
-  isSettled(key: ObjectKey): boolean;
+  whenDurable(key: ObjectKey): Promise<void>;
+  isKeyDurable(key: ObjectKey): boolean;
   /** Resolves when all changes so far are durable. For replies that cover many registers. */
   flushed(): Promise<void>;
 
@@ -142,7 +142,9 @@ export interface RegisterStore {
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'>;
-  /** Returns whether the body is staged or referenced by the accepted record. It is durable only after `settled`. */
+  /**
+   * Returns whether the body is staged or referenced by the accepted record. It is durable only after `whenDurable`.
+   */
   hasBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if the body is not stored or is corrupt.

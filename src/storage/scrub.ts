@@ -3,8 +3,8 @@
  *
  * A pass visits every key in order and verifies its metadata record and body on disk (CRCs and SHA-256), bypassing the
  * caches. It ends by verifying the checkpoints. Unreferenced log data is skipped, because recovery does not need it
- * after the next checkpoint. The rate is set so that a pass takes `passMs` regardless of data size. Progress is saved
- * to a file periodically; losing that file only restarts the pass.
+ * after the next checkpoint. The rate is set so that a pass takes `passDurationMs` regardless of data size. Progress is
+ * saved to a file periodically; losing that file only restarts the pass.
  *
  * Corruption is reported here and repaired in repair/corruption-repair.ts.
  *
@@ -44,7 +44,7 @@ export interface VerifyResult {
 
 export interface ScrubTuning {
   /** Duration of one pass. A lower value detects corruption sooner but causes more reads. */
-  readonly passMs: number;
+  readonly passDurationMs: number;
   /** Delay between chunks of a body. */
   readonly chunkDelayMs: number;
   /** Interval between saves of the progress file. */
@@ -127,7 +127,7 @@ export class Scrub {
         await this.#saveProgress().catch(() => undefined);
       // Cap the fraction: a record may exceed its nominal size, and the delay could then overflow the timer.
       const fraction = Math.min(1, (bytes + RECORD_BYTES) / (bodyBytes + RECORD_BYTES * registers + 1));
-      await this.#sleep(Math.max(1, this.#options.passMs * fraction));
+      await this.#sleep(Math.max(1, this.#options.passDurationMs * fraction));
     }
   }
 

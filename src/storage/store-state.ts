@@ -31,7 +31,7 @@ import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { NameIndex } from './index/name-index.ts';
 import { NodeState } from './node-state.ts';
-import type { NamedEntry, RegisterHead, RegisterStore, ScanEntry, TombstoneEntry } from './register-store.ts';
+import type { NamedEntry, RegisterSummary, RegisterStore, ScanEntry, TombstoneEntry } from './register-store.ts';
 import { StagedBodies, type BodyLocation } from './bodies/staged-bodies.ts';
 
 export interface StoreStateOptions {
@@ -40,7 +40,7 @@ export interface StoreStateOptions {
   readonly bodies: BodyLimits;
 }
 
-/** The concrete type of `RegisterHead.recordAt`. */
+/** The concrete type of `RegisterSummary.recordAt`. */
 export interface RecordLocation {
   readonly position: number;
   readonly bytes: number;
@@ -242,7 +242,7 @@ export class StoreState {
     return bodies;
   }
 
-  head(key: ObjectKey): RegisterHead | null {
+  head(key: ObjectKey): RegisterSummary | null {
     const entry = this.index.find(key);
     return entry === null ? null : toHead(entry);
   }
@@ -443,7 +443,7 @@ export class StoreState {
   }
 }
 
-function toHead(entry: IndexEntry): RegisterHead {
+function toHead(entry: IndexEntry): RegisterSummary {
   const { promised, accepted, version, kind, bodyId, size, recordAt, recordBytes } = entry;
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
   return { promised, accepted, version, kind, bodyId, size, recordAt: location };

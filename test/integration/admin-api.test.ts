@@ -29,6 +29,7 @@ describe('admin API', () => {
     const second = (await (await fixture.fetchAdmin(`/v1/node?files=true&limit=2&cursor=${first.cursor}`)).json()) as {
       files: string[];
       // Chord's name for the objects that a node replicates for other owners; `files` are those it owns.
+      // `backUpFiles` is the API's field name for objects that a node replicates for other owners.
       backUpFiles: string[];
       cursor: null;
     };

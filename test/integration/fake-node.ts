@@ -252,6 +252,7 @@ export class FakeNode implements NodeService {
     const start = cursor === null ? 0 : Number(cursor);
     return Promise.resolve({
       files: names.slice(start, start + limit),
+      // `backUpFiles` is the API's field name for objects that a node replicates for other owners.
       backUpFiles: [],
       cursor: start + limit < names.length ? String(start + limit) : null,
     });
@@ -294,6 +295,7 @@ export class FakeNode implements NodeService {
         hintsQueued: 0,
         oldestHintMs: 0,
         keysPending: 0,
+        // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
         comparisonsLeft: 0,
         oldestUnrepairedSeconds: null,
         bytesPerSecond: 1,
@@ -355,11 +357,13 @@ export class FakeNode implements NodeService {
       return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'Unknown member "unknown:1".'));
     return Promise.resolve({
       name,
+      // `refusal` is the API's field name for the reason that a change would be rejected.
       refusal: null,
       arcs: 1,
       bytes: 2,
       receivers: [],
       seconds: 3,
+      // `isPaceMeasured` is the API's field name for whether the streaming rate was measured rather than assumed.
       isPaceMeasured: false,
       bytesPerSecond: 4,
       risks: [],

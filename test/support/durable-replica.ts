@@ -61,9 +61,9 @@ export class DurableReplica {
       {
         inlineBytesMax: BODY_LIMITS.inlineBytesMax,
         bodyFetchTimeoutMs: streams.callTimeoutMs,
-        bodyGraceMs: 20,
+        bodyHedgeDelayMs: 20,
         pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-        hotKeys: { perNameMax: 20, totalMax: 1_000 },
+        hotKeys: { entriesPerKeyMax: 20, totalMax: 1_000 },
       },
     );
   }

@@ -24,7 +24,7 @@ export class FaultyStore extends MemoryStore {
   readonly #writers = new Set<BodyId>();
   readonly #corrupted = new Map<BodyId, Buffer | null>();
   readonly #syncs: { held: (() => void)[] | null };
-  #promiseFloor = ZERO_BALLOT;
+  #recoveredPromiseCeiling = ZERO_BALLOT;
 
   constructor(nodeId: NodeId, clock: Clock) {
     const syncs: { held: (() => void)[] | null } = { held: null };
@@ -60,12 +60,12 @@ export class FaultyStore extends MemoryStore {
     return this.#writers.size;
   }
 
-  override get promiseFloor(): Ballot {
-    return this.#promiseFloor;
+  override get recoveredPromiseCeiling(): Ballot {
+    return this.#recoveredPromiseCeiling;
   }
 
-  override set promiseFloor(floor: Ballot) {
-    this.#promiseFloor = floor;
+  override set recoveredPromiseCeiling(ceiling: Ballot) {
+    this.#recoveredPromiseCeiling = ceiling;
   }
 
   override checkCapacity(key: ObjectKey): DhtError | null {

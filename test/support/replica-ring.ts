@@ -147,7 +147,7 @@ export const OPTIONS: CoordinatorOptions = {
   backOffMinMs: 5,
   backOffMaxMs: 500,
   retries: { share: 0.1, perSecond: 100, burst: 100, waitMsMax: 2_000 },
-  readGraceMs: 20,
+  readHedgeDelayMs: 20,
   operationsMax: 100,
   keyWaitingMax: 4,
   listingsMax: 4,
@@ -162,8 +162,14 @@ export const OPTIONS: CoordinatorOptions = {
   streams: createStreamOptions(BODY_LIMITS),
 };
 
-export function createStreamOptions({ chunkBytes, progressMs }: BodyLimits): CoordinatorOptions['streams'] {
-  return { chunkBytes, fetchBytes: 2 * chunkBytes, aheadBytes: 4 * chunkBytes, callTimeoutMs: 2_000, progressMs };
+export function createStreamOptions({ chunkBytes, progressTimeoutMs }: BodyLimits): CoordinatorOptions['streams'] {
+  return {
+    chunkBytes,
+    fetchBytes: 2 * chunkBytes,
+    readAheadWindowBytes: 4 * chunkBytes,
+    callTimeoutMs: 2_000,
+    progressTimeoutMs,
+  };
 }
 
 export interface RingNode {
@@ -234,7 +240,7 @@ export class ReplicaRing {
         {
           chunkBytes: bodies.chunkBytes,
           sessionsMax: 4,
-          progressMs: bodies.progressMs,
+          progressTimeoutMs: bodies.progressTimeoutMs,
           awaitedIdleMs: 2_000,
         },
       );
@@ -255,9 +261,9 @@ export class ReplicaRing {
         {
           inlineBytesMax: bodies.inlineBytesMax,
           bodyFetchTimeoutMs: 500,
-          bodyGraceMs: 20,
+          bodyHedgeDelayMs: 20,
           pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-          hotKeys: { perNameMax: 20, totalMax: 1_000 },
+          hotKeys: { entriesPerKeyMax: 20, totalMax: 1_000 },
         },
       );
       const repair: RepairListener = {

@@ -53,7 +53,7 @@ export class Scenario {
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: {
         ...NODE_TUNING,
-        scrub: { passMs: 5_000, chunkDelayMs: 1, saveIntervalMs: 1_000 },
+        scrub: { passDurationMs: 5_000, chunkDelayMs: 1, saveIntervalMs: 1_000 },
         store: {
           ...NODE_TUNING.store,
           segmentBytes: 2 ** 20,

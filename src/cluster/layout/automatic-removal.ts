@@ -24,8 +24,8 @@ export interface DownMember {
 
 export interface RemovalInput {
   /** Members that are currently down, suspect or restarting. */
-  readonly notUp: ReadonlySet<NodeId>;
-  /** The subset of `notUp` that is marked down. */
+  readonly unavailableMembers: ReadonlySet<NodeId>;
+  /** The subset of `unavailableMembers` that is marked down. */
   readonly down: ReadonlyMap<NodeId, DownMember>;
 }
 
@@ -92,18 +92,18 @@ function decideRemoval(
 
 function findBlockingGuard(
   layout: Layout,
-  { notUp }: RemovalInput,
+  { unavailableMembers }: RemovalInput,
   { outAfterMs }: AutoRemovalOptions,
   member: LayoutMember,
 ): RemovalGuard | null {
   if (outAfterMs === null) return { kind: 'disabled' };
   const members = layout.members.filter((other) => other.state !== 'joining');
-  const up = members.filter((other) => !notUp.has(other.nodeId)).length;
+  const up = members.filter((other) => !unavailableMembers.has(other.nodeId)).length;
   if (up < layout.replicas) return { kind: 'no-spare-node', up, members: members.length, needed: layout.replicas };
   if (members.length - up > Math.max(1, Math.floor(members.length / 4)))
     return { kind: 'too-many-down', down: members.length - up, members: members.length };
   const zone = members.filter((other) => other.zone === member.zone);
-  if (zone.length > 1 && zone.every((other) => notUp.has(other.nodeId)))
+  if (zone.length > 1 && zone.every((other) => unavailableMembers.has(other.nodeId)))
     return { kind: 'whole-zone', zone: member.zone };
   return null;
 }

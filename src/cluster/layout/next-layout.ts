@@ -60,7 +60,7 @@ export interface NextLayoutOptions {
    * How long a rebalance that could complete waits for the remaining live replicas to catch up, so that the previous
    * replicas can be cleaned up promptly.
    */
-  readonly settleMs: number;
+  readonly catchUpWaitMs: number;
 }
 
 /**
@@ -197,7 +197,10 @@ function planRebalanceEnd(
   const hasJoined = layout.members.every(
     (member) => member.state !== 'joining' || (input.seen.get(member.nodeId) ?? 0) >= layout.epoch,
   );
-  if (hasJoined && (progress === 'complete' || (progress === 'quorum' && input.caughtUpForMs >= options.settleMs))) {
+  if (
+    hasJoined &&
+    (progress === 'complete' || (progress === 'quorum' && input.caughtUpForMs >= options.catchUpWaitMs))
+  ) {
     const after = layout.members.filter((member) => member.state !== 'leaving' && member.state !== 'lost');
     const voters = chooseVoters(
       layout,

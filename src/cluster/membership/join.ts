@@ -284,7 +284,7 @@ export class Join {
   #adoptInitialLayout(initialLayout: Layout, now: MonotonicMs): void {
     const { exchange, layoutState, options } = this.#deps;
     layoutState.offer(initialLayout, options.self.nodeId);
-    layoutState.whenSettled(() => {
+    layoutState.runAfterAdoption(() => {
       for (const { nodeId, advertise } of initialLayout.members) {
         if (nodeId === options.self.nodeId) continue;
         exchange.request<'layout-announce'>(
@@ -372,7 +372,7 @@ export class Join {
         this.#contact = {
           target,
           layoutSource: layoutSource ?? target,
-          expiresAt: plusMs(now, options.times.contactMs),
+          expiresAt: plusMs(now, options.times.joinContactTimeoutMs),
         };
         this.#nextAttemptAt = plusMs(now, options.times.retryMs);
         this.#sendJoin(this.#contact);
@@ -484,7 +484,7 @@ export class Join {
     } = this.#deps;
     if (this.#nextProbeAt !== null && !isAtOrAfter(now, this.#nextProbeAt)) return;
     const isFirst = this.#nextProbeAt === null;
-    this.#nextProbeAt = plusMs(now, times.contactMs);
+    this.#nextProbeAt = plusMs(now, times.joinContactTimeoutMs);
     if (isFirst) return;
     for (const { nodeId, advertise } of layout?.members.slice(0, MAX_KNOWN_MEMBERS) ?? []) {
       if (nodeId !== self.nodeId)

@@ -223,7 +223,7 @@ export class LayoutLeader {
 
   #report(now: MonotonicMs): void {
     const { exchange, layoutState, self, times } = this.#deps;
-    this.#reportAt = plusMs(now, times.reportMs);
+    this.#reportAt = plusMs(now, times.progressReportIntervalMs);
     const ends = [...(this.#caughtUp.get(self.nodeId) ?? [])];
     if (layoutState.layout === null || layoutState.layout.phase === 'stable' || ends.length === 0) return;
     for (const voter of this.#getOtherVoters(layoutState.layout)) {
@@ -331,7 +331,7 @@ export class LayoutLeader {
   #buildRemovalInput(layout: Layout): RemovalInput {
     const { table, isUp } = this.#deps;
     return {
-      notUp: new Set(layout.members.map((member) => member.nodeId).filter((nodeId) => !isUp(nodeId))),
+      unavailableMembers: new Set(layout.members.map((member) => member.nodeId).filter((nodeId) => !isUp(nodeId))),
       down: table.down,
     };
   }

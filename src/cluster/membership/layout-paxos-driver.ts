@@ -74,7 +74,7 @@ export class LayoutPaxosDriver {
     if (request.kind === 'layout-accept' && !isSuccessor(request.value, request.layout)) {
       return this.#reject(id, 'DHT_ERR_PEER_PROTOCOL', 'proposed layout is not the successor of the current layout');
     }
-    const isQueued = layoutState.whenSettled((at) => {
+    const isQueued = layoutState.runAfterAdoption((at) => {
       if (this.#deps.isFenced(at)) return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
       const paxosRequest: LayoutPaxosRequest =
         request.kind === 'layout-prepare'

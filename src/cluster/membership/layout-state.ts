@@ -131,7 +131,7 @@ export class LayoutState {
   }
 
   /** Runs `work` as soon as no adoption is in progress. Returns false if the queue is full. */
-  whenSettled(work: (now: MonotonicMs) => void, now: MonotonicMs): boolean {
+  runAfterAdoption(work: (now: MonotonicMs) => void, now: MonotonicMs): boolean {
     if (this.#changingTo === null) {
       work(now);
       return true;
@@ -167,6 +167,6 @@ export class LayoutState {
   #runQueuedWork(now: MonotonicMs): void {
     const queuedWork = this.#queuedWork;
     this.#queuedWork = [];
-    for (const work of queuedWork) this.whenSettled(work, now);
+    for (const work of queuedWork) this.runAfterAdoption(work, now);
   }
 }

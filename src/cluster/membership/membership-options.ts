@@ -75,9 +75,9 @@ export interface MembershipTimes {
   /** A pending join or leave expires unless it is repeated within this time. */
   readonly pendingChangeTtlMs: number;
   /** How long a joining node sends its join requests to one member before trying another. */
-  readonly contactMs: number;
+  readonly joinContactTimeoutMs: number;
   /** Interval at which a node resends its streaming progress, so that a new layout leader receives it. */
-  readonly reportMs: number;
+  readonly progressReportIntervalMs: number;
   /** Delay, plus jitter, before another voter proposes a change that the layout leader has not completed. */
   readonly takeoverDelayMs: number;
   /** Initial backoff after a failed voting round. Doubles up to proposalBackoffMaxMs. */
@@ -86,7 +86,7 @@ export interface MembershipTimes {
   /** Age at which a blocked rebalance is aborted (L6). */
   readonly abortAfterMs: number;
   /** How long a rebalance that could complete waits for the remaining live replicas to finish streaming. */
-  readonly settleMs: number;
+  readonly catchUpWaitMs: number;
 }
 
 export const MEMBERSHIP_TIMES: MembershipTimes = {
@@ -110,11 +110,11 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   retryMs: 500,
   requestTimeoutMs: 1_000,
   pendingChangeTtlMs: 3_000,
-  contactMs: 5_000,
-  reportMs: 1_000,
+  joinContactTimeoutMs: 5_000,
+  progressReportIntervalMs: 1_000,
   takeoverDelayMs: 2_000,
   proposalBackoffMs: 100,
   proposalBackoffMaxMs: 2_000,
   abortAfterMs: 10_000,
-  settleMs: 3_000,
+  catchUpWaitMs: 3_000,
 };

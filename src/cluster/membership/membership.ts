@@ -378,7 +378,7 @@ export class Membership {
    */
   #serveAnnounce(id: number, from: NodeId, incoming: Layout, now: MonotonicMs): void {
     this.#layoutState.offer(incoming, from);
-    const isQueued = this.#layoutState.whenSettled(() => {
+    const isQueued = this.#layoutState.runAfterAdoption(() => {
       const { layout } = this.#layoutState;
       // The layout was not adopted, so the sender must not count this as an acknowledgment.
       if (layout !== null && layout.epoch < incoming.epoch)

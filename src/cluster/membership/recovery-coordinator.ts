@@ -193,7 +193,7 @@ export class RecoveryCoordinator {
     if (layoutState.layout === attempt.layout && !layoutState.isChanging && !this.#isPromised(attempt.ballot, now))
       return this.#reject('this node has since promised another recovery');
     layoutState.offer(recovered, this.#deps.self.nodeId);
-    const isQueued = layoutState.whenSettled(() => {
+    const isQueued = layoutState.runAfterAdoption(() => {
       this.#attempt = null;
       if (layoutState.layout === null || layoutState.layout.epoch < recovered.epoch)
         return this.#reject('another layout was adopted first; check dht status');
@@ -213,7 +213,7 @@ export class RecoveryCoordinator {
   servePrepare(id: number, from: NodeId, request: RecoverPrepareRequest, now: MonotonicMs): void {
     const { exchange, layoutState } = this.#deps;
     layoutState.offer(request.layout, from);
-    const isQueued = layoutState.whenSettled((at) => {
+    const isQueued = layoutState.runAfterAdoption((at) => {
       const reply = this.#tryPromise(request, at);
       exchange.afterWrites(() => {
         exchange.emit({ kind: 'reply', id, reply });
@@ -269,7 +269,7 @@ export class RecoveryCoordinator {
       this.#isPromised(request.ballot, now);
     if (!isAlreadyAdopted && !matchesPromise) return reject('no matching recovery promise');
     layoutState.offer(request.layout, from);
-    const isQueued = layoutState.whenSettled(() => {
+    const isQueued = layoutState.runAfterAdoption(() => {
       if ((layoutState.layout?.epoch ?? 0) >= request.layout.epoch)
         exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'adopted', detail: '' } });
       else reject('the layout was not adopted');

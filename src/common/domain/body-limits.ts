@@ -19,7 +19,7 @@ export interface BodyLimits {
   /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
   readonly lagBytesMax: number;
   /** A transfer is aborted after this long without progress. */
-  readonly progressMs: number;
+  readonly progressTimeoutMs: number;
   /** How long a replaced body remains readable after its last read. */
   readonly lingerMs: number;
   /** How long an uploaded body is kept if no object record references it. */
@@ -30,7 +30,7 @@ export const BODY_LIMITS: BodyLimits = {
   inlineBytesMax: MAX_INLINE_BODY_BYTES,
   chunkBytes: CHUNK_BYTES,
   lagBytesMax: MAX_BODY_LAG_BYTES,
-  progressMs: BODY_PROGRESS_MS,
+  progressTimeoutMs: BODY_PROGRESS_MS,
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,
 };

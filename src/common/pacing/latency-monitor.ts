@@ -7,8 +7,8 @@
  * seconds, the baseline is reset. Background work has backed off by then, so the cause is client load, which must not
  * throttle repair forever.
  *
- * Latency below `noiseMs` is ignored. Under light load, samples are collected for longer, and the slowdown is unknown
- * until there are enough. After an isolated request on an idle node, the slowdown returns to 0 within seconds.
+ * Latency below `noiseFloorMs` is ignored. Under light load, samples are collected for longer, and the slowdown is
+ * unknown until there are enough. After an isolated request on an idle node, the slowdown returns to 0 within seconds.
  * Source: protocol#repair.
  */
 
@@ -17,7 +17,7 @@ export interface LatencyMonitorOptions {
   readonly samplesMax: number;
   readonly samplesMin: number;
   /** Latency up to this value never counts as a slowdown. */
-  readonly noiseMs: number;
+  readonly noiseFloorMs: number;
 }
 
 /** Per-second smoothing factors for the current latency and the baseline. */
@@ -67,7 +67,7 @@ export class LatencyMonitor {
     const median = samples[Math.floor(samples.length / 2)] ?? 0;
     const current = interpolate(this.#currentMs ?? median, median, CURRENT_SMOOTHING);
     const baseline = this.#baselineMs ?? median;
-    const slowdown = current > this.#options.noiseMs ? Math.max(0, current / baseline - 1) : 0;
+    const slowdown = current > this.#options.noiseFloorMs ? Math.max(0, current / baseline - 1) : 0;
     this.#slowSeconds = slowdown > 1 ? this.#slowSeconds + 1 : 0;
     this.#currentMs = current;
     if (this.#slowSeconds >= BASELINE_RESET_SECONDS) this.#baselineMs = current;

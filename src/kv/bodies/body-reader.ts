@@ -3,10 +3,10 @@
  * identifies the same bytes, so chunks from different replicas never mix versions.
  *
  * Every fetch but the first starts at a chunk boundary. If every replica reports the body missing, the object was
- * replaced and the stream fails immediately. Unresponsive replicas are retried for up to `progressMs`.
+ * replaced and the stream fails immediately. Unresponsive replicas are retried for up to `progressTimeoutMs`.
  *
- * Memory: at most `aheadBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so many slow
- * readers cannot exhaust memory. Source: protocol#reads, R8.
+ * Memory: at most `readAheadWindowBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so
+ * many slow readers cannot exhaust memory. Source: protocol#reads, R8.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -49,11 +49,11 @@ export interface RemoteBodyReaderOptions {
    */
   readonly fetchBytes: number;
   /** Maximum bytes in flight or buffered per reader. At least `fetchBytes`. */
-  readonly aheadBytes: number;
+  readonly readAheadWindowBytes: number;
   /** Timeout for one fetch from one replica. */
   readonly callTimeoutMs: number;
   /** The stream fails if no chunk arrives for this long. */
-  readonly progressMs: number;
+  readonly progressTimeoutMs: number;
 }
 
 export interface RemoteBodyReaderTask {
@@ -83,7 +83,7 @@ export class RemoteBodyReader implements BodyReader {
   readonly #end: number;
   #offset: number;
   #window: PendingChunk[] = [];
-  #aheadBytes = 0;
+  #readAheadWindowBytes = 0;
   /** Replicas whose last fetch failed. They are tried last. */
   readonly #failedHolders = new Set<NodeId | null>();
   #failure: string | null = null;
@@ -139,7 +139,7 @@ export class RemoteBodyReader implements BodyReader {
   }
 
   #releaseBudget(chunk: PendingChunk): void {
-    this.#aheadBytes -= chunk.budgetBytes;
+    this.#readAheadWindowBytes -= chunk.budgetBytes;
     this.#deps.readAheadBudget.release(chunk.budgetBytes);
   }
 
@@ -147,11 +147,12 @@ export class RemoteBodyReader implements BodyReader {
    * Reads ahead while the budget allows. If the budget is exhausted, fetches only the chunk that the reader needs now.
    */
   #fill({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
-    const { chunkBytes, fetchBytes, aheadBytes } = this.#options;
+    const { chunkBytes, fetchBytes, readAheadWindowBytes } = this.#options;
     while (!this.#isCanceled && this.#offset < this.#end) {
       const bytes = this.#nextFetchLength(fetchBytes);
-      const isAhead = this.#aheadBytes + bytes <= aheadBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
-      if (isAhead) this.#aheadBytes += bytes;
+      const isAhead =
+        this.#readAheadWindowBytes + bytes <= readAheadWindowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
+      if (isAhead) this.#readAheadWindowBytes += bytes;
       else if (!isReaderWaiting || this.#window.length > 0) return;
       const length = isAhead ? bytes : this.#nextFetchLength(chunkBytes);
       this.#window.push({ bytes: this.#fetch(this.#offset, length), budgetBytes: isAhead ? bytes : 0 });
@@ -169,7 +170,7 @@ export class RemoteBodyReader implements BodyReader {
   /** Resolves to null if no replica can supply the range. Never rejects. */
   async #fetch(offset: number, length: number): Promise<Buffer | null> {
     const { caller, sleeper } = this.#deps;
-    const { callTimeoutMs, progressMs } = this.#options;
+    const { callTimeoutMs, progressTimeoutMs } = this.#options;
     const { name, bodyId, size } = this.#task;
     const startedAt = sleeper.clock.monotonicNow();
     for (;;) {
@@ -190,7 +191,7 @@ export class RemoteBodyReader implements BodyReader {
         this.#failedHolders.add(target.nodeId);
       }
       if (isGone) this.#failure = 'the object was replaced or deleted during the read';
-      else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressMs)
+      else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
         this.#failure = 'no replica that holds the object data responded';
       else if (sleeper.isStopped) this.#failure = 'the node is shutting down';
       if (this.#failure !== null) return null;

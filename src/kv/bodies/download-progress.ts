@@ -15,15 +15,15 @@ interface ReplicaProgress {
 }
 
 export class DownloadProgress {
-  readonly #progressMs: number;
+  readonly #progressTimeoutMs: number;
   readonly #progressByNode = new Map<NodeId, ReplicaProgress>();
   readonly #nodesMissingBody = new Set<NodeId>();
 
-  constructor(progressMs: number) {
-    this.#progressMs = progressMs;
+  constructor(progressTimeoutMs: number) {
+    this.#progressTimeoutMs = progressTimeoutMs;
   }
 
-  /** Records a progress report. Returns `stalled` after `progressMs` without progress. */
+  /** Records a progress report. Returns `stalled` after `progressTimeoutMs` without progress. */
   onDownloading(nodeId: NodeId, bytes: number, now: MonotonicMs): 'progress' | 'waiting' | 'stalled' {
     const last = this.#progressByNode.get(nodeId) ?? { bytes: 0, at: now };
     if (bytes > last.bytes) {
@@ -33,7 +33,7 @@ export class DownloadProgress {
     }
     this.#progressByNode.set(nodeId, last);
     this.#nodesMissingBody.add(nodeId);
-    return elapsedMs(last.at, now) >= this.#progressMs ? 'stalled' : 'waiting';
+    return elapsedMs(last.at, now) >= this.#progressTimeoutMs ? 'stalled' : 'waiting';
   }
 
   onMissing(nodeId: NodeId): void {

@@ -4,7 +4,7 @@
  * it. Length and SHA-256 are verified before the body counts as stored.
  *
  * Concurrent requests for the same body share one download and may add sources to it. At most `downloadsMax` downloads
- * run at a time, each holding `aheadBytes` plus the chunks being written. Source: protocol#catch-up, R6, R10.
+ * run at a time, each holding `readAheadWindowBytes` plus the chunks being written. Source: protocol#catch-up, R6, R10.
  */
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -70,7 +70,7 @@ export class BodyDownloads {
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * options.aheadBytes);
+    this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * options.readAheadWindowBytes);
   }
 
   /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */

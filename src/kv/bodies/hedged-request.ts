@@ -1,7 +1,8 @@
 /**
  * Hedged requests for immutable data. Candidates are tried in order, moving to the next when one fails or has not
- * replied within `graceMs`. A partitioned peer therefore costs `graceMs` instead of a full RPC timeout. At most two
- * requests are in flight, so a slow network at worst doubles the load. Source: [TailAtScale] "Hedged requests".
+ * replied within `hedgeDelayMs`. A partitioned peer therefore costs `hedgeDelayMs` instead of a full RPC timeout. At
+ * most two requests are in flight, so a slow network at worst doubles the load. Source: [TailAtScale] "Hedged
+ * requests".
  */
 import type { Clock } from '../../common/ports/clock.ts';
 
@@ -11,7 +12,7 @@ const MAX_IN_FLIGHT = 2;
 export function requestHedged<C, T>(
   clock: Pick<Clock, 'after'>,
   candidates: readonly C[],
-  graceMs: number,
+  hedgeDelayMs: number,
   request: (candidate: C) => Promise<T | null>,
 ): Promise<T | null> {
   return new Promise((resolve) => {
@@ -29,7 +30,7 @@ export function requestHedged<C, T>(
         return;
       }
       inFlight++;
-      const hedgeTimer = clock.after(graceMs, () => {
+      const hedgeTimer = clock.after(hedgeDelayMs, () => {
         if (!isDone && inFlight < MAX_IN_FLIGHT) tryNext();
       });
       void request(candidate).then((value) => {

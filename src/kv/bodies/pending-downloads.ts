@@ -23,7 +23,7 @@ export interface PendingDownloadsDeps {
   readonly downloads: BodyDownloads;
   readonly sleeper: Sleeper;
   /** Re-evaluates the ACCEPT. The reply is discarded. */
-  readonly acceptAgain: (request: AcceptRequest) => Promise<unknown>;
+  readonly retryAccept: (request: AcceptRequest) => Promise<unknown>;
   readonly onMissingBody: (name: string) => void;
 }
 
@@ -49,7 +49,7 @@ export class PendingDownloads {
   }
 
   /**
-   * Starts or joins the download and waits for it briefly, at most half of `deadlineMs`.
+   * Starts or joins the download and waits for it briefly, at most half of `remainingMs`.
    *
    * @returns The bytes received so far, or null if the download has completed or failed.
    */
@@ -58,7 +58,7 @@ export class PendingDownloads {
     request: AcceptRequest,
     body: RecordBody,
     holders: readonly NodeId[],
-    deadlineMs: number,
+    remainingMs: number,
   ): Promise<number | null> {
     const { bodyId } = body;
     const { staging, downloads, sleeper } = this.#deps;
@@ -71,7 +71,7 @@ export class PendingDownloads {
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {
       task.request = request;
     }
-    const result = await sleeper.withTimeout(task.completion, Math.min(this.#options.waitMs, deadlineMs / 2));
+    const result = await sleeper.withTimeout(task.completion, Math.min(this.#options.waitMs, remainingMs / 2));
     return result === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
   }
 
@@ -87,7 +87,7 @@ export class PendingDownloads {
     try {
       const isStored = await task.completion;
       this.#tasks.delete(bodyId);
-      if (isStored) await this.#deps.acceptAgain(task.request);
+      if (isStored) await this.#deps.retryAccept(task.request);
       else if (!this.#deps.sleeper.isStopped) this.#deps.onMissingBody(task.request.name);
     } catch (error) {
       // A store failure terminates the node, so there is nothing more to do here.

@@ -16,7 +16,7 @@ export interface BodySourceDeps {
   readonly caller: PeerCaller;
   readonly clock: Pick<Clock, 'after'>;
   /** Delay before a hedged request goes to the next replica. */
-  readonly graceMs: number;
+  readonly hedgeDelayMs: number;
 }
 
 /** Returns whether the bytes match the record's size and SHA-256. */
@@ -26,7 +26,7 @@ export function matchesBody(body: RecordBody, bytes: Buffer): boolean {
 
 /** Fetches a body of at most one chunk. Resolves to null if it is larger or no replica supplies it. */
 export function fetchBody(
-  { caller, clock, graceMs }: BodySourceDeps,
+  { caller, clock, hedgeDelayMs }: BodySourceDeps,
   layout: Layout,
   name: string,
   body: RecordBody,
@@ -34,7 +34,7 @@ export function fetchBody(
   callTimeoutMs: number,
 ): Promise<Buffer | null> {
   if (body.size > CHUNK_BYTES) return Promise.resolve(null);
-  return requestHedged(clock, holders, graceMs, async (nodeId) => {
+  return requestHedged(clock, holders, hedgeDelayMs, async (nodeId) => {
     const member = findMember(layout, nodeId);
     if (member === undefined) return null;
     const outcome = await caller.call<'body-fetch'>(

@@ -23,7 +23,7 @@ export interface TransfersOptions extends BackgroundRateOptions {
   readonly bodies: BodyLimits;
   readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
   /** Timeout for one replication RPC. */
-  readonly copyTimeoutMs: number;
+  readonly transferTimeoutMs: number;
 }
 
 export class Transfers {
@@ -49,9 +49,9 @@ export class Transfers {
     this.streams = {
       chunkBytes: bodies.chunkBytes,
       fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
-      aheadBytes: 8 * bodies.chunkBytes,
-      callTimeoutMs: options.copyTimeoutMs,
-      progressMs: bodies.progressMs,
+      readAheadWindowBytes: 8 * bodies.chunkBytes,
+      callTimeoutMs: options.transferTimeoutMs,
+      progressTimeoutMs: bodies.progressTimeoutMs,
     };
     this.downloads = new BodyDownloads(
       {

@@ -40,7 +40,7 @@ export interface UploadSessionsOptions {
   /** Maximum concurrent sessions. Further uploads are rejected. */
   readonly sessionsMax: number;
   /** Idle timeout of a session. */
-  readonly progressMs: number;
+  readonly progressTimeoutMs: number;
   /**
    * Shorter idle timeout, used when a download of the same body is waiting for the session to close. The sender has
    * then probably dropped this replica.
@@ -109,7 +109,7 @@ export class UploadSessions {
     return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
       const { writer } = session;
       if (writer === 'held') {
-        await this.#deps.store.settled(session.key);
+        await this.#deps.store.whenDurable(session.key);
         return { kind: 'stage-end-reply', state: 'held' };
       }
       if (writer instanceof DhtError) return toFaultReply(writer);
@@ -240,11 +240,11 @@ export class UploadSessions {
 
   #closeIdleSessions(): void {
     const { clock } = this.#deps.sleeper;
-    const { progressMs, awaitedIdleMs } = this.#options;
+    const { progressTimeoutMs, awaitedIdleMs } = this.#options;
     const now = clock.monotonicNow();
     for (const [bodyId, session] of this.#sessions) {
       const idleMs = session.pendingCount > 0 ? 0 : elapsedMs(session.lastActiveAt, now);
-      const limitMs = !isOpen(session.writer) ? 0 : session.isAwaited ? awaitedIdleMs : progressMs;
+      const limitMs = !isOpen(session.writer) ? 0 : session.isAwaited ? awaitedIdleMs : progressTimeoutMs;
       if (session.pendingCount === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
     }
     this.#idleTimer =

@@ -8,8 +8,9 @@
  * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. If the index is
  * full, new keys are skipped, existing keys are still updated, and the sync is reported as partial.
  *
- * A crash can lose recent promises. `store.promiseFloor` is an upper bound on those, so it is treated as a promise for
- * every key. A record that a majority holds is copied regardless, because any later proposer must have seen it.
+ * A crash can lose recent promises. `store.recoveredPromiseCeiling` is an upper bound on those, so it is treated as a
+ * promise for every key. A record that a majority holds is copied regardless, because any later proposer must have seen
+ * it.
  *
  * All replies must come from the task's epoch, and the sync stops if the local epoch advances. Source:
  * protocol#catch-up, L8, R10, R11.
@@ -50,7 +51,7 @@ export interface RangeSyncDeps {
   readonly downloads: Pick<BodyDownloads, 'download'>;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly throttle: (bytes: number) => Promise<void>;
-  readonly onCopied: (count: number) => void;
+  readonly onRecordsStreamed: (count: number) => void;
   /** Reports received inline body bytes, for metrics. `downloads` counts large bodies itself. */
   readonly onBytes: (bytes: number) => void;
 }
@@ -176,7 +177,7 @@ export class RangeSync {
    */
   #getPreferredSourceCount(): number {
     const { store, views } = this.#deps;
-    if (isZeroBallot(store.promiseFloor)) return 0;
+    if (isZeroBallot(store.recoveredPromiseCeiling)) return 0;
     const unreachable = views.current()?.unreachable;
     const reachable = this.#task.sources.filter(({ nodeId }) => nodeId !== null && unreachable?.has(nodeId) === false);
     return Math.min(this.#majority, reachable.length);
@@ -239,7 +240,7 @@ export class RangeSync {
     const isChosen = merged.holderCount >= this.#majority && equalBallots(accepted, merged.accepted);
     const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
     const local = {
-      promised: maxBallot(head?.promised ?? ZERO_BALLOT, mayBeSuperseded ? store.promiseFloor : ZERO_BALLOT),
+      promised: maxBallot(head?.promised ?? ZERO_BALLOT, mayBeSuperseded ? store.recoveredPromiseCeiling : ZERO_BALLOT),
       accepted: head?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(merged.key),
     };
@@ -311,7 +312,7 @@ export class RangeSync {
         return entry === undefined ? [] : [this.#copy(record, entry, body, source)];
       }),
     );
-    this.#deps.onCopied(results.filter((result) => result === 'done').length);
+    this.#deps.onRecordsStreamed(results.filter((result) => result === 'done').length);
     if (results.includes('partial')) this.#isPartial = true;
     if (results.includes('superseded')) return 'superseded';
     return results.includes('failed') ? 'failed' : 'done';

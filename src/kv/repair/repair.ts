@@ -74,7 +74,7 @@ export interface RepairOptions {
   /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
   readonly rangeConcurrency: number;
   /** Timeout for one repair RPC. */
-  readonly copyTimeoutMs: number;
+  readonly transferTimeoutMs: number;
   /** Delay before failed ranges and missing acknowledgments are retried. */
   readonly repairRetryMs: number;
   /** Maximum write-backs per cleanup pass, for records that no majority of the current replicas holds. */
@@ -104,7 +104,7 @@ export class Repair {
     const { clock, log, random, caller, store, views, transfers } = deps;
     const metrics = new RepairMetrics(deps.meter, clock.wallNow());
     const {
-      copyTimeoutMs: callTimeoutMs,
+      transferTimeoutMs: callTimeoutMs,
       repairRetryMs: retryMs,
       rangeConcurrency,
       pageEntriesMax,
@@ -131,7 +131,11 @@ export class Repair {
       metrics.recordPass(clock.wallNow());
       void this.keys.scanBodies();
     };
-    const antiEntropyCallbacks = { onCopied: metrics.recordObjectsRepaired, onRun: metrics.recordComparison, onPass };
+    const antiEntropyCallbacks = {
+      onRecordsStreamed: metrics.recordObjectsRepaired,
+      onRun: metrics.recordComparison,
+      onPass,
+    };
     this.antiEntropy = new AntiEntropy(
       { ...syncDeps, ...antiEntropyCallbacks, hasSpaceForRepair, log, random: random.fork('anti-entropy') },
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
@@ -225,7 +229,7 @@ function buildSyncDeps({
     sleeper: transfers.sleeper,
     throttle: transfers.rate.throttleReceive,
     onBytes: transfers.recordReceived,
-    onCopied: () => undefined,
+    onRecordsStreamed: () => undefined,
     writeBack: (name, above) => coordinator.writeBack(name, rules.antiEntropyRaisesBallot ? above : ZERO_BALLOT),
   };
 }

@@ -72,9 +72,9 @@ export class SyncSource {
       epoch: request.epoch,
       entries: entries.map((e) => ({ key: e.key, promised: e.promised, accepted: e.accepted, size: e.size })),
       isLast,
-      // New replicas must also honor promises that this node lost in a crash. `promiseFloor` is an upper bound on those
-      // (R11).
-      watermark: maxBallot(store.getRangeWatermark(range), isMoving ? store.promiseFloor : ZERO_BALLOT),
+      // New replicas must also honor promises that this node lost in a crash. `recoveredPromiseCeiling` is an upper
+      // bound on those (R11).
+      watermark: maxBallot(store.getRangeWatermark(range), isMoving ? store.recoveredPromiseCeiling : ZERO_BALLOT),
     };
     await store.flushed();
     return reply;

@@ -40,10 +40,10 @@ export interface TombstoneGcOptions {
    * Minimum time since the tombstone was last accepted. Must exceed the duration of any operation, because a write that
    * started before the purged ballot would end with an unknown outcome.
    */
-  readonly settledMs: number;
+  readonly minSinceAcceptMs: number;
   /** Additional delay for each position in the replica set, so that the first replica normally purges. */
   readonly staggerMs: number;
-  readonly passMs: number;
+  readonly passDurationMs: number;
   /** Delay between the batches of a pass. Higher values use less CPU but scan more slowly. */
   readonly stepMs: number;
   readonly scanBatchSize: number;
@@ -73,7 +73,7 @@ export class TombstoneGc {
   async #run(): Promise<void> {
     const { sleeper, store } = this.#deps;
     for (;;) {
-      await sleeper.wait(this.#options.passMs);
+      await sleeper.wait(this.#options.passDurationMs);
       if (sleeper.isStopped) return;
       if (store.totals().tombstones > 0) await this.#runPass();
     }
@@ -120,10 +120,11 @@ export class TombstoneGc {
   }
 
   #isDue({ version, accepted }: TombstoneEntry, replicaIndex: number): boolean {
-    const { ageMs, settledMs, staggerMs } = this.#options;
+    const { ageMs, minSinceAcceptMs, staggerMs } = this.#options;
     const now = this.#deps.sleeper.clock.wallNow();
     return (
-      now - getBallotWallMs(version) >= ageMs + replicaIndex * staggerMs && now - getBallotWallMs(accepted) >= settledMs
+      now - getBallotWallMs(version) >= ageMs + replicaIndex * staggerMs &&
+      now - getBallotWallMs(accepted) >= minSinceAcceptMs
     );
   }
 

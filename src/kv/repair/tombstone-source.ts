@@ -36,7 +36,7 @@ export interface TombstoneSourceDeps {
 /** Fraction of the minimum ages that must have elapsed by this node's clock. */
 const MIN_AGE_FRACTION = 0.5;
 
-export type TombstoneSourceOptions = Pick<TombstoneGcOptions, 'ageMs' | 'settledMs'>;
+export type TombstoneSourceOptions = Pick<TombstoneGcOptions, 'ageMs' | 'minSinceAcceptMs'>;
 
 export class TombstoneSource {
   readonly #deps: TombstoneSourceDeps;
@@ -97,11 +97,11 @@ export class TombstoneSource {
   #isOldEnough(key: ObjectKey, ballot: Ballot): boolean {
     const head = this.#deps.store.head(key);
     const now = this.#deps.clock.wallNow();
-    const { ageMs, settledMs } = this.#minAges;
+    const { ageMs, minSinceAcceptMs } = this.#minAges;
     return (
       head?.kind !== 'tombstone' ||
       (now - getBallotWallMs(head.version) >= MIN_AGE_FRACTION * ageMs &&
-        now - getBallotWallMs(ballot) >= MIN_AGE_FRACTION * settledMs)
+        now - getBallotWallMs(ballot) >= MIN_AGE_FRACTION * minSinceAcceptMs)
     );
   }
 

@@ -58,7 +58,7 @@ export class BodyStager {
         chunkBytes: bodies.chunkBytes,
         lagBytes,
         windowBytes: Math.max(bodies.chunkBytes, lagBytes / 2),
-        callTimeoutMs: bodies.progressMs,
+        callTimeoutMs: bodies.progressTimeoutMs,
         retryTimeoutMs: senderRetryTimeoutMs,
         retryMs: senderRetryMs,
       },

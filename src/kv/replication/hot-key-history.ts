@@ -8,7 +8,7 @@ import { appendOperations } from '../register/operation-history.ts';
 
 export interface HotKeyHistoryOptions {
   /** Maximum operations returned per key. */
-  readonly perNameMax: number;
+  readonly entriesPerKeyMax: number;
   /** Maximum operations across all keys, at about 200 bytes each. */
   readonly totalMax: number;
 }
@@ -31,8 +31,8 @@ export class HotKeyHistory {
     this.#histories.set(name, history);
     this.#total += appendOperations(history, ops);
     // Trim in blocks, because shifting the array on every write would cost more than the write itself.
-    if (history.length >= 2 * this.#options.perNameMax)
-      this.#total -= history.splice(0, this.#options.perNameMax).length;
+    if (history.length >= 2 * this.#options.entriesPerKeyMax)
+      this.#total -= history.splice(0, this.#options.entriesPerKeyMax).length;
     for (const [oldest, { length }] of this.#histories) {
       if (this.#total <= this.#options.totalMax) break;
       this.#histories.delete(oldest);
@@ -42,6 +42,6 @@ export class HotKeyHistory {
 
   /** Returns the key's recent operations, oldest first and without gaps. Empty unless the key is hot. */
   getHistory(name: string): readonly OpResult[] {
-    return this.#histories.get(name)?.slice(-this.#options.perNameMax) ?? [];
+    return this.#histories.get(name)?.slice(-this.#options.entriesPerKeyMax) ?? [];
   }
 }

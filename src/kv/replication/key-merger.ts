@@ -3,7 +3,7 @@
  * must include a quorum of every token range; the merge does not wait for any others.
  *
  * For each key, the record with the highest ballot wins, so no acknowledged write is missed. If no quorum holds that
- * record, the key is marked as unsettled, because the write may still fail.
+ * record, the key is marked as unresolved, because the write may still fail.
  */
 import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -25,7 +25,7 @@ export interface MergedKey {
   /** The highest accepted record, or null if only nodes outside the replica set reported the key. */
   readonly entry: ListedEntry | null;
   /** Whether `entry` is known to be chosen. If not, the key needs a linearizable read. */
-  readonly isSettled: boolean;
+  readonly isResolved: boolean;
 }
 
 /** `superseded`: a newer layout is in effect. `failed`: too few nodes replied. */
@@ -74,7 +74,7 @@ export class KeyMerger {
       holders = order > 0 ? [nodeId] : [...holders, nodeId];
       highest = head;
     }
-    return { name, entry: highest, isSettled: highest === null || this.#isSettled(sets, highest.accepted, holders) };
+    return { name, entry: highest, isResolved: highest === null || this.#isResolved(sets, highest.accepted, holders) };
   }
 
   /** Skips all keys with the given prefix. */
@@ -123,7 +123,7 @@ export class KeyMerger {
    * Returns whether the record is chosen. A record written before the current rebalance needs only a majority of the
    * old replica set, because the new replicas copy it before they take over (R10).
    */
-  #isSettled(sets: ReplicaSets, accepted: Ballot, holders: readonly NodeId[]): boolean {
+  #isResolved(sets: ReplicaSets, accepted: Ballot, holders: readonly NodeId[]): boolean {
     const { layout } = this.#view;
     const { old, new: next, isMoving } = getVotingSets(sets, this.#context.rules);
     return hasMajority(old, holders) && (!isMoving || accepted.epoch < layout.epoch || hasMajority(next, holders));

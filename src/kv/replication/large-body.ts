@@ -71,7 +71,7 @@ export function locateBody(
 ): Promise<readonly NodeId[] | null> {
   const { body } = record;
   const { timers, options } = context;
-  return requestHedged(timers, rankTargets(context, name, holders), options.readGraceMs, async (target) => {
+  return requestHedged(timers, rankTargets(context, name, holders), options.readHedgeDelayMs, async (target) => {
     const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 1 } as const;
     const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
     if (

@@ -112,9 +112,9 @@ class ListRun {
     for (;;) {
       while (!merger.needsRefill) {
         const { batch, isLast } = this.#takeBatch(merger);
-        const readError = batch.every(({ isSettled }) => isSettled) ? '' : await this.#resolveBatch(batch);
+        const readError = batch.every(({ isResolved }) => isResolved) ? '' : await this.#resolveBatch(batch);
         for (const next of batch) {
-          if (!next.isSettled) return { kind: 'failed', detail: readError };
+          if (!next.isResolved) return { kind: 'failed', detail: readError };
           if (this.#addToPage(merger, next) === 'page-full') return { kind: 'more' };
         }
         if (isLast) return { kind: 'end' };
@@ -142,26 +142,26 @@ class ListRun {
       const next = merger.next();
       if (next === null) return { batch, isLast: true };
       batch.push(next);
-      if (!next.isSettled) reads += 1;
-      if (!next.isSettled || next.entry?.recordKind === 'object') projectedCount += 1;
+      if (!next.isResolved) reads += 1;
+      if (!next.isResolved || next.entry?.recordKind === 'object') projectedCount += 1;
       if (findCommonPrefix(next.name, prefix, delimiter) !== null) break;
     }
     return { batch, isLast: false };
   }
 
-  /** Resolves the batch's unsettled keys in place. Returns an error message if a read failed, and otherwise ''. */
+  /** Resolves the batch's unresolved keys in place. Returns an error message if a read failed, and otherwise ''. */
   async #resolveBatch(batch: MergedKey[]): Promise<string> {
     let readError = '';
     await Promise.all(
-      batch.map(async ({ name, isSettled }, i) => {
-        if (isSettled) return;
+      batch.map(async ({ name, isResolved }, i) => {
+        if (isResolved) return;
         const outcome = await this.#readName(name, this.#deadline);
         if (outcome.kind === 'unavailable') readError = `cannot read "${name}": ${outcome.detail}`;
         else
           batch[i] = {
             name,
             entry: outcome.kind === 'found' ? toListedEntry(name, outcome.record) : null,
-            isSettled: true,
+            isResolved: true,
           };
       }),
     );

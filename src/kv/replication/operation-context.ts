@@ -34,7 +34,7 @@ export interface OperationOptions {
   readonly backOffMaxMs: number;
   readonly retries: RetryBudgetOptions;
   /** How long a read waits for slow replicas before it queries other replicas or starts a read repair. */
-  readonly readGraceMs: number;
+  readonly readHedgeDelayMs: number;
   /** Shorter timeout that applies when a quorum is unreachable and nothing has been proposed. */
   readonly unreachableDeadlineMs: number;
   readonly bodies: BodyLimits;
@@ -89,7 +89,7 @@ export interface OperationContext {
 }
 
 export function getBodySourceDeps({ caller, timers, options }: OperationContext): BodySourceDeps {
-  return { caller, clock: timers, graceMs: options.readGraceMs };
+  return { caller, clock: timers, hedgeDelayMs: options.readHedgeDelayMs };
 }
 
 /** Orders the replicas as healthy, slow, then unreachable, keeping preference order within each group. */

@@ -3,9 +3,9 @@
  * the accepted ballot from enough other replicas to form a quorum. If the ballots match, the read completes in one
  * round trip.
  *
- * If the ballots differ, or a replica fails or exceeds `readGraceMs`, the remaining replicas are queried. If they still
- * disagree after another `readGraceMs`, a write-back re-proposes the highest value in a full Paxos round. Without a
- * quorum, the read backs off and restarts.
+ * If the ballots differ, or a replica fails or exceeds `readHedgeDelayMs`, the remaining replicas are queried. If they
+ * still disagree after another `readHedgeDelayMs`, a write-back re-proposes the highest value in a full Paxos round.
+ * Without a quorum, the read backs off and restarts.
  *
  * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has it,
  * the read restarts. Source: protocol#reads, R8.
@@ -43,7 +43,7 @@ interface Round {
   readonly sets: ReplicaSets;
   readonly tally: ReadTally;
   /** The replica from which the body was requested. */
-  readonly bodyFrom: NodeId | null;
+  readonly bodyReplicaId: NodeId | null;
   bodyReply: ReadReply | null;
   unqueried: readonly NodeId[];
   readsInFlight: number;
@@ -56,9 +56,9 @@ interface Round {
   readonly replies: { readonly id: NodeId; readonly accepted: Ballot }[];
   /** Replicas to which the request could not be sent. */
   unsent: NodeId[] | null;
-  graceTimer: Timer | null;
-  /** Set when the grace period expires, so the read proceeds with the replies that it has. */
-  isGraceExpired: boolean;
+  hedgeTimer: Timer | null;
+  /** Set when the hedge delay expires, so the read proceeds with the replies that it has. */
+  isHedgeDelayExpired: boolean;
 }
 
 export class ReadRun {
@@ -108,23 +108,23 @@ export class ReadRun {
     const sets = findReplicaSets(layout, getNamePosition(this.#name, layout.keyBits));
     const order = this.#rankReplicas(view, sets);
     const quorum = sets.isMoving || this.#attempt > 0 ? order.length : majoritySize(order.length);
-    const bodyFrom = this.#wantBody ? (order[0] ?? null) : null;
+    const bodyReplicaId = this.#wantBody ? (order[0] ?? null) : null;
     const round: Round = {
       view,
       sets,
       tally: new ReadTally(sets, this.#context.rules),
-      bodyFrom,
+      bodyReplicaId,
       bodyReply: null,
       unqueried: order.slice(quorum),
       readsInFlight: 0,
       ballotReplies: [],
       outstanding: quorum,
-      isBodyPending: bodyFrom !== null,
+      isBodyPending: bodyReplicaId !== null,
       layoutSentTo: null,
       replies: [],
       unsent: null,
-      graceTimer: null,
-      isGraceExpired: false,
+      hedgeTimer: null,
+      isHedgeDelayExpired: false,
     };
     this.#round = round;
     this.#attempt++;
@@ -134,7 +134,7 @@ export class ReadRun {
         this.#requestRecord(round, id, this.#wantBody && i === 0);
       else this.#requestBallot(round, id);
     });
-    if (round.unqueried.length > 0) this.#startGraceTimer(round);
+    if (round.unqueried.length > 0) this.#startHedgeTimer(round);
   }
 
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
@@ -205,7 +205,7 @@ export class ReadRun {
         return;
       }
       if (outcome.kind === 'not-sent') round.unsent = [...(round.unsent ?? []), id];
-      if (id === round.bodyFrom) {
+      if (id === round.bodyReplicaId) {
         round.isBodyPending = false;
         round.bodyReply = reply?.kind === 'read-reply' ? reply : null;
       }
@@ -246,12 +246,12 @@ export class ReadRun {
         this.#retry(round);
         return;
       case 'split':
-        if (round.outstanding > 0 && !round.isGraceExpired) this.#startGraceTimer(round);
+        if (round.outstanding > 0 && !round.isHedgeDelayExpired) this.#startHedgeTimer(round);
         else this.#settleByWriteBack(round);
         return;
       case 'settled':
-        if (this.#needsBody(tally.highest) && round.isBodyPending && !round.isGraceExpired)
-          this.#startGraceTimer(round);
+        if (this.#needsBody(tally.highest) && round.isBodyPending && !round.isHedgeDelayExpired)
+          this.#startHedgeTimer(round);
         else {
           this.#hintStaleReplicas(round, tally.highest);
           this.#deliver(round, tally.highest, tally.holders);
@@ -280,23 +280,25 @@ export class ReadRun {
     );
   }
 
-  /** Queries the remaining replicas after `readGraceMs`. After a second period, proceeds with the replies received. */
-  #startGraceTimer(round: Round): void {
-    round.graceTimer ??= this.#context.timers.after(this.#context.options.readGraceMs, () => {
-      round.graceTimer = null;
+  /**
+   * Queries the remaining replicas after `readHedgeDelayMs`. After a second period, proceeds with the replies received.
+   */
+  #startHedgeTimer(round: Round): void {
+    round.hedgeTimer ??= this.#context.timers.after(this.#context.options.readHedgeDelayMs, () => {
+      round.hedgeTimer = null;
       if (round !== this.#round) return;
       if (round.unqueried.length > 0) {
         this.#queryRemaining(round);
-        this.#startGraceTimer(round);
+        this.#startHedgeTimer(round);
         return;
       }
-      round.isGraceExpired = true;
+      round.isHedgeDelayExpired = true;
       this.#evaluate(round);
     });
   }
 
   #endRound(round: Round): void {
-    round.graceTimer?.cancel();
+    round.hedgeTimer?.cancel();
     this.#round = null;
   }
 

@@ -45,7 +45,7 @@ import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterHead, RegisterStore } from '../../storage/register-store.ts';
+import type { RegisterSummary, RegisterStore } from '../../storage/register-store.ts';
 import type { StoreOperations } from '../../storage/store-operations.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -74,7 +74,7 @@ export interface ReplicaOptions {
   /** Timeout for fetching a missing body from one replica. */
   readonly bodyFetchTimeoutMs: number;
   /** Delay before a hedged fetch goes to the next replica. */
-  readonly bodyGraceMs: number;
+  readonly bodyHedgeDelayMs: number;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly hotKeys: HotKeyHistoryOptions;
 }
@@ -90,7 +90,7 @@ interface LocalRegister {
   readonly kind: 'admitted';
   readonly layout: Layout;
   readonly key: ObjectKey;
-  readonly head: RegisterHead | null;
+  readonly head: RegisterSummary | null;
   readonly state: AcceptorState;
 }
 
@@ -105,7 +105,7 @@ export class Replica {
     this.#options = options;
     this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
     this.#pendingDownloads = new PendingDownloads(
-      { ...deps, acceptAgain: (request) => this.accept(request, NO_DEADLINE) },
+      { ...deps, retryAccept: (request) => this.accept(request, NO_DEADLINE) },
       options.pendingDownloads,
     );
   }
@@ -113,13 +113,13 @@ export class Replica {
   /**
    * Paxos phase 1. Stages the inline body in the same log batch as the promise.
    *
-   * @param deadlineMs - The caller's remaining timeout, as in the other handlers.
+   * @param remainingMs - The caller's remaining timeout, as in the other handlers.
    */
-  async prepare(request: PrepareRequest, deadlineMs: number): Promise<PrepareReply | StaleEpochReply | FaultReply> {
+  async prepare(request: PrepareRequest, remainingMs: number): Promise<PrepareReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
     const staged =
       request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
-    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
     // Only client writes carry a body in PREPARE. If the other replicas choose the record, this one can still fetch the
@@ -132,7 +132,7 @@ export class Replica {
     const durable = isPromised
       ? store.promise(key, request.name, request.ballot, staged)
       : staged === null
-        ? store.settled(key)
+        ? store.whenDurable(key)
         : store.stage(key, staged.bodyId, staged.bytes);
     const accepted = await this.#load(key, request.name, head, durable);
     if (accepted === 'unreadable') return buildUnreadableFault();
@@ -148,12 +148,12 @@ export class Replica {
   }
 
   /** Paxos phase 2. Fetches the body first if it is missing (R6). */
-  async accept(request: AcceptRequest, deadlineMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
+  async accept(request: AcceptRequest, remainingMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
     const body = request.record.kind === 'object' ? request.record.body : null;
     let wasFetched = false;
     for (;;) {
-      while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
+      while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
       const register = this.#resolveRegister(request.epoch, request.name);
       if (register.kind !== 'admitted') return register;
       const { key, layout, state } = register;
@@ -161,12 +161,12 @@ export class Replica {
       const decision = decideAccept(state, request.ballot, isHeld, rules);
       switch (decision) {
         case 'reject':
-          await this.#waitDurable(store.settled(key));
+          await this.#waitDurable(store.whenDurable(key));
           return buildAcceptReply(request.epoch, 'rejected', getBallotToExceed(state));
         case 'repeat':
           // A body that was fetched again is unreferenced and would expire, so rewrite the record to reference it.
           await this.#waitDurable(
-            wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.settled(key),
+            wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.whenDurable(key),
           );
           return buildAcceptReply(request.epoch, 'accepted', state.promised);
         case 'accept':
@@ -181,7 +181,7 @@ export class Replica {
               request.holders,
               findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all,
             );
-            const pulledBytes = await this.#pendingDownloads.waitForBody(key, request, body, holders, deadlineMs);
+            const pulledBytes = await this.#pendingDownloads.waitForBody(key, request, body, holders, remainingMs);
             if (pulledBytes !== null)
               return { ...buildAcceptReply(request.epoch, 'body-pulling', state.promised), pulledBytes };
             wasFetched = true;
@@ -190,7 +190,7 @@ export class Replica {
           const bytes =
             body === null || wasFetched
               ? null
-              : await this.#fetchInlineBody(layout, request.name, body, request.holders, deadlineMs);
+              : await this.#fetchInlineBody(layout, request.name, body, request.holders, remainingMs);
           if (body === null || bytes === null) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
           wasFetched = true;
           // The log is ordered, so the body becomes durable before the record that references it.
@@ -203,9 +203,9 @@ export class Replica {
     }
   }
 
-  async read(request: ReadRequest, deadlineMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {
+  async read(request: ReadRequest, remainingMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {
     const { store, views, operations } = this.#deps;
-    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
     const { key, head, state } = register;
@@ -214,7 +214,7 @@ export class Replica {
       request.wantBody && head?.kind === 'object' && head.bodyId !== null && head.size <= this.#options.inlineBytesMax;
     const body =
       wantsBody && head.bodyId !== null ? store.readBody(key, head.bodyId, 0, head.size).catch(() => null) : null;
-    const accepted = await this.#load(key, request.name, head, store.settled(key));
+    const accepted = await this.#load(key, request.name, head, store.whenDurable(key));
     if (accepted === 'unreadable') {
       operations.end('read', startedAt, false);
       return buildUnreadableFault();
@@ -235,15 +235,15 @@ export class Replica {
   /** Returns accepted ballots from the in-memory index, for reads that get the record from another replica. */
   async ballots(
     { epoch, keys }: BallotsRequest,
-    deadlineMs: number,
+    remainingMs: number,
   ): Promise<BallotsReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
-    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(deadlineMs))) return buildExpiredFault();
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const accepted: (Ballot | null)[] = [];
     for (const key of keys) {
       const fence = this.#checkFence(epoch, key);
       if (fence.kind === 'stale-epoch') return fence;
-      const isKnown = fence.kind === 'admitted' && (!rules.replyAfterFsync || store.isSettled(key));
+      const isKnown = fence.kind === 'admitted' && (!rules.replyAfterFsync || store.isKeyDurable(key));
       accepted.push(isKnown ? (store.head(key)?.accepted ?? ZERO_BALLOT) : null);
     }
     return { kind: 'ballots-reply', epoch, accepted };
@@ -271,13 +271,13 @@ export class Replica {
    * Reports the local state of a key in any epoch, with a digest computed from the stored bytes. The digest is omitted
    * if computing it exceeds the deadline.
    */
-  async inspect(request: InspectRequest, deadlineMs: number): Promise<InspectReply | FaultReply> {
+  async inspect(request: InspectRequest, remainingMs: number): Promise<InspectReply | FaultReply> {
     const { store, views } = this.#deps;
     const layout = views.current()?.layout;
     if (layout === undefined) return buildFault('DHT_ERR_NOT_READY', 'this node has no layout yet');
     const key = objectKey(request.name, layout.keyBits);
     const head = store.head(key);
-    const accepted = await this.#load(key, request.name, head, store.settled(key));
+    const accepted = await this.#load(key, request.name, head, store.whenDurable(key));
     if (accepted === 'unreadable') return buildUnreadableFault();
     const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
     return {
@@ -285,12 +285,12 @@ export class Replica {
       epoch: layout.epoch,
       promised: head?.promised ?? ZERO_BALLOT,
       accepted,
-      sha256: body === null ? null : await this.#computeDigest(key, body, deadlineMs),
+      sha256: body === null ? null : await this.#computeDigest(key, body, remainingMs),
       isDurable: accepted !== null,
     };
   }
 
-  async #computeDigest(key: ObjectKey, { bodyId, size }: RecordBody, deadlineMs: number): Promise<string | null> {
+  async #computeDigest(key: ObjectKey, { bodyId, size }: RecordBody, remainingMs: number): Promise<string | null> {
     const {
       store,
       sleeper: { clock },
@@ -301,7 +301,7 @@ export class Replica {
       const stored = await store
         .readBody(key, bodyId, offset, Math.min(MAX_FRAME_BODY_BYTES, size - offset))
         .catch(() => null);
-      if (stored === null || elapsedMs(startedAt, clock.monotonicNow()) > deadlineMs) return null;
+      if (stored === null || elapsedMs(startedAt, clock.monotonicNow()) > remainingMs) return null;
       digest.update(stored.bytes);
     }
     return digest.digest('hex');
@@ -311,14 +311,14 @@ export class Replica {
    * Waits until no new layout is being persisted. The caller must check again, because another layout may arrive before
    * it resumes. Resolves to false if the deadline has passed.
    */
-  async #waitForBarrier(deadlineMs: number): Promise<boolean> {
+  async #waitForBarrier(remainingMs: number): Promise<boolean> {
     const {
       views,
       sleeper: { clock },
     } = this.#deps;
     const startedAt = clock.monotonicNow();
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    return deadlineMs === NO_DEADLINE || elapsedMs(startedAt, clock.monotonicNow()) < deadlineMs;
+    return remainingMs === NO_DEADLINE || elapsedMs(startedAt, clock.monotonicNow()) < remainingMs;
   }
 
   /** Epoch fence (R3): admits a request only if the epochs match and this node replicates the key. */
@@ -346,7 +346,7 @@ export class Replica {
     const state = {
       promised: maxBallot(
         head?.promised ?? ZERO_BALLOT,
-        rules.enforcesPromiseCeiling ? store.promiseFloor : ZERO_BALLOT,
+        rules.enforcesPromiseCeiling ? store.recoveredPromiseCeiling : ZERO_BALLOT,
       ),
       accepted: head?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(key),
@@ -358,7 +358,7 @@ export class Replica {
   async #load(
     key: ObjectKey,
     name: string,
-    head: RegisterHead | null,
+    head: RegisterSummary | null,
     durable: Promise<void>,
   ): Promise<AcceptedValue | null | 'unreadable'> {
     if (head === null || head.kind === 'none') {
@@ -398,15 +398,15 @@ export class Replica {
     name: string,
     body: RecordBody,
     holders: readonly NodeId[],
-    deadlineMs: number,
+    remainingMs: number,
   ): Promise<Buffer | null> {
-    const timeoutMs = Math.min(this.#options.bodyFetchTimeoutMs, deadlineMs);
+    const timeoutMs = Math.min(this.#options.bodyFetchTimeoutMs, remainingMs);
     const {
       caller,
       sleeper: { clock },
     } = this.#deps;
     return fetchBody(
-      { caller, clock, graceMs: this.#options.bodyGraceMs },
+      { caller, clock, hedgeDelayMs: this.#options.bodyHedgeDelayMs },
       layout,
       name,
       body,

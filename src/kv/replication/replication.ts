@@ -43,12 +43,12 @@ export interface ReplicationDeps {
 export interface ReplicationOptions {
   readonly bodies: BodyLimits;
   readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
-  readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressMs'>;
+  readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly hotKeys: HotKeyHistoryOptions;
   readonly listing: ListSourceOptions;
   /** Timeout for fetching a body from another replica. */
-  readonly copyTimeoutMs: number;
+  readonly transferTimeoutMs: number;
 }
 
 export type ReplicationRequest = RequestOf<
@@ -74,7 +74,7 @@ export class Replication {
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
     const { clock, random, meter, rules, caller, store, views, operations, transfers, repair } = deps;
-    const { bodies, copyTimeoutMs } = options;
+    const { bodies, transferTimeoutMs } = options;
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
       help: 'Replica rounds retried by operations that this node coordinated.',
@@ -91,7 +91,7 @@ export class Replication {
     });
     this.#staging = new UploadSessions(
       { store, views, sleeper: transfers.sleeper },
-      { ...options.staging, chunkBytes: bodies.chunkBytes, progressMs: bodies.progressMs },
+      { ...options.staging, chunkBytes: bodies.chunkBytes, progressTimeoutMs: bodies.progressTimeoutMs },
     );
     this.#replica = new Replica(
       {
@@ -109,8 +109,8 @@ export class Replication {
       },
       {
         inlineBytesMax: bodies.inlineBytesMax,
-        bodyFetchTimeoutMs: copyTimeoutMs,
-        bodyGraceMs: options.operations.readGraceMs,
+        bodyFetchTimeoutMs: transferTimeoutMs,
+        bodyHedgeDelayMs: options.operations.readHedgeDelayMs,
         pendingDownloads: options.pendingDownloads,
         hotKeys: options.hotKeys,
       },
@@ -142,22 +142,22 @@ export class Replication {
     this.#lists = new ListSource({ store, views, operations }, options.listing);
   }
 
-  handle(request: ReplicationRequest, deadlineMs: number): PeerReply | Promise<PeerReply> {
+  handle(request: ReplicationRequest, remainingMs: number): PeerReply | Promise<PeerReply> {
     switch (request.kind) {
       case 'prepare':
-        return this.#replica.prepare(request, deadlineMs);
+        return this.#replica.prepare(request, remainingMs);
       case 'accept':
-        return this.#replica.accept(request, deadlineMs);
+        return this.#replica.accept(request, remainingMs);
       case 'read':
-        return this.#replica.read(request, deadlineMs);
+        return this.#replica.read(request, remainingMs);
       case 'ballots':
-        return this.#replica.ballots(request, deadlineMs);
+        return this.#replica.ballots(request, remainingMs);
       case 'history':
         return this.#replica.history(request);
       case 'body-fetch':
         return this.#replica.bodyFetch(request);
       case 'inspect':
-        return this.#replica.inspect(request, deadlineMs);
+        return this.#replica.inspect(request, remainingMs);
       case 'stage':
         return this.#staging.stage(request);
       case 'stage-end':

@@ -368,7 +368,7 @@ export class WriteRun {
 
   /** Runs even after the round has ended, because a late reply may show that no replica has the body. */
   #onBodyMissing(round: Round, id: NodeId): void {
-    this.#downloadProgress ??= new DownloadProgress(this.#context.options.bodies.progressMs);
+    this.#downloadProgress ??= new DownloadProgress(this.#context.options.bodies.progressTimeoutMs);
     this.#downloadProgress.onMissing(id);
     this.#endIfBodyLost(round);
   }
@@ -377,7 +377,7 @@ export class WriteRun {
   #onDownloading(round: Round, id: NodeId, pulledBytes: number, resend: () => void, onFailure: () => void): void {
     const { clock, timers, options } = this.#context;
     const now = clock.monotonicNow();
-    this.#downloadProgress ??= new DownloadProgress(options.bodies.progressMs);
+    this.#downloadProgress ??= new DownloadProgress(options.bodies.progressTimeoutMs);
     const state = this.#downloadProgress.onDownloading(id, pulledBytes, now);
     this.#endIfBodyLost(round);
     if (round !== this.#round) return;
@@ -385,7 +385,7 @@ export class WriteRun {
       onFailure();
       return;
     }
-    const extendedDeadline = plusMs(now, options.bodies.progressMs);
+    const extendedDeadline = plusMs(now, options.bodies.progressTimeoutMs);
     if (state === 'progress' && extendedDeadline > this.#deadline) this.#deadline = extendedDeadline;
     timers.after(options.backOffMinMs, () => {
       if (round === this.#round) resend();

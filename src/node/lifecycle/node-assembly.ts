@@ -54,8 +54,8 @@ export async function assembleNode(
   const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
   const { store, diskMonitor, operations } = storage;
   const handler: RequestHandler = {
-    handle: (from, request, deadlineMs, epoch) =>
-      must(lazy.core ?? null, 'node core').router.handle(from, request, deadlineMs, epoch),
+    handle: (from, request, remainingMs, epoch) =>
+      must(lazy.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
   };
   const member = (): RingMember | null => lazy.core?.member ?? null;
   const peers = connectPeers(deps, options, names, { meters, store, handler, member });

@@ -47,6 +47,7 @@ export class NodeMonitor {
   publishChanges(): void {
     if (this.#status.state().state === 'serving') this.#layoutMetrics.recordServing();
     const layout = this.#parts.member.driver.current()?.layout ?? null;
+    // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const { underReplicatedObjects, comparisonsLeft } = this.#status.repair();
     const snapshot: ClusterSnapshot = {
       layout,

@@ -43,7 +43,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly store: StoreTuning;
   readonly peer: PeerOptions;
   readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
-  readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressMs'>;
+  readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
   readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
@@ -66,7 +66,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
   readonly rangeConcurrency: number;
   /** Timeout of one streaming request. */
-  readonly copyTimeoutMs: number;
+  readonly transferTimeoutMs: number;
   /** Delay before retrying failed token ranges or missing acknowledgments. */
   readonly repairRetryMs: number;
   /** Delay between attempts to have peers confirm that this node's log lost no writes in a restart (R16). */
@@ -84,7 +84,7 @@ export interface NodeTuning extends BackgroundRateOptions {
 }
 
 export const NODE_TUNING: NodeTuning = {
-  hotKeys: { perNameMax: 1_000, totalMax: 50_000 },
+  hotKeys: { entriesPerKeyMax: 1_000, totalMax: 50_000 },
   diskMonitor: {
     slowMs: 1_000,
     recoveryMs: 10_000,
@@ -96,7 +96,7 @@ export const NODE_TUNING: NodeTuning = {
   },
   lockWait: { waitMs: 30_000, retryMs: 250 },
   corruptLogStartup: { waitMs: 20_000, retryMs: 500, callTimeoutMs: 2_000 },
-  scrub: { passMs: 14 * 24 * 60 * 60_000, chunkDelayMs: 50, saveIntervalMs: 60_000 },
+  scrub: { passDurationMs: 14 * 24 * 60 * 60_000, chunkDelayMs: 50, saveIntervalMs: 60_000 },
   corruptions: { pendingMax: 10_000, delayMinMs: 1_000, delayMaxMs: 600_000 },
   bodies: BODY_LIMITS,
   store: {
@@ -141,7 +141,7 @@ export const NODE_TUNING: NodeTuning = {
     // Retries are limited to 10% of the successful operations. The burst allows five seconds' worth of retries, because
     // one node failure makes all operations in flight retry at once.
     retries: { share: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
-    readGraceMs: 20,
+    readHedgeDelayMs: 20,
     operationsMax: 4_096,
     keyWaitingMax: 256,
     listingsMax: 32,
@@ -174,19 +174,19 @@ export const NODE_TUNING: NodeTuning = {
     burstBytes: 8 * 2 ** 20,
     waitMsMax: 1_000,
   },
-  clientLatency: { samplesMax: 2_000, samplesMin: 20, noiseMs: 5 },
+  clientLatency: { samplesMax: 2_000, samplesMin: 20, noiseFloorMs: 5 },
   antiEntropy: { intervalMs: 600_000, retryMs: 500, retryMaxMs: 30_000 },
   tombstoneGc: {
     ageMs: 24 * 3_600_000,
-    settledMs: 60_000,
+    minSinceAcceptMs: 60_000,
     staggerMs: 3_600_000,
-    passMs: 600_000,
+    passDurationMs: 600_000,
     stepMs: 50,
     scanBatchSize: 512,
     reconciledPerPass: 256,
   },
   rangeConcurrency: 8,
-  copyTimeoutMs: 3_000,
+  transferTimeoutMs: 3_000,
   repairRetryMs: 500,
   confirmRetryMs: 500,
   peerPositionSaveIntervalMs: 1_000,

@@ -90,7 +90,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
  * use future timestamps. The wait is capped in case the clock was set back.
  */
 async function waitForPromiseCeiling(store: LocalStore, clock: Clock): Promise<LocalStore> {
-  const aheadMs = Math.min(getBallotWallMs(store.promiseFloor) + 1 - clock.wallNow(), CEILING_LEAD_MS);
+  const aheadMs = Math.min(getBallotWallMs(store.recoveredPromiseCeiling) + 1 - clock.wallNow(), CEILING_LEAD_MS);
   if (aheadMs > 0)
     await new Promise<void>((resolve) => {
       clock.after(aheadMs, resolve);

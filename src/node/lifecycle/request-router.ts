@@ -37,10 +37,10 @@ export class RequestRouter implements RequestHandler {
   handle<K extends RequestKind>(
     from: PeerIdentity,
     request: RequestOf<K> & { readonly kind: K },
-    deadlineMs: number,
+    remainingMs: number,
     epoch: Epoch,
   ): Promise<ReplyOf<K>> {
-    return this.#dispatchOrFault(from, request, deadlineMs, epoch) as Promise<ReplyOf<K>>;
+    return this.#dispatchOrFault(from, request, remainingMs, epoch) as Promise<ReplyOf<K>>;
   }
 
   /**
@@ -49,11 +49,11 @@ export class RequestRouter implements RequestHandler {
   async #dispatchOrFault(
     from: PeerIdentity,
     request: PeerRequest,
-    deadlineMs: number,
+    remainingMs: number,
     epoch: Epoch,
   ): Promise<PeerReply> {
     try {
-      return await this.#dispatch(from, request, deadlineMs, epoch);
+      return await this.#dispatch(from, request, remainingMs, epoch);
     } catch (error) {
       if (!(error instanceof DhtError)) throw error;
       return { kind: 'fault', code: error.code, detail: error.message };
@@ -63,7 +63,7 @@ export class RequestRouter implements RequestHandler {
   #dispatch(
     from: PeerIdentity,
     request: PeerRequest,
-    deadlineMs: number,
+    remainingMs: number,
     epoch: Epoch,
   ): PeerReply | Promise<PeerReply> {
     const { member, replication, repair, capacity } = this.#deps;
@@ -96,7 +96,7 @@ export class RequestRouter implements RequestHandler {
       case 'inspect':
       case 'list':
       case 'describe':
-        return replication.handle(request, deadlineMs);
+        return replication.handle(request, remainingMs);
       case 'page':
       case 'records':
       case 'receipts':

@@ -128,7 +128,7 @@ function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangeP
     layoutAgeMs: 0,
     caughtUpForMs: 0,
   };
-  return planNextLayout(layout, input, { abortAfterMs: Infinity, settleMs: 0 });
+  return planNextLayout(layout, input, { abortAfterMs: Infinity, catchUpWaitMs: 0 });
 }
 
 function estimateLogicalBytes({ layout, capacity }: ChangePreviewInput): number {

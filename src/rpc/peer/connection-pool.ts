@@ -3,7 +3,7 @@
  * pool with a single connection preserves call order, which the chunks of a large body rely on.
  */
 import { crc32 } from 'node:zlib';
-import { getChannel, getLane, type Channel, type PeerRequest } from '../protocol/message.ts';
+import { getChannel, getOrderingKey, type Channel, type PeerRequest } from '../protocol/message.ts';
 import type { ClientConnection } from './client-connection.ts';
 import type { PendingCall } from './pending-call.ts';
 import type { PeerOptions } from './peer-options.ts';
@@ -33,15 +33,15 @@ export function createConnectionPools({ dataConnectionsMax, bodyConnectionsMax }
 }
 
 /**
- * Selects a pool. Requests with the same ordering key (their lane) always use the same pool. Other requests use the
+ * Selects a pool. Requests with the same ordering key always use the same pool. Other requests use the
  * least loaded pool, preferring one with an open connection.
  */
 export function selectPool(request: PeerRequest, pools: PoolsByChannel, mayDial: boolean): ConnectionPool {
   const candidates = pools[getChannel(request.kind)];
   if (candidates.length === 1) return candidates[0];
-  const lane = getLane(request);
-  const lanePool = lane === null ? undefined : candidates[crc32(lane) % candidates.length];
-  if (lanePool !== undefined) return lanePool;
+  const orderingKey = getOrderingKey(request);
+  const orderedPool = orderingKey === null ? undefined : candidates[crc32(orderingKey) % candidates.length];
+  if (orderedPool !== undefined) return orderedPool;
   let best: ConnectionPool | null = null;
   for (const pool of candidates) {
     const isOpen = pool.connections.size > 0;

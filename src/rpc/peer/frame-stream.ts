@@ -166,7 +166,7 @@ export class FrameStream {
   }
 
   /** Sends one message. `not-sent` guarantees that no byte of it was written. */
-  send(message: PeerMessage, reqId: number, deadlineMs: number): SendOutcome {
+  send(message: PeerMessage, reqId: number, remainingMs: number): SendOutcome {
     if (this.#state !== 'ready') return { kind: 'not-sent', detail: 'the connection is not open' };
     if (!this.supports(message.kind))
       return {
@@ -174,7 +174,7 @@ export class FrameStream {
         detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
       };
     const { local, meters } = this.#deps;
-    const envelope: Envelope = { reqId, epoch: local.epoch(), deadlineMs };
+    const envelope: Envelope = { reqId, epoch: local.epoch(), deadlineMs: remainingMs };
     const outcome = encodeMessage(message, envelope);
     if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
     if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();

@@ -31,13 +31,13 @@ export interface PeerCaller {
 /** Handles incoming requests. Must not reject: an exception is a bug and terminates the process. */
 export interface RequestHandler {
   /**
-   * @param deadlineMs - Time remaining until the caller times out.
+   * @param remainingMs - Time remaining until the caller times out.
    * @param epoch - The sender's layout epoch when it sent the request.
    */
   handle<K extends RequestKind>(
     from: PeerIdentity,
     request: RequestOf<K> & { readonly kind: K },
-    deadlineMs: number,
+    remainingMs: number,
     epoch: Epoch,
   ): Promise<ReplyOf<K>>;
 }

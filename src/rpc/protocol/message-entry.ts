@@ -38,7 +38,7 @@ export interface RequestEntry<M, R extends { readonly kind: string }> extends Me
   /** The allowed reply kinds, in addition to `fault`. */
   readonly replies: { readonly [K in R['kind']]: true };
   /** Returns an ordering key. Requests with the same key share a connection and arrive in call order. */
-  readonly lane?: (message: M) => string;
+  readonly orderingKey?: (message: M) => string;
   /** Phantom field that carries the reply type. Never set. */
   readonly replyType?: R;
 }

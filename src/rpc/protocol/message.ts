@@ -65,7 +65,7 @@ export type PeerReply = ReplyOf<RequestKind>;
 interface AnyRequest {
   readonly channel: Channel;
   readonly replies: Readonly<Record<string, true>>;
-  readonly lane?: (message: never) => string;
+  readonly orderingKey?: (message: never) => string;
   readonly freesBody?: true;
 }
 const getRequestEntry = (kind: RequestKind): AnyRequest => MESSAGES[kind];
@@ -107,6 +107,6 @@ export function canFreeBody(kind: RequestKind): boolean {
 }
 
 /** Returns the request's ordering key, or null if it may use any connection of its channel. */
-export function getLane(message: PeerRequest): string | null {
-  return getRequestEntry(message.kind).lane?.(message as never) ?? null;
+export function getOrderingKey(message: PeerRequest): string | null {
+  return getRequestEntry(message.kind).orderingKey?.(message as never) ?? null;
 }

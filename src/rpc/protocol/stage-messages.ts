@@ -59,7 +59,7 @@ export const STAGE_MESSAGES = {
     channel: 'body',
     minVersion: 3,
     replies: { 'stage-reply': true },
-    lane: (m) => m.bodyId,
+    orderingKey: (m) => m.bodyId,
     freesBody: true,
     ...WITH_BODY,
     type: 0x60,
@@ -86,7 +86,7 @@ export const STAGE_MESSAGES = {
     channel: 'body',
     minVersion: 3,
     replies: { 'stage-end-reply': true },
-    lane: (m) => m.bodyId,
+    orderingKey: (m) => m.bodyId,
     ...HEAD_ONLY,
     type: 0x62,
     write: (w, m) => {
@@ -118,7 +118,7 @@ export const STAGE_MESSAGES = {
     channel: 'body',
     minVersion: 3,
     replies: { 'stage-abort-reply': true },
-    lane: (m) => m.bodyId,
+    orderingKey: (m) => m.bodyId,
     ...HEAD_ONLY,
     type: 0x64,
     write: (w, m) => {

@@ -13,7 +13,7 @@ const GROUP_MASK = GROUP_BUCKETS - 1;
 interface Group {
   entries: number;
   /** Interleaved entry count and first page number of each bucket. */
-  readonly heads: number[];
+  readonly bucketHeaders: number[];
   overflowPages: (readonly number[] | null)[] | null;
 }
 
@@ -22,18 +22,19 @@ export class BucketPages {
 
   getCount(bucket: number): number {
     const group = this.#groups[bucket >>> GROUP_SHIFT] ?? null;
-    return group === null || group.entries === 0 ? 0 : (group.heads[2 * (bucket & GROUP_MASK)] as number);
+    return group === null || group.entries === 0 ? 0 : (group.bucketHeaders[2 * (bucket & GROUP_MASK)] as number);
   }
 
   addCount(bucket: number, entries: number): void {
     const group = this.#ensureGroup(bucket);
-    group.heads[2 * (bucket & GROUP_MASK)] = this.getCount(bucket) + entries;
+    group.bucketHeaders[2 * (bucket & GROUP_MASK)] = this.getCount(bucket) + entries;
     group.entries += entries;
   }
 
   getPage(bucket: number, index: number): number {
-    const { heads, overflowPages } = this.#ensureGroup(bucket);
-    const page = index === 0 ? heads[2 * (bucket & GROUP_MASK) + 1] : overflowPages?.[bucket & GROUP_MASK]?.[index - 1];
+    const { bucketHeaders, overflowPages } = this.#ensureGroup(bucket);
+    const page =
+      index === 0 ? bucketHeaders[2 * (bucket & GROUP_MASK) + 1] : overflowPages?.[bucket & GROUP_MASK]?.[index - 1];
     return must(page, 'bucket page');
   }
 
@@ -41,7 +42,7 @@ export class BucketPages {
   setPages(bucket: number, index: number, pages: readonly number[]): void {
     const group = this.#ensureGroup(bucket);
     const offset = bucket & GROUP_MASK;
-    if (index === 0) group.heads[2 * offset + 1] = must(pages[0], 'first page');
+    if (index === 0) group.bucketHeaders[2 * offset + 1] = must(pages[0], 'first page');
     if (index + pages.length === 1) return;
     const overflow = (group.overflowPages ??= new Array<readonly number[] | null>(GROUP_BUCKETS).fill(null));
     // Allocate the exact size; `push` would reserve 16 extra slots per bucket.
@@ -53,7 +54,7 @@ export class BucketPages {
     for (let offset = bucket; offset < end; offset++) {
       const group = this.#groups[offset >>> GROUP_SHIFT] ?? null;
       if (group === null || group.entries === 0) offset |= GROUP_MASK;
-      else if (group.heads[2 * (offset & GROUP_MASK)] !== 0) return offset;
+      else if (group.bucketHeaders[2 * (offset & GROUP_MASK)] !== 0) return offset;
     }
     return end;
   }
@@ -61,7 +62,7 @@ export class BucketPages {
   #ensureGroup(bucket: number): Group {
     return (this.#groups[bucket >>> GROUP_SHIFT] ??= {
       entries: 0,
-      heads: new Array<number>(2 * GROUP_BUCKETS).fill(0),
+      bucketHeaders: new Array<number>(2 * GROUP_BUCKETS).fill(0),
       overflowPages: null,
     });
   }

@@ -78,9 +78,9 @@ interface Batch {
   readonly position: number;
   readonly sequence: number;
   count: number;
-  /** Keys that the batch modifies. `changesAll` is set if it may modify any key. */
+  /** Keys that the batch modifies. `affectsAllKeys` is set if it may modify any key. */
   readonly keys: Set<ObjectKey>;
-  changesAll: boolean;
+  affectsAllKeys: boolean;
   /** Whether a caller is waiting for the batch to become durable. */
   isCommitRequested: boolean;
   readonly done: Promise<void>;
@@ -190,7 +190,7 @@ export class WriteAheadLog {
       if (body !== null && writer.length > MAX_LOG_BATCH_BYTES)
         throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies are queued for the disk');
       batch.count++;
-      if (changes === 'all') batch.changesAll = true;
+      if (changes === 'all') batch.affectsAllKeys = true;
       else if (changes !== 'none') batch.keys.add(changes);
       const recordAt = batch.position + start;
       return { recordAt, recordBytes, bodyAt: body === null ? 0 : recordAt + recordBytes };
@@ -222,14 +222,14 @@ export class WriteAheadLog {
   }
 
   /** Resolves when all changes to the key so far are durable. */
-  settled(key: ObjectKey): Promise<void> {
+  whenDurable(key: ObjectKey): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     if (modifiesKey(this.#openBatch, key)) return this.commit();
     return this.#inFlight !== null && modifiesKey(this.#inFlight, key) ? this.#inFlight.done : DONE;
   }
 
-  /** Returns whether `settled` would resolve immediately. */
-  isSettled(key: ObjectKey): boolean {
+  /** Returns whether `whenDurable` would resolve immediately. */
+  isKeyDurable(key: ObjectKey): boolean {
     return (
       this.#failure === null &&
       !modifiesKey(this.#openBatch, key) &&
@@ -362,7 +362,7 @@ export class WriteAheadLog {
 }
 
 function modifiesKey(batch: Batch, key: ObjectKey): boolean {
-  return batch.changesAll || (batch.keys.size > 0 && batch.keys.has(key));
+  return batch.affectsAllKeys || (batch.keys.size > 0 && batch.keys.has(key));
 }
 
 function createBatch(writer: BinaryWriter, position: number, sequence: number): Batch {
@@ -377,7 +377,7 @@ function createBatch(writer: BinaryWriter, position: number, sequence: number): 
     sequence,
     count: 0,
     keys: new Set(),
-    changesAll: false,
+    affectsAllKeys: false,
     isCommitRequested: false,
     done: promise,
     resolve: () => {

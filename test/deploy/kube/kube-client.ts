@@ -76,13 +76,13 @@ export class KubeClient {
       .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
   }
 
-  async waitUntilReady(release: string, count: number, deadlineMs: number): Promise<readonly PodState[]> {
+  async waitUntilReady(release: string, count: number, timeoutMs: number): Promise<readonly PodState[]> {
     await until(
       async () => {
         const pods = await this.listPods(release);
         return pods.length === count && pods.every(({ isReady, isTerminating }) => isReady && !isTerminating);
       },
-      deadlineMs,
+      timeoutMs,
       `${count} pods of ${release} are ready`,
     );
     return await this.listPods(release);
@@ -195,14 +195,14 @@ export function isCommandSet(name: string): boolean {
 
 export async function until(
   condition: () => Promise<boolean>,
-  deadlineMs: number,
+  timeoutMs: number,
   description: string,
 ): Promise<number> {
   const startMs = performance.now();
   for (;;) {
     if (await condition().catch(() => false)) return performance.now() - startMs;
-    if (performance.now() - startMs > deadlineMs)
-      throw new Error(`Timed out after ${deadlineMs} ms waiting until ${description}`);
+    if (performance.now() - startMs > timeoutMs)
+      throw new Error(`Timed out after ${timeoutMs} ms waiting until ${description}`);
     await new Promise((resolve) => {
       setTimeout(resolve, 200);
     });

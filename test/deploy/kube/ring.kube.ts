@@ -76,7 +76,7 @@ describe('Helm chart on Kubernetes', () => {
     return failures;
   }
 
-  async function waitUntilStable(members: number, deadlineMs = TERMINATION_TIMEOUT_MS): Promise<RingView> {
+  async function waitUntilStable(members: number, timeoutMs = TERMINATION_TIMEOUT_MS): Promise<RingView> {
     let view: RingView | null = null;
     await until(
       async () => {
@@ -97,7 +97,7 @@ describe('Helm chart on Kubernetes', () => {
           )
         );
       },
-      deadlineMs,
+      timeoutMs,
       `all pods agree on ${members} members`,
     );
     return view as unknown as RingView;

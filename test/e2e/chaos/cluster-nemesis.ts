@@ -4,7 +4,7 @@
  */
 import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import { isCommandSet } from '../../deploy/kube/kube-client.ts';
-import { FaultLanes, type Fault } from '../../support/fault-lanes.ts';
+import { FaultLoops, type Fault } from '../../support/fault-loops.ts';
 import type { ClusterRing } from './cluster-ring.ts';
 
 export interface ClusterNemesisOptions {
@@ -38,7 +38,7 @@ export type NemesisTarget = Pick<
 /** Volume loss and scale-in are skipped if the cluster is not healthy within this time. */
 const HEALTHY_TIMEOUT_MS = 120_000;
 
-export class ClusterNemesis extends FaultLanes {
+export class ClusterNemesis extends FaultLoops {
   readonly #ring: NemesisTarget;
   readonly #options: ClusterNemesisOptions;
 
@@ -50,19 +50,19 @@ export class ClusterNemesis extends FaultLanes {
 
   async run(): Promise<void> {
     await Promise.all([
-      this.runLane(
+      this.runFaultLoop(
         'pods',
         40_000,
         this.#logErrors('pods', (random) => this.#injectPodFault(random)),
         true,
       ),
-      this.runLane(
+      this.runFaultLoop(
         'network',
         60_000,
         this.#logErrors('network', (random) => this.#injectNetworkFault(random)),
         true,
       ),
-      this.runLane(
+      this.runFaultLoop(
         'members',
         60_000,
         this.#logErrors('members', (random) => this.#injectMembershipFault(random)),

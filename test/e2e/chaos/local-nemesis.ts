@@ -1,10 +1,10 @@
 /**
  * Injects overlapping process, network and membership faults into a local cluster. Each kind of fault runs in its own
- * concurrent loop (a lane). A disk is wiped only while the cluster is healthy. The other faults then resume, so
+ * concurrent loop. A disk is wiped only while the cluster is healthy. The other faults then resume, so
  * re-replication runs on a faulty network.
  */
 import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
-import { FaultLanes } from '../../support/fault-lanes.ts';
+import { FaultLoops } from '../../support/fault-loops.ts';
 import type { LinkFault } from './chaos-ring.ts';
 import type { LocalRing } from './local-ring.ts';
 
@@ -15,7 +15,7 @@ const LEAVE_TIMEOUT_MS = 30_000;
 const BLOCKED: LinkFault = { kind: 'blocked' };
 const RESET: LinkFault = { kind: 'reset' };
 
-export class LocalNemesis extends FaultLanes {
+export class LocalNemesis extends FaultLoops {
   readonly #ring: LocalRing;
   readonly #maxNodes: number;
   /** Ordinals of the nodes that are the target of an active fault. */
@@ -29,9 +29,9 @@ export class LocalNemesis extends FaultLanes {
 
   async run(): Promise<void> {
     await Promise.all([
-      this.runLane('processes', 2_500, (random) => this.#injectProcessFault(random), true),
-      this.runLane('network', 2_500, (random) => this.#injectNetworkFault(random), true),
-      this.runLane('members', 6_000, (random) => this.#injectMembershipFault(random), false),
+      this.runFaultLoop('processes', 2_500, (random) => this.#injectProcessFault(random), true),
+      this.runFaultLoop('network', 2_500, (random) => this.#injectNetworkFault(random), true),
+      this.runFaultLoop('members', 6_000, (random) => this.#injectMembershipFault(random), false),
     ]);
   }
 
@@ -42,7 +42,7 @@ export class LocalNemesis extends FaultLanes {
       .map(({ ordinal }) => ordinal);
   }
 
-  /** Keeps other lanes from targeting the nodes while `fault` runs. */
+  /** Keeps other loops from targeting the nodes while `fault` runs. */
   async #withTargets(ordinals: readonly number[], fault: () => Promise<unknown>): Promise<void> {
     for (const ordinal of ordinals) this.#targeted.add(ordinal);
     await fault();

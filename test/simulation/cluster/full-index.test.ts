@@ -15,9 +15,9 @@ const store = {
 const tombstoneGc = {
   ...NODE_TUNING.tombstoneGc,
   ageMs: 5_000,
-  settledMs: 500,
+  minSinceAcceptMs: 500,
   staggerMs: 1_000,
-  passMs: 1_000,
+  passDurationMs: 1_000,
   stepMs: 5,
 };
 const makeLongKey = (n: number): string => `${n}`.padEnd(1000, 'x');

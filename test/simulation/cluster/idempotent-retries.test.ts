@@ -192,9 +192,9 @@ describe('a write retried with the same idempotency key', () => {
     const tombstoneGc = {
       ...NODE_TUNING.tombstoneGc,
       ageMs: 2_000,
-      settledMs: 500,
+      minSinceAcceptMs: 500,
       staggerMs: 1_000,
-      passMs: 300,
+      passDurationMs: 300,
       stepMs: 5,
     };
     await runScenario(

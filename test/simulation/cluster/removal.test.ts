@@ -68,6 +68,7 @@ test('a joined node reports its streaming throughput, including large objects', 
       );
       await scenario.waitUntilQuiescent();
       expect(await hasMeasuredThroughput()).toContain(true);
+      // `isPaceMeasured` is the API's field name for whether the streaming rate was measured rather than assumed.
       expect(await service.preview({ kind: 'add', name: 'node:4' })).toMatchObject({ isPaceMeasured: true });
     }),
   ).toEqual([]);

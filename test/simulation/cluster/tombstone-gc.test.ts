@@ -17,9 +17,9 @@ const KEY = objectKey('file', KEY_BITS);
 const tombstoneGc = {
   ...NODE_TUNING.tombstoneGc,
   ageMs: AGE_MS,
-  settledMs: 500,
+  minSinceAcceptMs: 500,
   staggerMs: 1_000,
-  passMs: 300,
+  passDurationMs: 300,
   stepMs: 5,
 };
 

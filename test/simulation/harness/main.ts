@@ -14,7 +14,7 @@ import { seedToCase, createCaseRun, createSwarmRun } from './swarm-run.ts';
 import { addRun, NO_TOTALS, formatTotals } from './swarm-summary.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
-const SHRINK_OPTIONS = { runsMax: 600, salts: 2 };
+const SHRINK_OPTIONS = { runsMax: 600, timingVariations: 2 };
 const CHART_ROWS = '150';
 
 const USAGE = `Usage: npm run sim -- [--seed 1] [OPTION...]

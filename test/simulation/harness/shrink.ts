@@ -3,7 +3,7 @@
  * run still fails in the same way.
  *
  * Two failures are the same if their first violations match, ignoring names, numbers and IDs. Removing an item shifts
- * later timing and may hide a race, so each attempt tries several timing variations (salts). The search is bounded by
+ * later timing and may hide a race, so each attempt tries several timing variations. The search is bounded by
  * run count instead of wall time, to stay deterministic. Source: [DeltaDebugging] "Simplifying and isolating
  * failure-inducing input".
  */
@@ -21,7 +21,7 @@ export interface ShrinkDeps {
 export interface ShrinkOptions {
   readonly runsMax: number;
   /** Number of timing variations per attempt. */
-  readonly salts: number;
+  readonly timingVariations: number;
 }
 
 /** Normalizes a violation by removing names, numbers and IDs. */
@@ -108,9 +108,12 @@ export class Shrinker {
     return smallest;
   }
 
-  /** Returns the case with a salt that reproduces the failure, or null if none does. */
+  /**
+   * Returns the case with a timing variation (its stored `salt` field) that reproduces the failure, or null if none
+   * does.
+   */
   async #reproduce(runCase: RunCase): Promise<RunCase | null> {
-    for (let i = 0; i < this.#options.salts && this.#runs < this.#options.runsMax; i++) {
+    for (let i = 0; i < this.#options.timingVariations && this.#runs < this.#options.runsMax; i++) {
       const attempt = { ...runCase, salt: runCase.salt + i };
       this.#runs++;
       const violation = await this.#deps.findViolation(attempt);

@@ -71,8 +71,8 @@ export class Simulation {
   }
 
   /** Polls in virtual time. Returns false on timeout. */
-  async waitUntil(condition: () => boolean, deadlineMs: number, pollMs: number): Promise<boolean> {
-    const endMs = this.clock.nowMs() + deadlineMs;
+  async waitUntil(condition: () => boolean, timeoutMs: number, pollMs: number): Promise<boolean> {
+    const endMs = this.clock.nowMs() + timeoutMs;
     for (;;) {
       if (condition()) return true;
       if (this.clock.nowMs() >= endMs) return false;

@@ -20,7 +20,7 @@ const SIM_BODIES: BodyLimits = {
   inlineBytesMax: 8192,
   chunkBytes: 16_384,
   lagBytesMax: 49_152,
-  progressMs: 5_000,
+  progressTimeoutMs: 5_000,
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
 };
@@ -32,7 +32,7 @@ const SHORT_REMOVAL_DELAY_MS = 5_000;
 const REMOVAL_DELAYS_MS: readonly number[] = [500, SHORT_REMOVAL_DELAY_MS, 600_000, 600_000];
 /** Tombstone retention: minimal, moderate, or longer than the run. */
 const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.tombstoneGc.ageMs];
-const FAST_TOMBSTONE_GC = { settledMs: 100, staggerMs: 500, passMs: 250, stepMs: 5, scanBatchSize: 3 };
+const FAST_TOMBSTONE_GC = { minSinceAcceptMs: 100, staggerMs: 500, passDurationMs: 250, stepMs: 5, scanBatchSize: 3 };
 
 /** Shrinks the ballast file (disk space reserved for emergencies) to a few kilobytes. */
 const SIM_SPACE: SpaceTuning = {

@@ -14,7 +14,7 @@ test('a run that accepts a record without its body shrinks to a small case that 
     const initialCase = seedToCase(seed, ['acceptNeedsBody']);
     const { violations } = await createCaseRun(initialCase, 0).run();
     if (!/without holding its body/.test(violations[0] ?? '')) continue;
-    const shrunkCase = await shrinkRun(initialCase, { runsMax: MAX_RUNS, salts: 2 }, ignore, ignore);
+    const shrunkCase = await shrinkRun(initialCase, { runsMax: MAX_RUNS, timingVariations: 2 }, ignore, ignore);
     expect(shrunkCase?.plan.faults.length).toBeLessThanOrEqual(4);
     expect(shrunkCase?.operations?.length).toBeLessThanOrEqual(40);
     const replay = createCaseRun(parseCase(serializeCase(shrunkCase ?? initialCase)), 0);

@@ -11,7 +11,7 @@ import { checkOrphanedFiles } from '../harness/checkers/orphaned-files.ts';
 import { RegisterChecker, type CheckedStore } from '../harness/checkers/registers.ts';
 import { checkReplicaSets } from '../harness/checkers/replica-sets.ts';
 import { LayoutChecker } from '../harness/checkers/layouts.ts';
-import type { RegisterHead } from '../../../src/storage/register-store.ts';
+import type { RegisterSummary } from '../../../src/storage/register-store.ts';
 
 const KEY_BITS = 48;
 const node = (n: number): NodeId => String(n).padStart(32, '0') as NodeId;
@@ -47,7 +47,7 @@ function createLayout(change: Partial<Layout> = {}): Layout {
   } as unknown as Layout;
 }
 
-const createHead = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null = BODY): RegisterHead => ({
+const createHead = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null = BODY): RegisterSummary => ({
   promised,
   accepted,
   version: accepted,
@@ -57,7 +57,7 @@ const createHead = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null = 
   recordAt: null,
 });
 
-function createStore(head: RegisterHead | null, watermark = ZERO_BALLOT): CheckedStore {
+function createStore(head: RegisterSummary | null, watermark = ZERO_BALLOT): CheckedStore {
   return {
     scan: () => ({ entries: head === null ? [] : [{ key: KEY, ...head }], isLast: true }),
     head: () => head,

@@ -127,6 +127,7 @@ export class FakeCluster {
       watermark: () => watermark,
       flushed: () => Promise.resolve(),
     } as unknown as RegisterStore;
+    // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const repair = { underReplicatedObjects: 0, comparisonsLeft: 0, hintsQueued: 0, summary: '' } as RepairView;
     const service: Pick<NodeService, 'objects' | 'view' | 'leave' | 'ring'> = {
       ring: () => ({ repair }) as RingView,

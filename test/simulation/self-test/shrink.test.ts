@@ -31,7 +31,7 @@ function shrink(findViolation: (runCase: RunCase) => string | null, runsMax = 50
       listOperations: () => OPERATIONS,
       onProgress: () => {},
     },
-    { runsMax, salts: 2 },
+    { runsMax, timingVariations: 2 },
   ).shrink(START);
 }
 

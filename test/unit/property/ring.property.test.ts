@@ -145,7 +145,7 @@ describe('any ring', () => {
 });
 
 describe('a membership change', () => {
-  const options = { abortAfterMs: 10_000, settleMs: 0 };
+  const options = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
   function decideNext(layout: Layout, change: Partial<LayoutPlanInput>): Layout {
     const ids = [...layout.members.map((m) => m.nodeId), ...(change.joins ?? []).map((j) => j.nodeId)];

@@ -2,7 +2,8 @@
  * Model-based test of the store. fast-check generates single and concurrent mutations, restarts and crashes. A crash
  * between mutations must preserve exactly the acknowledged state, and an interrupted mutation must be atomic.
  *
- * After each command, the test compares heads, records, bodies, watermarks and both scan orders with the model.
+ * After each command, the test checks the store against the model: each key's ballots, record, body and watermark, and
+ * the results of scanning by ring position and by object key.
  */
 import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';

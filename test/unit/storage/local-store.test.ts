@@ -173,15 +173,15 @@ describe('registers', () => {
     expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
   });
 
-  test('`settled` waits only for changes to its own key', async () => {
+  test('`whenDurable` waits only for changes to its own key', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot());
     const order: string[] = [];
     const done = store.promise(key, 'n', ballot(1), null).then(() => order.push('durable'));
-    const settled = store.settled(key).then(() => order.push('settled'));
-    await store.settled(keyAt(1));
+    const durable = store.whenDurable(key).then(() => order.push('durable'));
+    await store.whenDurable(keyAt(1));
     order.push('other');
-    await Promise.all([done, settled, store.flushed()]);
-    expect(order).toEqual(['other', 'durable', 'settled']);
+    await Promise.all([done, durable, store.flushed()]);
+    expect(order).toEqual(['other', 'durable', 'durable']);
   });
 
   test('rejects an unencodable change without side effects', async () => {
@@ -518,7 +518,7 @@ describe('disk failure', () => {
       await expect(first).rejects.toThrow('failed to persist a write');
       await expect(second).rejects.toThrow('failed to persist a write');
       await expect(store.promise(keyAt(2), 'n', ballot(2), null)).rejects.toThrow('failed to persist a write');
-      await expect(store.settled(key)).rejects.toThrow('failed to persist a write');
+      await expect(store.whenDurable(key)).rejects.toThrow('failed to persist a write');
       await expect(store.flushed()).rejects.toThrow('failed to persist a write');
       expect(failures).toMatchObject([{ code }]);
       expect(store.durablePosition()).toBe(position);

@@ -96,7 +96,7 @@ describe('after a crash', () => {
     const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
     disk.crash();
-    expect(isAbove((await open()).promiseFloor, promised)).toBe(true);
+    expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
   });
 
   test('the floor survives a second crash, a backward clock step and a checkpoint', async () => {
@@ -111,14 +111,14 @@ describe('after a crash', () => {
       const next = await open({
         maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
       });
-      expect(isAbove(next.promiseFloor, promised)).toBe(true);
+      expect(isAbove(next.recoveredPromiseCeiling, promised)).toBe(true);
       for (let n = 0; n < 5; n++) await next.accept(OTHER, 'm', ballotAt(n), tombstone(ballotAt(n)));
       next.requestCheckpoint();
       await next.flushed();
       if (start === 0) disk.crash();
       else await next.close();
     }
-    expect(isAbove((await open()).promiseFloor, promised)).toBe(true);
+    expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
   });
 
   test('abandoning the cluster resets the floor', async () => {
@@ -126,7 +126,7 @@ describe('after a crash', () => {
     disk.crash();
     const next = await open();
     await next.abandonLayout(singleNodeLayout(store).clusterId);
-    expect(next.promiseFloor).toEqual(ZERO_BALLOT);
+    expect(next.recoveredPromiseCeiling).toEqual(ZERO_BALLOT);
   });
 });
 
@@ -135,5 +135,5 @@ test('a clean shutdown persists all promises and leaves no floor', async () => {
   await store.promise(KEY, 'n', ballotAt(), null);
   await store.close();
   const next = await open();
-  expect([next.head(KEY)?.promised, next.promiseFloor]).toEqual([ballotAt(), ZERO_BALLOT]);
+  expect([next.head(KEY)?.promised, next.recoveredPromiseCeiling]).toEqual([ballotAt(), ZERO_BALLOT]);
 });

@@ -31,7 +31,7 @@ test.each([
       onVerified: () => undefined,
       onCorrupt: () => undefined,
     },
-    { directory: '/data', passMs: PASS_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
+    { directory: '/data', passDurationMs: PASS_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
   );
   scrub.start();
   while (delays.length === 0) await new Promise((resolve) => setImmediate(resolve));
@@ -61,7 +61,7 @@ test('a pass ends by verifying the checkpoints and reports a corrupt one', async
       },
       onCorrupt: () => undefined,
     },
-    { directory: '/data', passMs: PASS_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
+    { directory: '/data', passDurationMs: PASS_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
   );
   scrub.start();
   while (scrub.view().lastPassAtMs === null) {

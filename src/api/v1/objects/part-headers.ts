@@ -39,7 +39,10 @@ export class PartHeaderExtractor {
   /** Bytes not yet forwarded. Starts with CRLF, because the first boundary may be at offset 0. */
   #buffered: Buffer = Buffer.from('\r\n');
   #isInHeaders = false;
-  /** Whether the CRLF that ends the headers is still buffered. If the part is empty, it starts the next delimiter. */
+  /**
+   * Whether the CRLF that ends the headers is still buffered.
+   * In an empty part, that CRLF is also the start of the next delimiter.
+   */
   #isAtPartStart = false;
   #isFinished = false;
   #hasBacklog = false;

@@ -44,7 +44,7 @@ export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'wei
     readonly peerRequestsMax: number;
     readonly peerPositionSaveIntervalMs: number;
     readonly confirmRetryMs: number;
-    readonly copyTimeoutMs: number;
+    readonly transferTimeoutMs: number;
   };
 }
 
@@ -152,7 +152,7 @@ export class RingMember {
           );
         },
       },
-      { retryMs: tuning.confirmRetryMs, callTimeoutMs: tuning.copyTimeoutMs },
+      { retryMs: tuning.confirmRetryMs, callTimeoutMs: tuning.transferTimeoutMs },
     );
   }
 

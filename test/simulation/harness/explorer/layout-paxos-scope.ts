@@ -34,7 +34,7 @@ export interface LayoutPaxosScope {
   readonly leavingNodes: readonly number[];
 }
 
-const OPTIONS = { abortAfterMs: 1, settleMs: 0 };
+const OPTIONS = { abortAfterMs: 1, catchUpWaitMs: 0 };
 /** Node names, which determine token positions on the 256-position ring. */
 const NAMES = ['n0:1', 'n1:1', 'n2:1', 'n3:1', 'n4:1'];
 

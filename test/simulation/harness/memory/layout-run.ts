@@ -47,13 +47,13 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
   retryMs: 50,
   requestTimeoutMs: 100,
   pendingChangeTtlMs: 300,
-  contactMs: 500,
-  reportMs: 100,
+  joinContactTimeoutMs: 500,
+  progressReportIntervalMs: 100,
   takeoverDelayMs: 200,
   proposalBackoffMs: 10,
   proposalBackoffMaxMs: 200,
   abortAfterMs: 1_000,
-  settleMs: 300,
+  catchUpWaitMs: 300,
 };
 
 /** An address at which a node may run. */

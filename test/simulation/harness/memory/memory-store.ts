@@ -19,7 +19,7 @@ import type {
   BodyWriter,
   LayoutSlot,
   LoadedRecord,
-  RegisterHead,
+  RegisterSummary,
   RegisterStore,
   StoreTotals,
 } from '../../../../src/storage/register-store.ts';
@@ -143,17 +143,17 @@ export class MemoryStore implements RepairStore {
     return this.#isSyncing;
   }
 
-  isSettled(key: ObjectKey): boolean {
+  isKeyDurable(key: ObjectKey): boolean {
     return Math.max(this.#changedAt.get(key) ?? 0, this.#allChangedAt) <= this.#log.durable;
   }
 
-  settled(key: ObjectKey): Promise<void> {
-    return this.isSettled(key) ? Promise.resolve() : this.flushed();
+  whenDurable(key: ObjectKey): Promise<void> {
+    return this.isKeyDurable(key) ? Promise.resolve() : this.flushed();
   }
 
   // ----------------------------------------------------------------------------------------------------- registers
 
-  head(key: ObjectKey): RegisterHead | null {
+  head(key: ObjectKey): RegisterSummary | null {
     return this.#state.head(key);
   }
 
@@ -165,11 +165,11 @@ export class MemoryStore implements RepairStore {
     return this.#state.getRangeWatermark(range);
   }
 
-  get promiseFloor(): Ballot {
+  get recoveredPromiseCeiling(): Ballot {
     return this.#state.node.floor;
   }
 
-  load(_key: ObjectKey, head: RegisterHead): Promise<LoadedRecord | null> {
+  load(_key: ObjectKey, head: RegisterSummary): Promise<LoadedRecord | null> {
     if (head.kind === 'none') return Promise.resolve(null);
     const entry = this.#log.records[(head.recordAt as RecordLocation).position - FIRST_POSITION];
     return Promise.resolve(entry?.record.kind === 'accept' ? entry.record : null);
@@ -184,7 +184,7 @@ export class MemoryStore implements RepairStore {
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
     if (!this.#ceiling.covers(ballot)) return this.#change(record, staged?.bytes);
     this.#append(record, staged?.bytes ?? null);
-    return this.settled(key);
+    return this.whenDurable(key);
   }
 
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {

@@ -67,14 +67,14 @@ export function drawTuning(random: SimRandom): NodeTuning {
     hints: { ...NODE_TUNING.hints, intervalMs: 50 },
     tombstoneGc: {
       ageMs: 1 + random.below(100),
-      settledMs: 1,
+      minSinceAcceptMs: 1,
       staggerMs: 20,
-      passMs: 40,
+      passDurationMs: 40,
       stepMs: 1,
       scanBatchSize: 10,
       reconciledPerPass: 10,
     },
-    copyTimeoutMs: 90,
+    transferTimeoutMs: 90,
     repairRetryMs: 50,
   };
 }

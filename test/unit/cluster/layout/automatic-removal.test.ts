@@ -43,7 +43,7 @@ function withDown(
   alsoNotUp: readonly number[] = [],
 ): RemovalInput {
   return {
-    notUp: new Set([...members, ...alsoNotUp].map(member)),
+    unavailableMembers: new Set([...members, ...alsoNotUp].map(member)),
     down: new Map(members.map((i) => [member(i), outage])),
   };
 }
@@ -111,24 +111,24 @@ describe('automatic removal of a down member', () => {
       fc.property(arbitrary, ({ zones, replicas, states }) => {
         const layout = bootstrapLayout(zones, replicas);
         const all = zones.map((_zone, i) => i);
-        const notUp = all.filter((i) => states[i] !== 'up');
+        const unavailableMembers = all.filter((i) => states[i] !== 'up');
         const isLongOutage = (i: number): boolean => states[i] === 'long down';
         const removals = findMembersDueForRemoval(
           layout,
           {
-            notUp: new Set(notUp.map(member)),
+            unavailableMembers: new Set(unavailableMembers.map(member)),
             down: new Map(
-              notUp
+              unavailableMembers
                 .filter((i) => states[i] !== 'suspect')
                 .map((i) => [member(i), isLongOutage(i) ? LONG_OUTAGE : { downForMs: 5_000, observedForMs: 5_000 }]),
             ),
           },
           OPTIONS,
         );
-        const up = all.length - notUp.length;
+        const up = all.length - unavailableMembers.length;
         if (removals.size > 0) {
           expect(up).toBeGreaterThanOrEqual(replicas);
-          expect(notUp.length).toBeLessThanOrEqual(Math.max(1, Math.floor(all.length / 4)));
+          expect(unavailableMembers.length).toBeLessThanOrEqual(Math.max(1, Math.floor(all.length / 4)));
         }
         for (const i of all.filter((j) => removals.has(member(j)))) {
           expect(isLongOutage(i)).toBe(true);
@@ -155,7 +155,7 @@ describe('the rebalance that removes a member', () => {
     layoutAgeMs: 0,
     caughtUpForMs: 0,
   };
-  const options = { abortAfterMs: 10_000, settleMs: 0 };
+  const options = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
   test('marks it lost, reassigns its ranges and drops it from the stable layout', () => {
     const moving = planNextLayout(layout, input, options) as Layout;

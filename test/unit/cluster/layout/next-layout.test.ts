@@ -13,7 +13,7 @@ import { chooseVoters } from '../../../../src/cluster/layout/voter-selection.ts'
 import { getAllReplicaSets, findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../ring/ring-fixture.ts';
 
-const OPTIONS = { abortAfterMs: 10_000, settleMs: 3_000 };
+const OPTIONS = { abortAfterMs: 10_000, catchUpWaitMs: 3_000 };
 
 function bootstrapLayout(names: readonly string[], replicas = 3): Layout {
   return createInitialLayout({
@@ -280,7 +280,7 @@ describe('a transitional layout', () => {
     expect(next(moving, withoutOne).phase).toBe('stable');
   });
 
-  test('waits settleMs for the remaining live replicas once a quorum has caught up', () => {
+  test('waits catchUpWaitMs for the remaining live replicas once a quorum has caught up', () => {
     const quorumCaughtUp = steadyState(moving, { caughtUp: caughtUpBy(moving, after.slice(1)), caughtUpForMs: 2_999 });
     expect(getRebalanceProgress(moving, quorumCaughtUp)).toBe('quorum');
     expect(planNextLayout(moving, quorumCaughtUp, OPTIONS)).toBeNull();

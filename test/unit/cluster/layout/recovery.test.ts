@@ -20,7 +20,7 @@ import { getAllReplicaSets, findReplicaSets } from '../../../../src/cluster/ring
 import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../ring/ring-fixture.ts';
 
 const RECORD: RecoveryRecord = { epoch: 1_000_001, fromEpoch: 1, atMs: 5, by: 'n0:1', lost: ['n1:1'] };
-const OPTIONS = { abortAfterMs: 10_000, settleMs: 0 };
+const OPTIONS = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
 function createLayout(count: number, replicas: number): Layout {
   return createInitialLayout({

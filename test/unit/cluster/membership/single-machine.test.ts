@@ -197,7 +197,7 @@ describe('a voter', () => {
       layoutAgeMs: 0,
       caughtUpForMs: 0,
     },
-    { abortAfterMs: 1, settleMs: 1 },
+    { abortAfterMs: 1, catchUpWaitMs: 1 },
   ) as Layout;
 
   test.each(['layout-prepare', 'layout-accept'] as const)('replies to %s only after its vote is durable', (kind) => {

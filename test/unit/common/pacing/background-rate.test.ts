@@ -11,7 +11,7 @@ function rateAfter(seconds: readonly (readonly [clientMs: number, neighborSlowdo
   const clock = new ManualClock();
   const rate = new BackgroundRate(new Sleeper(clock), {
     pacing: { rateMin: 3 * MIB, rateStart: RATE_START, rateMax: 2 ** 40, burstBytes: MIB, waitMsMax: 1000 },
-    clientLatency: { samplesMax: 100, samplesMin: 1, noiseMs: 5 },
+    clientLatency: { samplesMax: 100, samplesMin: 1, noiseFloorMs: 5 },
   });
   for (const [clientMs, neighborSlowdown] of seconds) {
     rate.recordClientLatency('read', clientMs);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { LatencyMonitor } from '../../../../src/common/pacing/latency-monitor.ts';
 
-const createMonitor = (): LatencyMonitor => new LatencyMonitor({ samplesMax: 100, samplesMin: 10, noiseMs: 5 });
+const createMonitor = (): LatencyMonitor => new LatencyMonitor({ samplesMax: 100, samplesMin: 10, noiseFloorMs: 5 });
 
 function recordSecond(monitor: LatencyMonitor, durationMs: number, count = 50): number | null {
   for (let i = 0; i < count; i++) monitor.add(durationMs);

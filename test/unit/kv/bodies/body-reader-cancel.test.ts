@@ -26,7 +26,7 @@ test.each([
   };
   const reader = new RemoteBodyReader(
     deps as unknown as RemoteBodyReaderDeps,
-    { chunkBytes: CHUNK, fetchBytes: CHUNK, aheadBytes: SIZE, callTimeoutMs: 1000, progressMs: 1000 },
+    { chunkBytes: CHUNK, fetchBytes: CHUNK, readAheadWindowBytes: SIZE, callTimeoutMs: 1000, progressTimeoutMs: 1000 },
     {
       name: 'key',
       bodyId: 'body' as BodyId,

@@ -16,7 +16,7 @@ test.each([0, 2])(
     };
     const reader = new RemoteBodyReader(
       deps as unknown as RemoteBodyReaderDeps,
-      { chunkBytes, fetchBytes: chunkBytes, aheadBytes: size, callTimeoutMs: 1000, progressMs: 1000 },
+      { chunkBytes, fetchBytes: chunkBytes, readAheadWindowBytes: size, callTimeoutMs: 1000, progressTimeoutMs: 1000 },
       {
         name: 'object',
         bodyId: 'body' as BodyId,

@@ -57,7 +57,7 @@ function createFixture(): Fixture {
       clock: cluster.clock,
       writeBack: (name, above) => node.coordinator.writeBack(name, above),
       onBytes: () => undefined,
-      onCopied: () => undefined,
+      onRecordsStreamed: () => undefined,
       throttle: () => Promise.resolve(),
       random: new SimRandom('anti-entropy'),
       log: silentLog,

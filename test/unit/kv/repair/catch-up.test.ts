@@ -96,7 +96,7 @@ function createFixture() {
       state,
       writeBack: () => Promise.resolve(true),
       throttle: () => Promise.resolve(),
-      onCopied: () => undefined,
+      onRecordsStreamed: () => undefined,
       onBytes: () => undefined,
       onCaughtUp: () => undefined,
       onTransfer: (result) => {

@@ -44,7 +44,7 @@ function createKeyRepair(cluster: ReplicaRing): KeyRepair {
       clock: cluster.clock,
       writeBack: (name, above) => node.coordinator.writeBack(name, above),
       onBytes: () => undefined,
-      onCopied: () => undefined,
+      onRecordsStreamed: () => undefined,
       hasSpaceForRepair: () => hasSpace,
       throttle: () => Promise.resolve(),
       random: new SimRandom('repair'),

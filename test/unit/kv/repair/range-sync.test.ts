@@ -73,7 +73,7 @@ async function syncTo(
         return Promise.resolve(true);
       },
       throttle: () => Promise.resolve(),
-      onCopied: () => undefined,
+      onRecordsStreamed: () => undefined,
       onBytes: () => undefined,
     },
     { pageEntriesMax, recordKeysMax, callTimeoutMs: 500 },
@@ -175,7 +175,7 @@ describe('with a source that may have lost promises in a crash', () => {
   const accept = (node: RingNode | undefined, hlc: number): Promise<void> | undefined =>
     node?.store.accept(KEY, 'n', ballot(hlc), tombstone(ballot(hlc)));
   const simulateCrash = (node: RingNode | undefined): void => {
-    if (node !== undefined) node.store.promiseFloor = CEILING;
+    if (node !== undefined) node.store.recoveredPromiseCeiling = CEILING;
   };
 
   test.each([['nothing', null] as const, ['an older record', 3] as const])(
@@ -207,7 +207,7 @@ describe('with a source that may have lost promises in a crash', () => {
     expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
   });
 
-  test('passes the upper bound on those promises to the new replica', async () => {
+  test("passes a crashed source's promise ceiling to the new replica as its watermark", async () => {
     const { cluster } = await syncToD(({ nodes: [a] }) => {
       simulateCrash(a);
       return Promise.resolve();

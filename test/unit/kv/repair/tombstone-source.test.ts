@@ -20,7 +20,7 @@ async function getRecordKindAfterPurge(rules: Rules): Promise<string | null> {
   await store.accept(KEY, 'n', ballotAt(8), liveRecord(ballotAt(8), bodyId(8), 3));
   const source = new TombstoneSource(
     { store, views, rules, clock: cluster.clock, onPurged: () => undefined },
-    { ageMs: 0, settledMs: 0 },
+    { ageMs: 0, minSinceAcceptMs: 0 },
   );
   await source.purge({ kind: 'erase', epoch: EPOCH, entries: [{ key: KEY, ballot: ballotAt(7) }] });
   return store.head(KEY)?.kind ?? null;

@@ -480,7 +480,7 @@ describe('reads', () => {
       for (let i = 0; i < 6; i++) {
         const startedAt = cluster.clock.nowMs;
         expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
-        expect(cluster.clock.nowMs - startedAt).toBeLessThan(5 * OPTIONS.readGraceMs);
+        expect(cluster.clock.nowMs - startedAt).toBeLessThan(5 * OPTIONS.readHedgeDelayMs);
       }
     }
   });
@@ -509,7 +509,7 @@ describe('reads', () => {
     const startedAt = cluster.clock.nowMs;
     expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
     expect(hungNodes.size).toBe(2);
-    expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readGraceMs);
+    expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readHedgeDelayMs);
     expect(cluster.countSent('body-fetch')).toBe(2);
   });
   test('with consistency=one need only one replica and are marked as possibly stale', async () => {

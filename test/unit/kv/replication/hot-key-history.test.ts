@@ -14,7 +14,7 @@ const write = (history: HotKeyHistory, name: string, from: number, to: number): 
 };
 
 test('keeps an extended history for hot keys only', () => {
-  const history = new HotKeyHistory({ perNameMax: 20, totalMax: 100 });
+  const history = new HotKeyHistory({ entriesPerKeyMax: 20, totalMax: 100 });
   write(history, 'busy', 8, 25);
   history.add('quiet', opsEndingAt(7).slice(1));
   expect(history.getHistory('busy').map(({ version }) => version.hlc)).toEqual(
@@ -24,7 +24,7 @@ test('keeps an extended history for hot keys only', () => {
 });
 
 test('evicts the least recently written keys to stay within its limits', () => {
-  const history = new HotKeyHistory({ perNameMax: 20, totalMax: 60 });
+  const history = new HotKeyHistory({ entriesPerKeyMax: 20, totalMax: 60 });
   write(history, 'a', 8, 200);
   write(history, 'b', 8, 30);
   history.add('a', opsEndingAt(201));

@@ -26,6 +26,7 @@ function buildReport(memberCount: number, replicas: number, downCount = 0): Ring
     storageProblem: null,
     // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
     moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+    // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     repair: { underReplicatedObjects: 0, comparisonsLeft: 0, summary: '' } as unknown as RingView['repair'],
   });
 }

@@ -194,8 +194,8 @@ describe('a successful call', () => {
     await runPeerSimulation(6, { latencyMinMs: 50, latencyMaxMs: 50 }, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       const deadlines: number[] = [];
-      b.handle = (_from, _request, deadlineMs) => {
-        deadlines.push(deadlineMs);
+      b.handle = (_from, _request, remainingMs) => {
+        deadlines.push(remainingMs);
         return Promise.resolve({ kind: 'layout-reply', layout: null });
       };
       await a.client.call(target(B), { kind: 'layout-fetch' }, 1000);

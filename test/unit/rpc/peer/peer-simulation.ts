@@ -35,7 +35,7 @@ export const PEER_OPTIONS: PeerOptions = {
 
 export const CLUSTER = 'c'.repeat(32) as ClusterId;
 
-export type FakeHandler = (from: PeerIdentity, request: PeerRequest, deadlineMs: number) => Promise<PeerReply>;
+export type FakeHandler = (from: PeerIdentity, request: PeerRequest, remainingMs: number) => Promise<PeerReply>;
 
 export interface PeerNode {
   readonly client: PeerClient;
@@ -120,8 +120,8 @@ async function startNode(
   const log = new RecordingLog();
   const meters = new PeerMeters(meter);
   const handler: RequestHandler = {
-    handle: (async (from: PeerIdentity, request: PeerRequest, deadlineMs: number) =>
-      await node.handle(from, request, deadlineMs)) as RequestHandler['handle'],
+    handle: (async (from: PeerIdentity, request: PeerRequest, remainingMs: number) =>
+      await node.handle(from, request, remainingMs)) as RequestHandler['handle'],
   };
   const { clock } = sim;
   const endpoint = network.endpoint(name);

@@ -1,10 +1,10 @@
 /**
- * Base class of a random fault injector (a Jepsen-style nemesis). It runs several concurrent loops, called lanes, each
+ * Base class of a random fault injector (a Jepsen-style nemesis). It runs several concurrent loops, each
  * of which repeatedly injects a fault and then waits. The seed determines the kinds, targets and durations of the
  * faults, but not the cluster's timing.
  *
  * The cluster tolerates the loss of a disk only while all data is fully replicated, so such a fault first suspends the
- * other lanes.
+ * other loops.
  */
 import { between, type SimRandom } from '../simulation/harness/sim-random.ts';
 
@@ -12,7 +12,7 @@ const POLL_INTERVAL_MS = 50;
 
 export type Fault = (random: SimRandom) => Promise<void>;
 
-export abstract class FaultLanes {
+export abstract class FaultLoops {
   readonly counts = new Map<string, number>();
   readonly #random: SimRandom;
   readonly #logEvent: (event: string) => void;
@@ -33,12 +33,12 @@ export abstract class FaultLanes {
   }
 
   /**
-   * Runs one lane.
+   * Runs one loop.
    *
-   * @param isAwaited - Whether `runWhenHealthy` waits for this lane's active fault. Must be false for the lane that
+   * @param isAwaited - Whether `runWhenHealthy` waits for this loop's active fault. Must be false for the loop that
    *   calls it.
    */
-  protected async runLane(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
+  protected async runFaultLoop(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
     const random = this.#random.fork(name);
     for (;;) {
       await this.sleep(between(random, maxIntervalMs / 5, maxIntervalMs));
@@ -54,7 +54,7 @@ export abstract class FaultLanes {
   }
 
   /**
-   * Suspends the other lanes and runs `action` once no fault is active and the cluster is healthy. Logs `skipMessage`
+   * Suspends the other loops and runs `action` once no fault is active and the cluster is healthy. Logs `skipMessage`
    * instead if the cluster does not recover in time.
    */
   protected async runWhenHealthy(
