@@ -36,8 +36,8 @@ export async function readObject(
       return exchange.sendProblem(
         'DHT_ERR_NOT_FOUND',
         checkUnknownParameters(query, ['consistency']) === null
-          ? 'The object does not exist.'
-          : 'The object does not exist. If its name contains "?", encode it as %3F.',
+          ? 'No object has this name.'
+          : 'No object has this name. If its name contains "?", encode it as %3F.',
       );
     case 'unavailable':
       return exchange.sendProblem(outcome.code, outcome.detail);
