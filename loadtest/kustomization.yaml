@@ -1,34 +1,36 @@
-# A load test inside the cluster, for the k6-operator (https://grafana.com/docs/k6/latest/set-up/set-up-distributed-k6/):
+# Runs a load test inside Kubernetes with the k6-operator:
+# https://grafana.com/docs/k6/latest/set-up/set-up-distributed-k6/
 #   kubectl apply -k loadtest && kubectl -n dht logs -f -l k6_cr=dht-steady,runner=true
-# It stands here and not in k8s/ because kustomize takes files only from below itself. A test holds the lists against the folders.
+# This file is not in k8s/ because kustomize only loads files below its own directory.
+# A test checks that the file lists are complete.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dht
 resources:
   - k8s/testrun-steady.yaml
 generatorOptions:
-  # The operator's resources are not known to kustomize, so it could not write a changed name into them.
+  # kustomize cannot rewrite ConfigMap references in the operator's custom resource.
   disableNameSuffixHash: true
   labels:
     app.kubernetes.io/name: dht-loadtest
 configMapGenerator:
   - name: dht-loadtest-lib
     files:
-      - lib/answers.ts
+      - lib/idempotency-key.ts
       - lib/journeys.ts
-      - lib/key-watch.ts
+      - lib/key-checker.ts
       - lib/keys.ts
-      - lib/limits.ts
       - lib/log-lines.ts
-      - lib/operation-key.ts
       - lib/payload.ts
       - lib/profile.ts
       - lib/report-text.ts
       - lib/report.ts
+      - lib/responses.ts
+      - lib/thresholds.ts
   - name: dht-loadtest-k6
     files:
       - k6/config.ts
-      - k6/measures.ts
+      - k6/metrics.ts
       - k6/mixed-load.ts
       - k6/observer.ts
       - k6/requests.ts

@@ -1,14 +1,18 @@
-/** All dashboards, as the files they become. */
+/** Builds the Grafana dashboards and serializes them as JSON. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
-import { nodeDashboard } from './node.ts';
-import { overviewDashboard } from './overview.ts';
-import { ringDashboard } from './ring.ts';
+import { buildNodeDashboard } from './node.ts';
+import { buildOverviewDashboard } from './overview.ts';
+import { buildRingDashboard } from './ring.ts';
 
-export const dashboards = (): readonly Dashboard[] => [overviewDashboard(), ringDashboard(), nodeDashboard()];
+export const buildDashboards = (): readonly Dashboard[] => [
+  buildOverviewDashboard(),
+  buildRingDashboard(),
+  buildNodeDashboard(),
+];
 
-/** Text by file name. */
-export function dashboardFiles(): ReadonlyMap<string, string> {
+/** Returns the JSON of each dashboard, keyed by file name. */
+export function renderDashboards(): ReadonlyMap<string, string> {
   return new Map(
-    dashboards().map((dashboard) => [`${dashboard.uid ?? ''}.json`, `${JSON.stringify(dashboard, null, 2)}\n`]),
+    buildDashboards().map((dashboard) => [`${dashboard.uid ?? ''}.json`, `${JSON.stringify(dashboard, null, 2)}\n`]),
   );
 }

@@ -1,61 +1,61 @@
 /** Request sequences of the smoke and read-your-writes scenarios. */
-import type { ReadAnswer, WriteAnswer } from './answers.ts';
-import { KeyWatch, type ExpectedDigest, type Verdict } from './key-watch.ts';
+import type { ReadResult, WriteResult } from './responses.ts';
+import { KeyChecker, type ExpectedDigest, type CheckResult } from './key-checker.ts';
 import { payload } from './payload.ts';
 
 export interface StoreClient {
-  put(name: string, generation: number, body: ArrayBuffer): Promise<WriteAnswer>;
-  get(name: string): Promise<ReadAnswer>;
-  remove(name: string): Promise<WriteAnswer>;
+  put(name: string, generation: number, body: ArrayBuffer): Promise<WriteResult>;
+  get(name: string): Promise<ReadResult>;
+  remove(name: string): Promise<WriteResult>;
   /** Verifies and then deletes the noncurrent versions of a key that only this client writes. */
-  retireNoncurrent(name: string): void;
+  verifyAndPruneNoncurrent(name: string): void;
 }
 
-/** Where verdicts go. */
-export interface Findings {
-  verdict(verdict: Verdict): void;
-  /** From the answer to a write to the answer of the read that saw it. */
-  readYourWrite(milliseconds: number): void;
+/** Receives read check results and timings. */
+export interface ResultRecorder {
+  recordCheck(result: CheckResult): void;
+  /** Records the latency of a read that immediately follows a write. */
+  recordReadLatency(milliseconds: number): void;
   now(): number;
 }
 
-/** Put, get, delete, get of one new key. */
-export async function smokeJourney(
+/** Runs PUT, GET, DELETE, GET on a new key. */
+export async function runSmokeJourney(
   client: StoreClient,
-  findings: Findings,
+  recorder: ResultRecorder,
   digest: ExpectedDigest,
   key: string,
   size: number,
 ): Promise<void> {
-  const watch = new KeyWatch(key, digest, { isOwn: true, initial: null });
-  watch.wrote(1, await client.put(key, 1, payload(key, 1, size)));
-  findings.verdict(watch.judge(await client.get(key)));
-  watch.wrote('absent', await client.remove(key));
-  findings.verdict(watch.judge(await client.get(key)));
-  client.retireNoncurrent(key);
+  const checker = new KeyChecker(key, digest, { isExclusive: true, initial: null });
+  checker.recordWrite(1, await client.put(key, 1, payload(key, 1, size)));
+  recorder.recordCheck(checker.checkRead(await client.get(key)));
+  checker.recordWrite('absent', await client.remove(key));
+  recorder.recordCheck(checker.checkRead(await client.get(key)));
+  client.verifyAndPruneNoncurrent(key);
 }
 
-/** Put, get, overwrite, get, delete, get of a key that is this client's own; `round` is its how manieth time. */
-export async function readYourWritesJourney(
+/** Runs PUT, GET, PUT, GET, DELETE, GET on a key that only this client writes. `round` is the zero-based iteration. */
+export async function runReadYourWritesJourney(
   client: StoreClient,
-  findings: Findings,
-  watch: KeyWatch,
+  recorder: ResultRecorder,
+  checker: KeyChecker,
   round: number,
   size: number,
 ): Promise<void> {
-  const { key } = watch;
+  const { key } = checker;
   for (const generation of [2 * round + 1, 2 * round + 2]) {
-    watch.wrote(generation, await client.put(key, generation, payload(key, generation, size)));
-    await readBack(client, findings, watch);
+    checker.recordWrite(generation, await client.put(key, generation, payload(key, generation, size)));
+    await readBack(client, recorder, checker);
   }
-  watch.wrote('absent', await client.remove(key));
-  await readBack(client, findings, watch);
-  client.retireNoncurrent(key);
+  checker.recordWrite('absent', await client.remove(key));
+  await readBack(client, recorder, checker);
+  client.verifyAndPruneNoncurrent(key);
 }
 
-async function readBack(client: StoreClient, findings: Findings, watch: KeyWatch): Promise<void> {
-  const begin = findings.now();
-  const answer = await client.get(watch.key);
-  findings.readYourWrite(findings.now() - begin);
-  findings.verdict(watch.judge(answer));
+async function readBack(client: StoreClient, recorder: ResultRecorder, checker: KeyChecker): Promise<void> {
+  const startMs = recorder.now();
+  const response = await client.get(checker.key);
+  recorder.recordReadLatency(recorder.now() - startMs);
+  recorder.recordCheck(checker.checkRead(response));
 }

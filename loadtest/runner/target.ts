@@ -1,4 +1,4 @@
-/** What the load is sent to: gateways, what can be known about them, and the faults that may be made there. */
+/** The system under test: its gateways, its environment and optional fault injection. */
 import os from 'node:os';
 import type { Environment } from '../lib/report.ts';
 
@@ -8,36 +8,36 @@ export interface Target {
   /** Default for TOKEN: `name:token`, or empty if authentication is disabled. */
   readonly token: string;
   readonly environment: Partial<Environment>;
-  /** null: whoever runs the ring has to make them. Each says in words what it did. */
+  /** Null if the runner cannot inject faults. Each method returns a description for the log. */
   readonly faults: Faults | null;
   stop(): Promise<void>;
 }
 
 export interface Faults {
   kill(): Promise<string>;
-  bringBack(): Promise<string>;
-  grow(): Promise<string>;
+  restart(): Promise<string>;
+  scaleOut(): Promise<string>;
 }
 
-/** Gateways that somebody else runs. */
-export function givenTarget(baseUrls: readonly string[], adminUrls: readonly string[]): Target {
+/** Targets existing gateways that the runner does not manage. */
+export function createExternalTarget(baseUrls: readonly string[], adminUrls: readonly string[]): Target {
   return {
     baseUrls,
     adminUrls,
     token: '',
-    environment: { machine: machine() },
+    environment: { machine: describeMachine() },
     faults: null,
     stop: () => Promise.resolve(),
   };
 }
 
-/** Where the load is made. */
-export function machine(): string {
-  return `${os.availableParallelism()} cores, load average ${(os.loadavg()[0] ?? 0).toFixed(1)} before`;
+/** Describes the load generator's machine. */
+export function describeMachine(): string {
+  return `${os.availableParallelism()} cores, initial load average ${(os.loadavg()[0] ?? 0).toFixed(1)}`;
 }
 
-/** Versions of the program and of Node, as a node's metrics tell them. */
-export async function buildOf(adminUrl: string): Promise<Partial<Environment>> {
+/** Reads the dht and Node versions from a node's metrics. */
+export async function fetchBuildInfo(adminUrl: string): Promise<Partial<Environment>> {
   const text = await fetch(`${adminUrl}/metrics`, { signal: AbortSignal.timeout(5_000) }).then(
     (response) => response.text(),
     () => '',

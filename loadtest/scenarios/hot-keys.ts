@@ -1,43 +1,40 @@
-/**
- * A few keys get most of the requests (Zipf). Writes of one key exclude each other, so this shows what contention
- * costs, against the same load spread evenly in the same run.
- */
+/** Measures write contention by comparing a Zipf key distribution with a uniform one at the same rate. */
 import { ZipfRanks } from '../lib/keys.ts';
-import { shown, shownOperations } from '../lib/limits.ts';
-import { comparison, type Measured } from '../lib/report.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
+import { reportRequests, reportOperations } from '../lib/thresholds.ts';
+import { compareP99, type K6Summary } from '../lib/report.ts';
+import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, arrivals, prepare, runOptions, summarize, warmup, type Prepared } from '../k6/run.ts';
+import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
-const { own, keys } = scenarioOf('hot-keys');
+const { settings, keys } = loadScenario('hot-keys');
 const load = new MixedLoad(keys);
 let ranks: ZipfRanks | null = null;
-/** Between the two, for queues to drain. */
-const PAUSE_SECONDS = 5;
+/** Lets queues drain between the two phases. */
+const DRAIN_SECONDS = 5;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
-    ...warmup(own.rate, 'even'),
-    uniform: { ...arrivals(own.rate, own.seconds, 'even'), ...afterWarmup() },
+    ...warmup(settings.rate, 'uniformRequest'),
+    uniform: { ...constantRate(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
     zipf: {
-      ...arrivals(own.rate, own.seconds, 'skewed'),
-      startTime: `${profile.warmupSeconds + own.seconds + PAUSE_SECONDS}s`,
+      ...constantRate(settings.rate, settings.seconds, 'zipfRequest'),
+      startTime: `${profile.warmupSeconds + settings.seconds + DRAIN_SECONDS}s`,
     },
   },
-  shown('scenario:uniform'),
-  shown('scenario:zipf'),
-  shownOperations('uniform', 'get', 'put'),
-  shownOperations('zipf', 'get', 'put'),
+  reportRequests('scenario:uniform'),
+  reportRequests('scenario:zipf'),
+  reportOperations('uniform', 'get', 'put'),
+  reportOperations('zipf', 'get', 'put'),
 );
 
-export const setup = (): Prepared => prepare(keys, own.keys);
+export const setup = (): SetupData => prepare(keys, settings.keys);
 
-export async function even(): Promise<void> {
-  await load.request(load.random.below(own.keys));
+export async function uniformRequest(): Promise<void> {
+  await load.request(load.random.below(settings.keys));
 }
 
-export async function skewed(): Promise<void> {
-  ranks ??= new ZipfRanks(own.keys, own.exponent);
+export async function zipfRequest(): Promise<void> {
+  ranks ??= new ZipfRanks(settings.keys, settings.exponent);
   await load.request(ranks.draw(load.random));
 }
 
@@ -45,11 +42,11 @@ export { observe } from '../k6/observer.ts';
 export const handleSummary = (data: unknown): Record<string, string> =>
   summarize('hot-keys', data, {
     comparisons: [
-      comparison(data as Measured, {
+      compareP99(data as K6Summary, {
         base: 'scenario:uniform',
         other: 'scenario:zipf',
-        ratio: own.p99RatioMax,
-        floor: own.p99Floor,
+        ratio: settings.p99RatioMax,
+        floor: settings.p99Floor,
       }),
     ],
   });

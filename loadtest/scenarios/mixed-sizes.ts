@@ -1,21 +1,21 @@
-/** Bodies from 1 KiB to 8 MiB, most of them small, as files are: each class of sizes has its own limit. */
+/** Log-normally distributed body sizes from 1 KiB to 8 MiB, with a latency threshold per size class. */
 import exec from 'k6/execution';
-import { logNormalSize, SeededRandom, SIZE_CLASSES, sizeClass } from '../lib/keys.ts';
-import { KeyWatch } from '../lib/key-watch.ts';
-import { failedShare, latency, shown } from '../lib/limits.ts';
+import { sampleLogNormalSize, SeededRandom, SIZE_CLASSES, getSizeClass } from '../lib/keys.ts';
+import { KeyChecker } from '../lib/key-checker.ts';
+import { failedShare, latency, reportRequests } from '../lib/thresholds.ts';
 import { payload } from '../lib/payload.ts';
-import { profile, scenarioOf, seed } from '../k6/config.ts';
-import { findings } from '../k6/measures.ts';
-import { afterWarmup, prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
+import { profile, loadScenario, seed } from '../k6/config.ts';
+import { recorder } from '../k6/metrics.ts';
+import { afterWarmup, prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { own, keys } = scenarioOf('mixed-sizes');
+const { settings, keys } = loadScenario('mixed-sizes');
 const store = new GatewayStore();
-const NAMES_EACH = 20;
-const watches = new Map<string, KeyWatch>();
+const KEYS_PER_USER = 20;
+const checkers = new Map<string, KeyChecker>();
 let random: SeededRandom | null = null;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
     warmup: {
       executor: 'constant-vus',
@@ -32,29 +32,29 @@ export const options = runOptions(
       gracefulRampDown: '30s',
       ...afterWarmup(),
       stages: [
-        { target: own.users, duration: `${Math.ceil(own.seconds / 4)}s` },
-        { target: own.users, duration: `${own.seconds - Math.ceil(own.seconds / 4)}s` },
+        { target: settings.users, duration: `${Math.ceil(settings.seconds / 4)}s` },
+        { target: settings.users, duration: `${settings.seconds - Math.ceil(settings.seconds / 4)}s` },
       ],
     },
   },
-  shown('scenario:main'),
-  failedShare('scenario:main', own.failedShareMax),
-  ...SIZE_CLASSES.map((size) => latency(`scenario:main,size:${size}`, `p(95)<${own.p95Max[size] ?? Infinity}`)),
+  reportRequests('scenario:main'),
+  failedShare('scenario:main', settings.failedShareMax),
+  ...SIZE_CLASSES.map((size) => latency(`scenario:main,size:${size}`, `p(95)<${settings.p95Max[size] ?? Infinity}`)),
 );
 
-export const setup = (): Prepared => prepare(keys, 0);
+export const setup = (): SetupData => prepare(keys, 0);
 
 export async function journey(): Promise<void> {
   random ??= new SeededRandom(seed * 1_000_003 + exec.vu.idInTest);
-  const size = logNormalSize(random);
+  const size = sampleLogNormalSize(random);
   const generation = exec.vu.iterationInInstance + 1;
-  const key = keys.own(exec.vu.idInTest, random.below(NAMES_EACH));
-  const watch = watches.get(key) ?? new KeyWatch(key, expectedDigest, { isOwn: true, initial: null });
-  watches.set(key, watch);
-  exec.vu.metrics.tags['size'] = sizeClass(size);
-  watch.wrote(generation, await store.put(key, generation, payload(key, generation, size)));
-  findings.verdict(watch.judge(await store.get(key)));
-  store.retireNoncurrent(key);
+  const key = keys.exclusive(exec.vu.idInTest, random.below(KEYS_PER_USER));
+  const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
+  checkers.set(key, checker);
+  exec.vu.metrics.tags['size'] = getSizeClass(size);
+  checker.recordWrite(generation, await store.put(key, generation, payload(key, generation, size)));
+  recorder.recordCheck(checker.checkRead(await store.get(key)));
+  store.verifyAndPruneNoncurrent(key);
 }
 
 export { observe } from '../k6/observer.ts';

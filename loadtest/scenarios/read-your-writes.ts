@@ -1,42 +1,42 @@
-/**
- * Put, get, overwrite, get, delete, get through whichever gateways come next: each read has to show the write before
- * it.
- */
+/** Runs PUT, GET, PUT, GET, DELETE, GET across rotating gateways. Each read must reflect the preceding write. */
 import exec from 'k6/execution';
-import { readYourWritesJourney } from '../lib/journeys.ts';
-import { KeyWatch } from '../lib/key-watch.ts';
-import { failedShare, shown, shownOperations } from '../lib/limits.ts';
-import { profile, scenarioOf } from '../k6/config.ts';
-import { findings } from '../k6/measures.ts';
-import { prepare, runOptions, summarize, type Prepared } from '../k6/run.ts';
+import { runReadYourWritesJourney } from '../lib/journeys.ts';
+import { KeyChecker } from '../lib/key-checker.ts';
+import { failedShare, reportRequests, reportOperations } from '../lib/thresholds.ts';
+import { profile, loadScenario } from '../k6/config.ts';
+import { recorder } from '../k6/metrics.ts';
+import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
-const { own, keys } = scenarioOf('read-your-writes');
+const { settings, keys } = loadScenario('read-your-writes');
 const store = new GatewayStore();
-let watch: KeyWatch | null = null;
+let checker: KeyChecker | null = null;
 
-export const options = runOptions(
+export const options = buildOptions(
   {
     main: {
       executor: 'per-vu-iterations',
-      vus: own.users,
-      iterations: own.iterations,
+      vus: settings.users,
+      iterations: settings.iterations,
       maxDuration: '600s',
       exec: 'journey',
     },
   },
-  shown('scenario:main'),
+  reportRequests('scenario:main'),
   failedShare('scenario:main', 0),
-  shownOperations('main', 'put', 'get', 'delete'),
-  { read_your_write_ms: [`p(95)<${own.p95Max}`] },
+  reportOperations('main', 'put', 'get', 'delete'),
+  { read_your_write_ms: [`p(95)<${settings.p95Max}`] },
 );
 
-export const setup = (): Prepared => prepare(keys, 0);
+export const setup = (): SetupData => prepare(keys, 0);
 
-/** One key each, again and again: what a delete left behind meets the next round. */
+/** Each user reuses one key, so every iteration writes over the previous iteration's delete. */
 export async function journey(): Promise<void> {
-  watch ??= new KeyWatch(keys.own(exec.vu.idInTest, 0), expectedDigest, { isOwn: true, initial: 'absent' });
-  await readYourWritesJourney(store, findings, watch, exec.vu.iterationInScenario, profile.bodyBytes);
+  checker ??= new KeyChecker(keys.exclusive(exec.vu.idInTest, 0), expectedDigest, {
+    isExclusive: true,
+    initial: 'absent',
+  });
+  await runReadYourWritesJourney(store, recorder, checker, exec.vu.iterationInScenario, profile.bodyBytes);
 }
 
 export { observe } from '../k6/observer.ts';

@@ -1,82 +1,90 @@
 /**
- * What a node must not forget besides registers: layout, acceptor slot, caught arcs, promised founder, and what it
- * remembers of its peers. A value that log records change one by one. Source: protocol#layouts, protocol#founding, R16.
+ * Durable per-node state, changed only by log records. It consists of the layout (cluster membership and token
+ * assignment), this node's Paxos acceptor state for the next layout (`slot`), the token ranges that it has finished
+ * streaming, the node that it has agreed may bootstrap the cluster, and each peer's last known log position.
+ *
+ * Source: protocol#layouts, protocol#bootstrap, R16.
  */
-import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../domain/ballot.ts';
-import type { ClusterId, Epoch, NodeId } from '../domain/ids.ts';
-import type { Layout } from '../domain/layout.ts';
-import type { Position } from '../domain/ring-position.ts';
+import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
+import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
+import type { Layout } from '../common/domain/layout.ts';
+import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 import type { LayoutSlot } from './register-store.ts';
 
-export interface RememberedPeer {
+export interface PeerPosition {
   readonly boot: number;
   readonly position: number;
 }
 
 const EMPTY_SLOT: LayoutSlot = { promised: ZERO_BALLOT, accepted: null };
-/** Peers remembered: four times the largest ring, so that only ids of disks long gone are dropped. */
-const REMEMBERED_MAX = 4000;
+/** Four times the maximum cluster size, so that only the IDs of long-gone nodes are evicted. */
+const MAX_TRACKED_PEERS = 4000;
 
 export class NodeState {
   layout: Layout | null = null;
   slot: LayoutSlot = EMPTY_SLOT;
-  caught: ReadonlySet<Position> = new Set();
-  promisedFounder: NodeId | null = null;
-  /** Promises up to here may have been answered without being in the log. */
+  caughtUpRanges: ReadonlySet<Position> = new Set();
+  promisedBootstrapNode: NodeId | null = null;
+  /** Promise ceiling: promises up to this ballot may have been acknowledged before being logged. */
   ceiling: Ballot = ZERO_BALLOT;
-  /** The ceiling with which this process began: promises up to here may be forgotten. Not in the log. */
+  /** The ceiling found at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
   floor: Ballot = ZERO_BALLOT;
-  /** Least recently heard of first. */
-  readonly #remembered = new Map<NodeId, RememberedPeer>();
+  /** Ordered from least to most recently updated. */
+  readonly #peers = new Map<NodeId, PeerPosition>();
 
   adoptLayout(layout: Layout): void {
     this.layout = layout;
     this.slot = EMPTY_SLOT;
-    this.caught = new Set();
+    this.caughtUpRanges = new Set();
   }
 
-  /** Arcs caught up in an epoch that has passed no longer count. */
-  setCaught(epoch: Epoch, arcEnds: readonly Position[]): void {
-    if (epoch === this.layout?.epoch) this.caught = new Set(arcEnds);
+  /** Records the end tokens of the ranges that this node has finished streaming. Ignored unless `epoch` is current. */
+  setCaughtUpRanges(epoch: Epoch, rangeEnds: readonly Position[]): void {
+    if (epoch === this.layout?.epoch) this.caughtUpRanges = new Set(rangeEnds);
   }
 
   abandonLayout(clusterId: ClusterId): void {
     if (this.layout?.clusterId !== clusterId) return;
     this.layout = null;
     this.slot = EMPTY_SLOT;
-    this.caught = new Set();
-    this.promisedFounder = null;
+    this.caughtUpRanges = new Set();
+    this.promisedBootstrapNode = null;
     this.ceiling = ZERO_BALLOT;
     this.floor = ZERO_BALLOT;
   }
 
-  /** Log records that make this state out of an empty one. */
+  /** Returns the log records that rebuild this state from an empty one. */
   records(): readonly LogRecord[] {
-    const { layout, slot, caught, promisedFounder } = this;
+    const { layout, slot, caughtUpRanges, promisedBootstrapNode } = this;
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
     records.push({ kind: 'slot', slot });
-    if (layout !== null && caught.size > 0) records.push({ kind: 'caught', epoch: layout.epoch, arcEnds: [...caught] });
-    if (promisedFounder !== null) records.push({ kind: 'promised-founder', founder: promisedFounder });
+    if (layout !== null && caughtUpRanges.size > 0)
+      records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caughtUpRanges] });
+    if (promisedBootstrapNode !== null)
+      records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedBootstrapNode });
     if (!isZeroBallot(this.ceiling)) records.push({ kind: 'ceiling', ballot: this.ceiling });
-    for (const [peer, { boot, position }] of this.#remembered) records.push({ kind: 'remember', peer, boot, position });
+    for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'peer-position', peer, boot, position });
     return records;
   }
 
-  remembered(peer: NodeId): RememberedPeer | null {
-    return this.#remembered.get(peer) ?? null;
+  getPeerPosition(peer: NodeId): PeerPosition | null {
+    return this.#peers.get(peer) ?? null;
   }
 
-  /** Keeps the highest; false: nothing new. */
-  remember(peer: NodeId, boot: number, position: number): boolean {
-    const known = this.#remembered.get(peer);
-    const isHigher = known === undefined || boot > known.boot || (boot === known.boot && position > known.position);
+  /**
+   * Records a peer's restart count (`boot`) and log position. Returns false if they are not newer than the stored ones.
+   */
+  recordPeerPosition(peer: NodeId, boot: number, position: number): boolean {
+    const existing = this.#peers.get(peer);
+    const isHigher =
+      existing === undefined || boot > existing.boot || (boot === existing.boot && position > existing.position);
     if (!isHigher) return false;
-    this.#remembered.delete(peer);
-    this.#remembered.set(peer, { boot, position: Math.max(position, known?.position ?? 0) });
-    const [oldest] = this.#remembered.keys();
-    if (this.#remembered.size > REMEMBERED_MAX && oldest !== undefined) this.#remembered.delete(oldest);
+    this.#peers.delete(peer);
+    this.#peers.set(peer, { boot, position: Math.max(position, existing?.position ?? 0) });
+    const [oldest] = this.#peers.keys();
+    if (this.#peers.size > MAX_TRACKED_PEERS && oldest !== undefined) this.#peers.delete(oldest);
     return true;
   }
 }

@@ -1,20 +1,29 @@
 /**
- * Up to which ballot this node may answer PREPARE before the promise is durable. The log says it first. So a start
- * knows which promises a crash may have taken, and keeps to all of them (`promiseFloor` of the store).
+ * Lets a Paxos acceptor reply to PREPARE without waiting for an fsync. The node logs a "ceiling" ballot in advance, and
+ * may acknowledge any promise up to the ceiling before that promise is durable. After a crash, the node treats every
+ * ballot up to the logged ceiling as promised. That recovered ceiling is called the floor.
  *
- * The ceiling rises with batches that are written anyway and is at most CEILING_LEAD_MS ahead of the clock. While a
- * store is at work no PREPARE waits for the disk; after a pause the first one does. The ceiling may come down too, when
- * the clock was set back: what was promised before is durable by then. A promise therefore has to be below the ceiling
- * that is durable and below the one that is being written.
+ * Ballots contain a timestamp, and regular log batches keep the ceiling up to CEILING_LEAD_MS ahead of the clock. Under
+ * load, no PREPARE waits for an fsync; after an idle period, the first one does. If the clock is set back, the next
+ * batch lowers the ceiling. A promise therefore skips the fsync only if its ballot exceeds neither the durable ceiling
+ * nor the one being written.
  *
- * The record of the ceiling is the last one of its batch, and one batch is under way at a time.
+ * The ceiling record is the last in its batch, and only one batch is in flight at a time.
+ *
  * Source: protocol R1.
  */
-import { ceilingOf, compareBallots, equalBallots, HLC_STEPS_PER_MS, maxBallot, type Ballot } from '../domain/ballot.ts';
-import type { NodeId } from '../domain/ids.ts';
+import {
+  toCeilingBallot,
+  compareBallots,
+  equalBallots,
+  HLC_STEPS_PER_MS,
+  maxBallot,
+  type Ballot,
+} from '../common/domain/ballot.ts';
+import type { NodeId } from '../common/domain/ids.ts';
 import type { NodeState } from './node-state.ts';
 
-/** Milliseconds. Higher: fewer records, and a longer start after a crash. */
+/** A higher value means fewer ceiling records but a longer wait after a crash. */
 export const CEILING_LEAD_MS = 1000;
 
 export class PromiseCeiling {
@@ -36,23 +45,26 @@ export class PromiseCeiling {
     );
   }
 
-  /** What the batch that ends now has to say; null: nothing new. Only replicas promise. */
+  /** Returns the ceiling to log in the batch being sealed, or null if it is unchanged or this node is not a member. */
   next(wallMs: number): Ballot | null {
     const { layout, ceiling, floor } = this.#state;
     if (this.#isClosed || layout?.members.some(({ nodeId }) => nodeId === this.#self) !== true) return null;
     const leadMs = ceiling.epoch === layout.epoch ? ceiling.hlc / HLC_STEPS_PER_MS - wallMs : 0;
     if (leadMs > CEILING_LEAD_MS / 2 && leadMs <= CEILING_LEAD_MS) return null;
     const hlc = Math.floor(wallMs + CEILING_LEAD_MS) * HLC_STEPS_PER_MS;
-    const next = maxBallot(floor, ceilingOf({ epoch: layout.epoch, hlc }));
+    const next = maxBallot(floor, toCeilingBallot({ epoch: layout.epoch, hlc }));
     return equalBallots(next, ceiling) ? null : next;
   }
 
-  /** The batch is durable. */
-  synced(): void {
+  /** Must be called when a batch becomes durable. */
+  onDurable(): void {
     this.#durable = this.#state.ceiling;
   }
 
-  /** The log ends with everything that was promised: what it has to say of this; null: nothing new. */
+  /**
+   * Returns the ceiling to log at a clean shutdown, or null if it is unchanged. All promises are durable by then, so
+   * the ceiling drops to the floor.
+   */
   close(): Ballot | null {
     this.#isClosed = true;
     const { ceiling, floor } = this.#state;

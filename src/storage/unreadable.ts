@@ -1,30 +1,31 @@
 /**
- * Bytes that the medium doesn't give back: a sector that is gone fails with EIO, for ever. One such error may be a
- * cable or a controller, so nothing is given up for it; two, with a pause between them, are corruption like a checksum
- * that doesn't fit.
+ * Handling of media errors. A bad sector fails with EIO permanently, but a single EIO may be a transient cable or
+ * controller fault. A read is therefore retried once after a delay, and a second EIO is treated as corruption.
  */
-import { codeOf } from './bodies/body-disk.ts';
+import { getDiskErrorCode } from './bodies/disk-errors.ts';
 
 export function isUnreadable(error: unknown): boolean {
   return (
-    codeOf(error) === 'EIO' || (error instanceof Error && error.cause !== undefined && codeOf(error.cause) === 'EIO')
+    getDiskErrorCode(error) === 'EIO' ||
+    (error instanceof Error && error.cause !== undefined && getDiskErrorCode(error.cause) === 'EIO')
   );
 }
 
-/** Null: twice unreadable. Rejects with every other error. */
-export async function readTwice<T>(read: () => Promise<T>, pause: () => Promise<void>): Promise<T | null> {
+/** Reads with one retry. Returns null if both attempts fail with EIO; other errors propagate. */
+export async function readWithRetry<T>(read: () => Promise<T>, retryDelay: () => Promise<void>): Promise<T | null> {
   try {
     return await read();
   } catch (error) {
     if (!isUnreadable(error)) throw error;
   }
-  await pause();
-  return unlessUnreadable(read());
+  await retryDelay();
+  return catchUnreadable(read());
 }
 
-export async function unlessUnreadable<T>(reading: Promise<T>): Promise<T | null> {
+/** Returns null if the read fails with EIO; other errors propagate. */
+export async function catchUnreadable<T>(pendingRead: Promise<T>): Promise<T | null> {
   try {
-    return await reading;
+    return await pendingRead;
   } catch (error) {
     if (isUnreadable(error)) return null;
     throw error;

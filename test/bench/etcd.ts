@@ -1,15 +1,15 @@
 /**
- * etcd from the PATH: three members on loopback with TLS between them, as the ring has it, asked through the JSON
- * gateway, so that the same client can measure both.
+ * Runs three etcd members on loopback with peer TLS, matching the dht setup. Requests use the JSON gateway so that one
+ * client can measure both systems.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { freePorts, until } from '../support/real-ring.ts';
+import { reservePorts, until } from '../support/real-ring.ts';
 import type { LoadTarget } from './http-load.ts';
-import { BODY, NAMES } from './small-objects.ts';
+import { BODY, KEY_COUNT } from './small-objects.ts';
 
 const MEMBERS = 3;
 const VALUE = BODY.toString('base64');
@@ -20,11 +20,11 @@ export interface Etcd {
   readonly stop: () => Promise<void>;
 }
 
-/** Null: it isn't installed. */
+/** Returns null if etcd is not on the PATH. */
 export async function startEtcd(): Promise<Etcd | null> {
   if (spawnSync('etcd', ['--version']).status !== 0) return null;
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-etcd-'));
-  const ports = await freePorts(2 * MEMBERS);
+  const ports = await reservePorts(2 * MEMBERS);
   const members = Array.from({ length: MEMBERS }, (_, i) => ({
     name: `m${i}`,
     port: ports[i] as number,
@@ -48,9 +48,9 @@ export async function startEtcd(): Promise<Etcd | null> {
     ),
   );
   const stop = async (): Promise<void> => {
-    const ends = children.filter((child) => child.exitCode === null).map((child) => once(child, 'exit'));
+    const exits = children.filter((child) => child.exitCode === null).map((child) => once(child, 'exit'));
     for (const child of children) child.kill('SIGKILL');
-    await Promise.all(ends);
+    await Promise.all(exits);
     await rm(directory, { recursive: true, force: true });
   };
   try {
@@ -71,11 +71,12 @@ const post = (route: string, body: object): Buffer => {
   const text = JSON.stringify(body);
   return Buffer.from(`POST ${route} HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${text.length}\r\n\r\n${text}`);
 };
-const keyOf = (i: number): string => Buffer.from(`bench/${i}`).toString('base64');
+const encodeKey = (i: number): string => Buffer.from(`bench/${i}`).toString('base64');
 
-export const etcdPutRequest = (i: number): Buffer => post('/v3/kv/put', { key: keyOf(i % NAMES), value: VALUE });
+export const etcdPutRequest = (i: number): Buffer =>
+  post('/v3/kv/put', { key: encodeKey(i % KEY_COUNT), value: VALUE });
 
 export const etcdGetRequest =
   (written: number) =>
   (i: number): Buffer =>
-    post('/v3/kv/range', { key: keyOf(i % Math.min(written, NAMES)) });
+    post('/v3/kv/range', { key: encodeKey(i % Math.min(written, KEY_COUNT)) });

@@ -1,27 +1,24 @@
-/**
- * The answering side of the peer bench, in a thread of its own: stores nothing, answers with 4 KiB or the piece that is
- * asked for.
- */
+/** Server side of the peer RPC benchmark, run in a worker thread. Stores nothing and replies with fixed data. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { ZERO_BALLOT } from '../../src/domain/ballot.ts';
-import { FRAME_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
-import type { RequestHandler } from '../../src/peer/peer-caller.ts';
-import { PeerMeters } from '../../src/peer/peer-meters.ts';
-import { PeerServer } from '../../src/peer/peer-server.ts';
-import type { PeerReply, PeerRequest } from '../../src/protocol/message.ts';
-import { parseClusterSecret } from '../../src/runtime/cluster-secret.ts';
-import { NodeClock } from '../../src/runtime/node-clock.ts';
-import { NodeNetwork } from '../../src/runtime/node-network.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
+import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../src/common/domain/limits.ts';
+import type { RequestHandler } from '../../src/rpc/peer/peer-caller.ts';
+import { PeerMeters } from '../../src/rpc/peer/peer-meters.ts';
+import { PeerServer } from '../../src/rpc/peer/peer-server.ts';
+import type { PeerReply, PeerRequest } from '../../src/rpc/protocol/message.ts';
+import { parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { RecordingLog } from '../support/recording-log.ts';
-import { PEER_OPTIONS } from '../unit/peer/sim-world.ts';
+import { PEER_OPTIONS } from '../unit/rpc/peer/peer-simulation.ts';
 import { benchNode } from './peer-bench-node.ts';
 
 const { secret, bodyBytes } = workerData as { secret: string | null; bodyBytes: number };
 const body = Buffer.alloc(bodyBytes, 7);
-const largeBody = Buffer.alloc(FRAME_BODY_BYTES_MAX, 8);
+const largeBody = Buffer.alloc(MAX_FRAME_BODY_BYTES, 8);
 
-function answer(request: PeerRequest): PeerReply {
+function buildReply(request: PeerRequest): PeerReply {
   if (request.kind === 'prepare')
     return {
       kind: 'prepare-reply',
@@ -44,7 +41,7 @@ function answer(request: PeerRequest): PeerReply {
 }
 
 const handler: RequestHandler = {
-  handle: ((_from: unknown, request: PeerRequest) => Promise.resolve(answer(request))) as RequestHandler['handle'],
+  handle: ((_from: unknown, request: PeerRequest) => Promise.resolve(buildReply(request))) as RequestHandler['handle'],
 };
 const network = new NodeNetwork({ secret: secret === null ? null : parseClusterSecret(secret) });
 const server = new PeerServer(
@@ -56,6 +53,6 @@ const server = new PeerServer(
     handler,
     log: new RecordingLog(),
   },
-  { ...PEER_OPTIONS, requestsInWorkMax: 1024, bodyRequestsInWorkMax: 32 },
+  { ...PEER_OPTIONS, requestsInFlightMax: 1024, bodyRequestsInFlightMax: 32 },
 );
 parentPort?.postMessage(await server.listen('127.0.0.1', 0));

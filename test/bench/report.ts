@@ -1,29 +1,27 @@
-/** One measured row of a benchmark, and where it goes. */
 export interface Row {
-  readonly what: string;
+  readonly label: string;
   readonly concurrency?: number;
-  /** The figure; operations a second unless `what` says otherwise. */
+  /** Operations per second, unless `label` gives another unit. */
   readonly perSecond: number;
   readonly p50Ms?: number;
   readonly p99Ms?: number;
   readonly failures?: number;
-  /** To the plain way of doing it, in the same run. */
-  readonly ratioToRaw?: number;
-  /** What the design wants of it, in the unit of the figure. */
+  /** Ratio to the baseline measured in the same run. */
+  readonly ratioToBaseline?: number;
+  /** Design target, in the same unit as the result. */
   readonly budget?: number;
 }
 
 export type Report = (row: Row) => void;
 
-/** A row as a line of a table. */
-export function rowText(row: Row): string {
+export function formatRow(row: Row): string {
   const cells = [
-    row.what.padEnd(52),
+    row.label.padEnd(52),
     (row.concurrency === undefined ? '' : `x${row.concurrency}`).padStart(5),
     format(row.perSecond).padStart(12),
     (row.p50Ms === undefined ? '' : `p50 ${row.p50Ms.toFixed(2)} ms`).padStart(14),
     (row.p99Ms === undefined ? '' : `p99 ${row.p99Ms.toFixed(2)} ms`).padStart(15),
-    (row.ratioToRaw === undefined ? '' : `${row.ratioToRaw.toFixed(3)} of raw`).padStart(15),
+    (row.ratioToBaseline === undefined ? '' : `${row.ratioToBaseline.toFixed(3)} of baseline`).padStart(20),
     row.budget === undefined ? '' : `  budget ${row.budget}`,
     row.failures === undefined || row.failures === 0 ? '' : `  ${row.failures} FAILED`,
   ];

@@ -1,11 +1,9 @@
-/**
- * A NodeService over one map, for tests of the edges: right enough to see what the gateway asked for and what it shows.
- */
+/** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
 import { createHash } from 'node:crypto';
-import { ballotText, type Ballot } from '../../src/domain/ballot.ts';
-import { DhtError } from '../../src/domain/error-catalogue.ts';
-import type { BodyId, NodeId } from '../../src/domain/ids.ts';
-import { CHUNK_BYTES, INLINE_BODY_BYTES_MAX } from '../../src/domain/limits.ts';
+import { formatBallot, type Ballot } from '../../src/common/domain/ballot.ts';
+import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
+import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import type {
   BodyReader,
   ByteRange,
@@ -18,10 +16,10 @@ import type {
   PutOutcome,
   PutRequest,
   PutStreamRequest,
-} from '../../src/domain/object-operation.ts';
-import type { LiveRecord } from '../../src/domain/stored-object.ts';
-import { isConditionMet } from '../../src/register/proposal.ts';
-import { EventLog } from '../../src/status/event-log.ts';
+} from '../../src/common/domain/object-operation.ts';
+import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
+import { isConditionMet } from '../../src/kv/register/proposal.ts';
+import { EventLog } from '../../src/node/status/event-log.ts';
 import type {
   CapacityView,
   ChangePreview,
@@ -34,8 +32,8 @@ import type {
   NodeView,
   RecoverOutcome,
   RingView,
-  WantedChange,
-} from '../../src/status/node-service.ts';
+  ChangeRequest,
+} from '../../src/node/status/node-service.ts';
 
 const ID = 'ab'.repeat(16) as NodeId;
 
@@ -47,26 +45,26 @@ export class FakeNode implements NodeService {
   readonly deletes: DeleteRequest[] = [];
   readonly lists: ListRequest[] = [];
   readonly joins: (readonly string[])[] = [];
-  leaves = 0;
+  leaveCount = 0;
   readonly removed: string[] = [];
   removeOutcome: LeaveOutcome = { kind: 'leaving' };
   health: HealthView = { isOk: true, reason: 'serving' };
   joinOutcome: JoinOutcome = { kind: 'joined' };
-  /** Whether the loss was accepted, of each recovery asked for. */
+  /** The `acceptDataLoss` argument of each `recover` call. */
   readonly recoveries: boolean[] = [];
   recoverOutcome: RecoverOutcome = { kind: 'recovered', epoch: 9 };
-  /** What the next operations answer instead of doing anything. */
+  /** When set, the operation returns this outcome without taking effect. */
   nextPut: PutOutcome | (() => Promise<PutOutcome>) | null = null;
   nextDelete: DeleteOutcome | null = null;
   nextGet: GetOutcome | null = null;
   nextList: ListOutcome | null = null;
-  /** Reads all of a large body and keeps none of it. */
-  isForgetful = false;
-  /** Waits before each read of a streamed body: a slow ring. */
+  /** Consumes streamed bodies without storing them. */
+  discardsBodies = false;
+  /** Awaited before each read of a streamed body, to simulate a slow cluster. */
   beforeRead: () => Promise<void> = () => Promise.resolve();
-  /** What the reader of a large body does at a position, instead of giving bytes. */
-  atRead: (offset: number) => Promise<void> | null = () => null;
-  readersCancelled = 0;
+  /** Awaited before each read of a large object, to inject a delay or failure at an offset. */
+  onRead: (offset: number) => Promise<void> | null = () => null;
+  canceledReaderCount = 0;
   #clock = 1_700_000_000_000 * 1024;
 
   readonly objects = {
@@ -75,7 +73,7 @@ export class FakeNode implements NodeService {
     putStream: (request: PutStreamRequest): Promise<PutOutcome> => this.#putStream(request),
     list: (request: ListRequest): Promise<ListOutcome> => this.#list(request),
     delete: (request: DeleteRequest): Promise<DeleteOutcome> => this.#delete(request),
-    amend: (): Promise<PutOutcome> => Promise.reject(new Error('no test of this node amends an object')),
+    updateMetadata: (): Promise<PutOutcome> => Promise.reject(new Error('FakeNode does not support metadata updates')),
   };
 
   async #put(request: PutRequest): Promise<PutOutcome> {
@@ -101,7 +99,7 @@ export class FakeNode implements NodeService {
           bodyId: ID as unknown as BodyId,
           size,
           sha256,
-          where: size > INLINE_BODY_BYTES_MAX ? 'file' : 'inline',
+          where: size > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
           chunkCrcs: [],
         },
       },
@@ -111,8 +109,8 @@ export class FakeNode implements NodeService {
       key: 1,
       size,
       sha256,
-      etag: `"${ballotText(version)}"`,
-      version: ballotText(version),
+      etag: `"${formatBallot(version)}"`,
+      version: formatBallot(version),
       owner: 'localhost:7400',
       replicas: [{ node: 'localhost:7400', durable: true }],
       replicationFactor: 1,
@@ -121,31 +119,29 @@ export class FakeNode implements NodeService {
     return { kind: 'stored', isCreated: current === null, receipt };
   }
 
-  /**
-   * As the coordinator does it: small bodies become a put, and nothing is visible before the last byte was verified.
-   */
+  /** As in the real coordinator, the object becomes visible only after the whole body has been verified. */
   async #putStream(request: PutStreamRequest): Promise<PutOutcome> {
     this.streams.push(request);
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     let size = 0;
     try {
       for (;;) {
         await this.beforeRead();
-        const piece = await request.source.next();
-        if (piece === null) break;
-        size += piece.length;
-        if (!this.isForgetful) pieces.push(piece);
+        const chunk = await request.source.next();
+        if (chunk === null) break;
+        size += chunk.length;
+        if (!this.discardsBodies) chunks.push(chunk);
       }
     } catch {
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The body broke off.' };
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
     }
     if (request.expectedSize !== null && request.expectedSize !== size)
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'Another length.' };
-    const body = Buffer.concat(pieces);
-    const refusal = request.verify(() => createHash('sha256').update(body).digest('hex'));
-    if (refusal !== null) return { kind: 'not-applied', ...refusal };
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'Body length mismatch.' };
+    const body = Buffer.concat(chunks);
+    const rejection = request.verify(() => createHash('sha256').update(body).digest('hex'));
+    if (rejection !== null) return { kind: 'not-applied', ...rejection };
     const { name, contentType, condition, opId } = request;
-    const meta = [...request.meta, ...(request.metaOfBody?.() ?? [])];
+    const meta = [...request.meta, ...(request.deriveMeta?.() ?? [])];
     return await this.#put({ name, contentType, meta, condition, opId, body });
   }
 
@@ -160,8 +156,8 @@ export class FakeNode implements NodeService {
       const record = this.stored.get(name)?.record;
       if (record === undefined) return [];
       const { size } = record.body;
-      const listed = { name, size, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' };
-      return [size === 0 ? { ...listed, record } : listed];
+      const entry = { name, size, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' };
+      return [size === 0 ? { ...entry, record } : entry];
     });
     return Promise.resolve({
       kind: 'page',
@@ -171,29 +167,29 @@ export class FakeNode implements NodeService {
     });
   }
 
-  #reader(body: Buffer, range: ByteRange): BodyReader {
-    let at = range.offset;
+  #openReader(body: Buffer, range: ByteRange): BodyReader {
+    let offset = range.offset;
     const end = range.offset + range.length;
     return {
       next: async () => {
-        await this.atRead(at);
-        const piece = body.subarray(at, Math.min(at + CHUNK_BYTES, end));
-        at += piece.length;
-        return piece.length === 0 ? null : piece;
+        await this.onRead(offset);
+        const chunk = body.subarray(offset, Math.min(offset + CHUNK_BYTES, end));
+        offset += chunk.length;
+        return chunk.length === 0 ? null : chunk;
       },
-      cancel: () => void this.readersCancelled++,
+      cancel: () => void this.canceledReaderCount++,
     };
   }
 
   #get(request: GetRequest): Promise<GetOutcome> {
     if (this.nextGet !== null) return Promise.resolve(this.nextGet);
-    const found = this.stored.get(request.name);
-    if (found === undefined) return Promise.resolve({ kind: 'absent' });
+    const entry = this.stored.get(request.name);
+    if (entry === undefined) return Promise.resolve({ kind: 'absent' });
     return Promise.resolve({
       kind: 'found',
-      record: found.record,
-      body: request.wantBody && found.record.body.where === 'inline' ? found.body : null,
-      open: (range) => this.#reader(found.body, range),
+      record: entry.record,
+      body: request.wantBody && entry.record.body.where === 'inline' ? entry.body : null,
+      open: (range) => this.#openReader(entry.body, range),
       isStalePossible: request.consistency === 'one',
     });
   }
@@ -214,12 +210,13 @@ export class FakeNode implements NodeService {
       port: 7400,
       httpPort: 8080,
       adminPort: 9464,
+      // The admin API uses Chord's names: `M` is the number of key bits and `N` is 2^M.
       M: 16,
       N: 65536,
       key: 9,
       nodeId: ID,
-      protocolMin: 1,
-      protocolMax: 2,
+      protocolMin: 3,
+      protocolMax: 6,
       clusterId: ID,
       incarnation: 1,
       state: 'serving',
@@ -240,6 +237,7 @@ export class FakeNode implements NodeService {
         level: 'ample',
         isReadOnly: false,
         isSlow: false,
+        // `unhealed` is the API's field name for corrupt objects not yet repaired.
         scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
         detail: 'ok',
       },
@@ -250,12 +248,13 @@ export class FakeNode implements NodeService {
   }
 
   files(cursor: string | null, limit: number): Promise<FilesPage> {
-    const all = [...this.stored.keys()].sort();
-    const from = cursor === null ? 0 : Number(cursor);
+    const names = [...this.stored.keys()].sort();
+    const start = cursor === null ? 0 : Number(cursor);
     return Promise.resolve({
-      files: all.slice(from, from + limit),
+      files: names.slice(start, start + limit),
+      // `backUpFiles` is the API's field name for objects that a node replicates for other owners.
       backUpFiles: [],
-      cursor: from + limit < all.length ? String(from + limit) : null,
+      cursor: start + limit < names.length ? String(start + limit) : null,
     });
   }
 
@@ -271,10 +270,12 @@ export class FakeNode implements NodeService {
       state: 'member' as const,
       liveness: 'alive' as const,
       downForMs: 0,
+      // `trouble` is the API's field name for the description of a down member.
       trouble: null,
       disk: 'ok' as const,
       isVoter: true,
       ownedShare: 1,
+      // `heldShare` is the admin API's field name for the fraction of the ring that a node replicates.
       heldShare: 1,
     };
     return {
@@ -286,6 +287,7 @@ export class FakeNode implements NodeService {
       replicationFactor: 1,
       members: [member],
       voters: [ID],
+      // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
       arcs: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
       moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
       repair: {
@@ -293,17 +295,18 @@ export class FakeNode implements NodeService {
         hintsQueued: 0,
         oldestHintMs: 0,
         keysPending: 0,
+        // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
         comparisonsLeft: 0,
         oldestUnrepairedSeconds: null,
         bytesPerSecond: 1,
-        summary: 'Nothing lacks a copy.',
+        summary: 'All objects are fully replicated.',
       },
       isSafe: true,
-      safety: 'Everything is safe.',
+      safety: 'Healthy.',
       isRemovable: false,
-      removal: 'No: it is the last.',
+      removal: 'The last member cannot be removed.',
       recoveries: [],
-      warnings: ['One member tolerates no failure.'],
+      warnings: ['A single-node cluster has no fault tolerance.'],
     };
   }
 
@@ -316,6 +319,7 @@ export class FakeNode implements NodeService {
       name,
       hash: 'f'.repeat(64),
       key: 7,
+      // `arc` is the admin API's field name for a token range.
       arc: { from: 9, to: 9 },
       epoch: 1,
       owner: 'localhost:7400',
@@ -325,6 +329,7 @@ export class FakeNode implements NodeService {
           nodeId: ID,
           reason: 'first token clockwise',
           liveness: 'alive',
+          // `holds` is the admin API's field name for the record that a replica stores.
           holds: { version: null, kind: 'none', size: 0, sha256: null, durable: false },
         },
       ],
@@ -347,16 +352,18 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ history: [], firstFull: null, members: [{ name: 'localhost:7400', capacity: null }] });
   }
 
-  preview({ name }: WantedChange): Promise<ChangePreview> {
-    if (name === 'nobody:1')
-      return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'the ring has no member "nobody:1"'));
+  preview({ name }: ChangeRequest): Promise<ChangePreview> {
+    if (name === 'unknown:1')
+      return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'Unknown member "unknown:1".'));
     return Promise.resolve({
       name,
+      // `refusal` is the API's field name for the reason that a change would be rejected.
       refusal: null,
       arcs: 1,
       bytes: 2,
       receivers: [],
       seconds: 3,
+      // `isPaceMeasured` is the API's field name for whether the streaming rate was measured rather than assumed.
       isPaceMeasured: false,
       bytesPerSecond: 4,
       risks: [],
@@ -369,7 +376,7 @@ export class FakeNode implements NodeService {
   }
 
   leave(): Promise<LeaveOutcome> {
-    this.leaves++;
+    this.leaveCount++;
     return Promise.resolve({ kind: 'leaving' });
   }
 

@@ -4,17 +4,17 @@ import * as net from 'node:net';
 import { duplexPair } from 'node:stream';
 import * as tls from 'node:tls';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import { collectBody } from '../../src/gateway/http/body-collector.ts';
-import { HttpServer, type HttpServerOptions } from '../../src/runtime/http-server.ts';
+import { collectBody } from '../../src/api/http/body-collector.ts';
+import { HttpServer, type HttpServerOptions } from '../../src/platform/runtime/http-server.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 
 const OPTIONS: HttpServerOptions = {
   host: '127.0.0.1',
   port: 0,
   connectionsMax: 100,
-  progress: { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 },
+  progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
   tls: null,
-  errorAnswer: (code) => Buffer.from(`HTTP/1.1 400 ${code}\r\n\r\n`),
+  formatErrorResponse: (code) => Buffer.from(`HTTP/1.1 400 ${code}\r\n\r\n`),
 };
 const TLS = { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) };
 
@@ -22,27 +22,27 @@ let server: HttpServer;
 
 afterEach(() => server.close(0));
 
-interface Held {
+interface PendingRequest {
   readonly url: string;
-  readonly answer: () => void;
+  readonly respond: () => void;
 }
 
-/** A server whose requests stay under way until the test answers them. */
-async function startHeld(options: Partial<HttpServerOptions> = {}): Promise<Held[]> {
-  const held: Held[] = [];
+/** Starts a server whose requests stay in flight until the test responds to them. */
+async function startManualServer(options: Partial<HttpServerOptions> = {}): Promise<PendingRequest[]> {
+  const pending: PendingRequest[] = [];
   server = await HttpServer.start(
     (req: IncomingMessage, res: ServerResponse) => {
       req.resume();
-      held.push({
+      pending.push({
         url: req.url ?? '',
-        answer: () => {
+        respond: () => {
           res.end(`${String(req.url)};`);
         },
       });
     },
     { ...OPTIONS, ...options },
   );
-  return held;
+  return pending;
 }
 
 interface Client {
@@ -52,8 +52,8 @@ interface Client {
 }
 
 function connect(isTls = false): Client {
-  const to = { port: server.port, host: '127.0.0.1', allowHalfOpen: true };
-  const socket = isTls ? tls.connect({ ...to, ca: [CERTIFICATE] }) : net.connect(to);
+  const address = { port: server.port, host: '127.0.0.1', allowHalfOpen: true };
+  const socket = isTls ? tls.connect({ ...address, ca: [CERTIFICATE] }) : net.connect(address);
   let text = '';
   socket.on('data', (bytes: Buffer) => {
     text += bytes.toString('latin1');
@@ -74,8 +74,8 @@ function connect(isTls = false): Client {
   };
 }
 
-async function until(isTrue: () => boolean): Promise<void> {
-  while (!isTrue()) await new Promise((resolve) => setTimeout(resolve, 1));
+async function until(condition: () => boolean): Promise<void> {
+  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 
 const get = (path: string, headers = ''): string => `GET ${path} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`;
@@ -83,111 +83,111 @@ const get = (path: string, headers = ''): string => `GET ${path} HTTP/1.1\r\nHos
 describe.each([
   ['HTTP', false],
   ['HTTPS', true],
-])('a connection that sends requests before their answers, by %s,', (_name, isTls) => {
-  test('is served one request at a time, in its order, while others are served', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null });
+])('pipelining over %s', (_name, isTls) => {
+  test('serves requests sequentially without blocking other connections', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
     client.socket.write(get('/a') + get('/b') + get('/c'));
-    await until(() => held.length === 1);
+    await until(() => pending.length === 1);
     const other = connect(isTls);
     other.socket.write(get('/other'));
-    await until(() => held.length === 2);
-    expect(held.map(({ url }) => url)).toEqual(['/a', '/other']);
-    held[1]?.answer();
+    await until(() => pending.length === 2);
+    expect(pending.map(({ url }) => url)).toEqual(['/a', '/other']);
+    pending[1]?.respond();
     await until(() => other.received().includes('/other;'));
     for (const next of ['/b', '/c']) {
-      held.at(next === '/b' ? 0 : -1)?.answer();
-      await until(() => held.at(-1)?.url === next);
+      pending.at(next === '/b' ? 0 : -1)?.respond();
+      await until(() => pending.at(-1)?.url === next);
     }
-    held.at(-1)?.answer();
+    pending.at(-1)?.respond();
     await until(() => client.received().includes('/c;'));
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;', '/c;']);
   });
 
-  test('gets all answers also when it ends its side behind them', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null });
+  test('sends all responses after the client half-closes', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
     client.socket.end(get('/a') + get('/b'));
-    await until(() => held.length === 1);
+    await until(() => pending.length === 1);
     await new Promise((resolve) => setTimeout(resolve, 20));
-    held[0]?.answer();
-    await until(() => held.length === 2);
-    held[1]?.answer();
+    pending[0]?.respond();
+    await until(() => pending.length === 2);
+    pending[1]?.respond();
     await client.ended;
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;']);
   });
 
-  test('is read on only as it is served', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null });
+  test('stops reading while requests are queued', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
     const requests = 1_000_000;
     const bytes = Buffer.from(get('/x').repeat(requests));
     client.socket.write(bytes);
-    await until(() => held.length === 1);
+    await until(() => pending.length === 1);
     await new Promise((resolve) => setTimeout(resolve, 200));
-    // The rest is in buffers of the two kernels, or still here.
+    // The remainder is in the kernel buffers or still queued in the client.
     expect(client.socket.writableLength).toBeGreaterThan(0);
-    expect(held).toHaveLength(1);
+    expect(pending).toHaveLength(1);
   });
 });
 
-test('bytes that are no request are answered behind the answer to the request before them', async () => {
-  const held = await startHeld();
+test('the error for malformed input follows the response to the preceding request', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write('PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nhi, more than was announced');
-  await until(() => held.length === 1);
+  await until(() => pending.length === 1);
   await new Promise((resolve) => setTimeout(resolve, 20));
   expect(client.received()).toBe('');
-  held[0]?.answer();
+  pending[0]?.respond();
   await client.ended;
   expect(client.received()).toMatch(/^HTTP\/1\.1 200 OK[^]*\/a;HTTP\/1\.1 400 HPE_\w+\r\n\r\n$/);
 });
 
-test('a request whose body can not be read is answered when its turn comes', async () => {
-  const held = await startHeld();
+test('a pipelined request with a malformed body is rejected in order', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write(`${get('/a')}PUT /b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nno size\r\n`);
-  await until(() => held.length === 1);
-  held[0]?.answer();
+  await until(() => pending.length === 1);
+  pending[0]?.respond();
   await client.ended;
   expect(client.received()).toMatch(/^HTTP\/1\.1 200 OK[^]*\/a;[^]*HTTP\/1\.1 400 HPE_\w+\r\n\r\n$/);
-  expect(held).toHaveLength(1);
+  expect(pending).toHaveLength(1);
 });
 
-test('a connection is cut that sends more requests than may wait', async () => {
-  const held = await startHeld({ waitingRequestsMax: 2 });
-  const [greedy, modest] = [connect(), connect()];
-  modest.socket.write(get('/modest'));
-  await until(() => held.length === 1);
-  greedy.socket.write(get('/a') + get('/b') + get('/c') + get('/d'));
-  await greedy.ended;
-  expect(greedy.received()).toBe('');
-  modest.socket.write(get('/next'));
-  held[0]?.answer();
-  await until(() => held.at(-1)?.url === '/next');
+test('disconnects a client that exceeds the limit of pipelined requests', async () => {
+  const pending = await startManualServer({ pipelinedRequestsMax: 2 });
+  const [floodingClient, normalClient] = [connect(), connect()];
+  normalClient.socket.write(get('/normal'));
+  await until(() => pending.length === 1);
+  floodingClient.socket.write(get('/a') + get('/b') + get('/c') + get('/d'));
+  await floodingClient.ended;
+  expect(floodingClient.received()).toBe('');
+  normalClient.socket.write(get('/next'));
+  pending[0]?.respond();
+  await until(() => pending.at(-1)?.url === '/next');
 });
 
-test('an idle connection is kept longer than any proxy keeps its own: 4000 s', async () => {
-  const held = await startHeld();
+test('the keep-alive timeout exceeds the longest proxy idle timeout (4000 s)', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write(get('/a'));
-  await until(() => held.length === 1);
-  held[0]?.answer();
+  await until(() => pending.length === 1);
+  pending[0]?.respond();
   await until(() => client.received().includes('/a;'));
   expect(Number(/^keep-alive: timeout=(\d+)/im.exec(client.received())?.[1])).toBeGreaterThan(4000);
 });
 
-test('a server that drains answers a request that was on its way, and ends the connection with it', async () => {
-  const held = await startHeld();
+test('a draining server serves one more request and then closes the connection', async () => {
+  const pending = await startManualServer();
   const client = connect();
   client.socket.write(get('/a'));
-  await until(() => held.length === 1);
-  held[0]?.answer();
+  await until(() => pending.length === 1);
+  pending[0]?.respond();
   await until(() => client.received().includes('/a;'));
   server.drain();
   client.socket.write(get('/b'));
-  await until(() => held.length === 2);
-  held[1]?.answer();
+  await until(() => pending.length === 2);
+  pending[1]?.respond();
   await client.ended;
   expect(client.received()).toContain('/b;');
 });
@@ -195,42 +195,42 @@ test('a server that drains answers a request that was on its way, and ends the c
 describe.each([
   ['HTTP', false],
   ['HTTPS', true],
-])('connections that do nothing, by %s,', (_name, isTls) => {
-  test('make room for those that want something', async () => {
-    const held = await startHeld({ tls: isTls ? TLS : null, connectionsMax: 20 });
-    const silent = Array.from({ length: 60 }, () =>
+])('idle connections over %s', (_name, isTls) => {
+  test('are evicted to admit active clients', async () => {
+    const pending = await startManualServer({ tls: isTls ? TLS : null, connectionsMax: 20 });
+    const idleSockets = Array.from({ length: 60 }, () =>
       net.connect({ port: server.port, host: '127.0.0.1' }).on('error', () => undefined),
     );
-    await until(() => silent.filter(({ closed }) => closed).length >= 40);
+    await until(() => idleSockets.filter(({ closed }) => closed).length >= 40);
     for (let i = 0; i < 5; i++) {
       const client = connect(isTls);
-      client.socket.write(get('/wanted'));
-      await until(() => held.length === i + 1);
-      held[i]?.answer();
-      await until(() => client.received().includes('/wanted;'));
+      client.socket.write(get('/active'));
+      await until(() => pending.length === i + 1);
+      pending[i]?.respond();
+      await until(() => client.received().includes('/active;'));
     }
-    for (const socket of silent) socket.destroy();
+    for (const socket of idleSockets) socket.destroy();
   });
 });
 
-test('a client whose connections are all in use is told to come back later', async () => {
-  const held = await startHeld({ connectionsMax: 4 });
+test('rejects a client whose connections are all busy', async () => {
+  const pending = await startManualServer({ connectionsMax: 4 });
   const busy = Array.from({ length: 3 }, () => connect());
   for (const { socket } of busy) socket.write(get('/busy'));
-  await until(() => held.length === 3);
-  const refused = connect();
-  refused.socket.write(get('/more'));
-  await refused.ended;
-  expect(refused.received()).toBe('HTTP/1.1 400 ERR_TOO_MANY_CONNECTIONS\r\n\r\n');
-  expect(held).toHaveLength(3);
-  held[0]?.answer();
+  await until(() => pending.length === 3);
+  const rejectedClient = connect();
+  rejectedClient.socket.write(get('/more'));
+  await rejectedClient.ended;
+  expect(rejectedClient.received()).toBe('HTTP/1.1 400 ERR_TOO_MANY_CONNECTIONS\r\n\r\n');
+  expect(pending).toHaveLength(3);
+  pending[0]?.respond();
   await until(() => busy[0]?.received().includes('/busy;') === true);
   const next = connect();
   next.socket.write(get('/next'));
-  await until(() => held.at(-1)?.url === '/next');
+  await until(() => pending.at(-1)?.url === '/next');
 });
 
-test('a request without a body that expects "100 Continue" has an empty one, and keeps its connection', async () => {
+test('a bodyless request with "Expect: 100-continue" gets an empty body and keeps its connection', async () => {
   server = await HttpServer.start((req, res) => {
     void collectBody(req, res, 10).then(({ kind }) => res.end(`${kind}!`));
   }, OPTIONS);
@@ -241,7 +241,7 @@ test('a request without a body that expects "100 Continue" has an empty one, and
   expect(received()).toMatch(/100 Continue.*Connection: keep-alive.*body!$/s);
 });
 
-const manyHeaders = (count: number): string => Array.from({ length: count }, (_, i) => `h${i}: v\r\n`).join('');
+const formatHeaders = (count: number): string => Array.from({ length: count }, (_, i) => `h${i}: v\r\n`).join('');
 
 test.each([
   [256, /^HTTP\/1.1 200/],
@@ -250,7 +250,7 @@ test.each([
 ])('at most 256 headers are accepted: %d', async (count, response) => {
   server = await HttpServer.start((_req, res) => res.end(), OPTIONS);
   const client = connect();
-  client.socket.write(get('/a', manyHeaders(count - 1)));
+  client.socket.write(get('/a', formatHeaders(count - 1)));
   await until(() => client.received() !== '');
   expect(client.received()).toMatch(response);
 });
@@ -276,7 +276,7 @@ test.each([
 ])(
   'parsing stops at the limit of pipelined requests: %s (%#)',
   async (_name, headers, isTls) => {
-    await startHeld({ waitingRequestsMax: 8, tls: isTls ? TLS : null });
+    await startManualServer({ pipelinedRequestsMax: 8, tls: isTls ? TLS : null });
     let parsed = 0;
     const count = (): void => void parsed++;
     subscribe('http.server.request.start', count);
@@ -290,15 +290,15 @@ test.each([
   5_000,
 );
 
-test('a pipelined request with a large head counts as several', async () => {
-  await startHeld({ waitingRequestsMax: 4 });
+test('a pipelined request with large headers counts as several requests toward the pipelining limit', async () => {
+  await startManualServer({ pipelinedRequestsMax: 4 });
   const client = connect();
-  client.socket.write(get('/a') + get('/b', manyHeaders(200)) + get('/c'));
+  client.socket.write(get('/a') + get('/b', formatHeaders(200)) + get('/c'));
   await client.ended;
   expect(client.received()).toBe('');
 });
 
-test('the oldest connection is closed when too many bodies are unfinished after their response', async () => {
+test('closes the oldest connection when too many clients are still sending a body after their response', async () => {
   server = await HttpServer.start((_req, res) => res.end('denied;'), { ...OPTIONS, discardedBodiesMax: 1 });
   const start = async (): Promise<Client> => {
     const client = connect();
@@ -331,20 +331,20 @@ test.each([
   server = await HttpServer.start(app, { ...OPTIONS, tls: TLS });
   const tcp = net.connect(server.port, '127.0.0.1').on('error', () => undefined);
   // The indirection lets the test write to the TCP socket beneath TLS.
-  const [near, far] = duplexPair();
-  tcp.pipe(far).pipe(tcp);
-  const client = tls.connect({ socket: near, rejectUnauthorized: false }).on('error', () => undefined);
+  const [tlsSide, tcpSide] = duplexPair();
+  tcp.pipe(tcpSide).pipe(tcp);
+  const client = tls.connect({ socket: tlsSide, rejectUnauthorized: false }).on('error', () => undefined);
   try {
     client.write(`GET / HTTP/1.1\r\nHost: a\r\n${head}`);
-    const accepted = await served.promise;
-    tcp.unpipe(far);
+    const serverSocket = await served.promise;
+    tcp.unpipe(tcpSide);
     if (body !== '') {
       client.write(body);
-      await until(() => accepted.writableEnded);
+      await until(() => serverSocket.writableEnded);
     }
     tcp.write(Buffer.concat([Buffer.from([0x17, 0x03, 0x03, 0x00, 0x20]), Buffer.alloc(0x20)]));
-    await new Promise((resolve) => accepted.on('close', resolve));
-    expect(accepted.destroyed).toBe(true);
+    await new Promise((resolve) => serverSocket.on('close', resolve));
+    expect(serverSocket.destroyed).toBe(true);
   } finally {
     client.destroy();
     tcp.destroy();

@@ -1,14 +1,14 @@
-import { BODY_LIMITS } from '../../src/domain/body-limits.ts';
-import type { Rules } from '../../src/domain/rules.ts';
-import { Replica } from '../../src/replication/replica.ts';
+import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import type { Rules } from '../../src/common/domain/rules.ts';
+import { Replica } from '../../src/kv/replication/replica.ts';
 import { StoreOperations } from '../../src/storage/store-operations.ts';
-import { MemoryLog, MemoryStore } from '../sim/memory/memory-store.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
-import { streamsOf, type ReplicaRing, type RingNode } from './replica-ring.ts';
+import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
+import { createStreamOptions, type ReplicaRing, type RingNode } from './replica-ring.ts';
 
 const SYNC_MS = 5;
 
-/** A replica of the ring on a log that outlives it, for records without bodies. */
+/** A replica whose log survives restarts. Supports only records without bodies. */
 export class DurableReplica {
   readonly #ring: ReplicaRing;
   readonly #node: RingNode;
@@ -27,20 +27,23 @@ export class DurableReplica {
     this.#start();
   }
 
-  /** What isn't synced is lost. No sync may be under way. */
+  /** Crashes and restarts the replica, losing unsynced records. No sync may be in flight. */
   restart(): void {
     this.#log.crash(() => 0);
     this.#start();
   }
 
-  /** As any other write does by the way: promises of now need no sync afterwards. */
+  /**
+   * Performs an unrelated write. Its fsync also persists an upper bound on promised ballots, so the replica can then
+   * make Paxos promises below that bound without another fsync.
+   */
   async write(): Promise<void> {
-    await this.#ring.clock.until(this.store.saveCaught(this.#node.views.view.layout.epoch, new Set()));
+    await this.#ring.clock.until(this.store.saveCaughtUpRanges(this.#node.views.view.layout.epoch, new Set()));
   }
 
   #start(): void {
     const { clock } = this.#ring;
-    const streams = streamsOf(BODY_LIMITS);
+    const streams = createStreamOptions(BODY_LIMITS);
     this.store = new MemoryStore(this.#log, clock, {
       keyBits: 48,
       bodies: BODY_LIMITS,
@@ -50,17 +53,17 @@ export class DurableReplica {
       {
         ...this.#node,
         store: this.store,
-        caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'nobody is asked' }) },
+        caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' }) },
         rules: this.#rules,
         operations: new StoreOperations(SIM_METER, clock),
-        onLacking: () => undefined,
+        onMissingBody: () => undefined,
       },
       {
         inlineBytesMax: BODY_LIMITS.inlineBytesMax,
         bodyFetchTimeoutMs: streams.callTimeoutMs,
-        bodyGraceMs: 20,
+        bodyHedgeDelayMs: 20,
         pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-        busyNames: { perNameMax: 20, totalMax: 1_000 },
+        hotKeys: { entriesPerKeyMax: 20, totalMax: 1_000 },
       },
     );
   }

@@ -1,8 +1,8 @@
-/** Requests to URLs of either kind, so that a client needn't know whether the gateway has a certificate. */
+/** Starts a request with node:http or node:https, depending on the URL scheme. */
 import * as http from 'node:http';
 import * as https from 'node:https';
 
-export function requestTo(
+export function startRequest(
   url: string,
   options: http.RequestOptions,
   onResponse?: (response: http.IncomingMessage) => void,

@@ -1,9 +1,9 @@
-/** Three simulated nodes that found a ring together, and what each of them counts. */
+/** A simulated three-node cluster that records the metrics of each node. */
 import { expect } from '@jest/globals';
-import { must } from '../../src/domain/assert.ts';
-import { ALL_RULES } from '../../src/domain/rules.ts';
-import type { Labels } from '../../src/ports/meter.ts';
-import type { SimNode } from '../sim/sim-node.ts';
+import { must } from '../../src/common/domain/assert.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import type { Labels } from '../../src/common/ports/meter.ts';
+import type { SimNode } from '../simulation/harness/sim-node.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { Scenario } from './scenario.ts';
 
@@ -14,7 +14,7 @@ export class MeteredRing {
   readonly #meters = new Map<string, RecordingMeter>();
 
   constructor() {
-    this.scenario.meterOf = (name) => {
+    this.scenario.createMeter = (name) => {
       const meter = new RecordingMeter();
       this.#meters.set(name, meter);
       return meter;
@@ -29,10 +29,10 @@ export class MeteredRing {
     return this.scenario.program(node).service.view().nodeId;
   }
 
-  async run(play: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
+  async run(body: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
     const violations = await this.scenario.run(async () => {
-      const [a, b, c] = await this.scenario.found(METERED_NAMES);
-      await play([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+      const [a, b, c] = await this.scenario.bootstrap(METERED_NAMES);
+      await body([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     });
     expect(violations).toEqual([]);
   }

@@ -1,10 +1,10 @@
-import { ZERO_BALLOT, type Ballot } from '../../src/domain/ballot.ts';
-import type { NodeId, OpId } from '../../src/domain/ids.ts';
-import { ALL_RULES } from '../../src/domain/rules.ts';
-import type { ObjectRecord } from '../../src/domain/stored-object.ts';
-import { decideAccept, decidePrepare } from '../../src/register/acceptor.ts';
-import type { AcceptedValue } from '../../src/register/read-decision.ts';
-import type { PromiseReport } from '../../src/register/write-operation.ts';
+import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
+import type { NodeId, OpId } from '../../src/common/domain/ids.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
+import { decideAccept, decidePrepare } from '../../src/kv/register/acceptor.ts';
+import type { AcceptedValue } from '../../src/kv/register/read-decision.ts';
+import type { PromiseReport } from '../../src/kv/register/write-operation.ts';
 
 export const nodeId = (digit: string): NodeId => digit.repeat(32) as NodeId;
 export const opId = (digit: string): OpId => digit.repeat(32) as OpId;
@@ -34,7 +34,7 @@ export const live = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord =
   createdMs: 0,
 });
 
-/** One replica of one key that obeys register/acceptor.ts and holds every body. */
+/** A single-key replica that applies the production Paxos acceptor rules and is assumed to store every object body. */
 export class RegisterReplica {
   promised = ZERO_BALLOT;
   accepted: AcceptedValue | null = null;
@@ -49,7 +49,7 @@ export class RegisterReplica {
     const isPromised = decidePrepare(state, b, ALL_RULES) === 'promise';
     if (isPromised) this.promised = b;
     return {
-      state: isPromised ? 'promised' : 'refused',
+      state: isPromised ? 'promised' : 'rejected',
       promised: this.promised,
       accepted: this.accepted,
       watermark: this.watermark,
@@ -57,14 +57,14 @@ export class RegisterReplica {
     };
   }
 
-  accept(b: Ballot, record: ObjectRecord): 'accepted' | 'refused' {
+  accept(b: Ballot, record: ObjectRecord): 'accepted' | 'rejected' {
     const state = {
       promised: this.promised,
       accepted: this.accepted?.ballot ?? ZERO_BALLOT,
       watermark: this.watermark,
     };
     const decision = decideAccept(state, b, true, ALL_RULES);
-    if (decision === 'refuse') return 'refused';
+    if (decision === 'reject') return 'rejected';
     this.promised = b;
     this.accepted = { ballot: b, record };
     return 'accepted';

@@ -1,29 +1,29 @@
-import { BODY_LIMITS, type BodyLimits } from '../../src/domain/body-limits.ts';
-import type { Ballot } from '../../src/domain/ballot.ts';
-import type { ClusterId, NodeId } from '../../src/domain/ids.ts';
-import type { MonotonicMs, WallMs } from '../../src/domain/instant.ts';
-import type { Layout } from '../../src/domain/layout.ts';
-import type { PeerTarget } from '../../src/domain/peer-identity.ts';
-import type { Position } from '../../src/domain/ring-position.ts';
-import { ALL_RULES, type Rules } from '../../src/domain/rules.ts';
-import type { CallOutcome, PeerCaller } from '../../src/peer/peer-caller.ts';
-import type { Clock, Timer } from '../../src/ports/clock.ts';
-import type { PeerReply, PeerRequest, ReplyOf, RequestKind, RequestOf } from '../../src/protocol/message.ts';
-import { UploadSessions } from '../../src/bodies/upload-sessions.ts';
-import { Coordinator, type CoordinatorOptions } from '../../src/replication/coordinator.ts';
-import type { RepairNotes } from '../../src/replication/operation-context.ts';
-import { Replica } from '../../src/replication/replica.ts';
-import { NO_OVERLOAD } from '../../src/ring/cluster-view.ts';
-import type { ClusterView, ViewSource } from '../../src/ring/cluster-view.ts';
-import { BodyDownloads } from '../../src/bodies/download.ts';
-import { Pauses } from '../../src/pacing/pauses.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
+import { BODY_LIMITS, type BodyLimits } from '../../src/common/domain/body-limits.ts';
+import type { Ballot } from '../../src/common/domain/ballot.ts';
+import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
+import type { MonotonicMs, WallMs } from '../../src/common/domain/instant.ts';
+import type { Layout } from '../../src/common/domain/layout.ts';
+import type { PeerTarget } from '../../src/common/domain/peer-identity.ts';
+import type { Position } from '../../src/common/domain/ring-position.ts';
+import { ALL_RULES, type Rules } from '../../src/common/domain/rules.ts';
+import type { CallOutcome, PeerCaller } from '../../src/rpc/peer/peer-caller.ts';
+import type { Clock, Timer } from '../../src/common/ports/clock.ts';
+import type { PeerReply, PeerRequest, ReplyOf, RequestKind, RequestOf } from '../../src/rpc/protocol/message.ts';
+import { UploadSessions } from '../../src/kv/bodies/upload-sessions.ts';
+import { Coordinator, type CoordinatorOptions } from '../../src/kv/replication/coordinator.ts';
+import type { RepairListener } from '../../src/kv/replication/operation-context.ts';
+import { Replica } from '../../src/kv/replication/replica.ts';
+import { NO_OVERLOAD } from '../../src/cluster/ring/cluster-view.ts';
+import type { ClusterView, ViewSource } from '../../src/cluster/ring/cluster-view.ts';
+import { BodyDownloads } from '../../src/kv/bodies/download.ts';
+import { Sleeper } from '../../src/common/pacing/sleeper.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { StoreOperations } from '../../src/storage/store-operations.ts';
-import { SimRandom } from '../sim/sim-random.ts';
-import { MemoryRegisterStore } from './memory-register-store.ts';
+import { SimRandom } from '../simulation/harness/sim-random.ts';
+import { FaultyStore } from './faulty-store.ts';
 import { nodeId } from './register-replica.ts';
 
-/** Time that a test moves by hand. */
+/** A clock that advances only when the test steps it. */
 export class ManualClock implements Clock {
   nowMs = 0;
   #timers: { readonly at: number; readonly fn: () => void }[] = [];
@@ -50,16 +50,16 @@ export class ManualClock implements Clock {
     return this.#timers.length;
   }
 
-  /** Jumps to the next timer and runs it. */
+  /** Advances to the next timer and fires it. */
   step(): void {
     const next = this.#timers.toSorted((a, b) => a.at - b.at)[0];
-    if (next === undefined) throw new Error('nothing left to wait for');
+    if (next === undefined) throw new Error('No timer is pending.');
     this.#timers = this.#timers.filter((other) => other !== next);
     this.nowMs = Math.max(this.nowMs, next.at);
     next.fn();
   }
 
-  /** The value of the promise, moving time as far as it takes. */
+  /** Fires timers until the promise settles, and returns its value. */
   async until<T>(promise: Promise<T>): Promise<T> {
     let isDone = false;
     const watched = promise.finally(() => {
@@ -67,26 +67,26 @@ export class ManualClock implements Clock {
     });
     watched.catch(() => undefined);
     for (;;) {
-      await drained();
+      await flushMicrotasks();
       if (isDone) return watched;
       this.step();
     }
   }
 }
 
-/** Lets all microtasks run out. */
-export function drained(): Promise<void> {
+/** Waits until the microtask queue is empty. */
+export function flushMicrotasks(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
   });
 }
 
-/** One arc, the whole ring: `old` and `next` are its replica sets. */
-export function layoutOf(
+/** Builds a layout with a single token range that moves from `oldReplicas` to `newReplicas`. */
+export function createSingleRangeLayout(
   epoch: number,
   members: readonly NodeId[],
-  old: readonly NodeId[],
-  next: readonly NodeId[] = old,
+  oldReplicas: readonly NodeId[],
+  newReplicas: readonly NodeId[] = oldReplicas,
 ): Layout {
   return {
     clusterId: 'f'.repeat(32) as ClusterId,
@@ -105,8 +105,9 @@ export function layoutOf(
       state: 'member',
     })),
     voters: members.slice(0, 1),
-    phase: old === next ? 'stable' : 'moving',
-    arcs: [{ end: 0 as Position, old, new: next, since: new Map() }],
+    phase: oldReplicas === newReplicas ? 'stable' : 'moving',
+    // `old` and `new` are the range's replica sets; `since` maps a replica to the epoch in which it was added.
+    ranges: [{ end: 0 as Position, old: oldReplicas, new: newReplicas, since: new Map() }],
     recoveries: [],
   };
 }
@@ -123,7 +124,7 @@ export class FakeViews implements ViewSource {
     return this.view;
   }
 
-  gate(): Promise<void> | null {
+  layoutBarrier(): Promise<void> | null {
     return this.closed;
   }
 
@@ -133,7 +134,7 @@ export class FakeViews implements ViewSource {
   }
 }
 
-/** What happens to a call before it arrives; undefined: nothing special. */
+/** Injects a fault into a peer call or stubs its reply. Returning undefined delivers the call normally. */
 export type Interference = (
   from: NodeId,
   to: NodeId,
@@ -146,7 +147,7 @@ export const OPTIONS: CoordinatorOptions = {
   backOffMinMs: 5,
   backOffMaxMs: 500,
   retries: { share: 0.1, perSecond: 100, burst: 100, waitMsMax: 2_000 },
-  readGraceMs: 20,
+  readHedgeDelayMs: 20,
   operationsMax: 100,
   keyWaitingMax: 4,
   listingsMax: 4,
@@ -155,35 +156,41 @@ export const OPTIONS: CoordinatorOptions = {
   fanOutsMax: 2,
   fanOutBytesMax: 1 << 30,
   readAheadBytesMax: 1 << 20,
-  senderGiveUpMs: 3_000,
+  senderRetryTimeoutMs: 3_000,
   senderRetryMs: 100,
   bodies: BODY_LIMITS,
-  streams: streamsOf(BODY_LIMITS),
+  streams: createStreamOptions(BODY_LIMITS),
 };
 
-export function streamsOf({ chunkBytes, progressMs }: BodyLimits): CoordinatorOptions['streams'] {
-  return { chunkBytes, fetchBytes: 2 * chunkBytes, aheadBytes: 4 * chunkBytes, callTimeoutMs: 2_000, progressMs };
+export function createStreamOptions({ chunkBytes, progressTimeoutMs }: BodyLimits): CoordinatorOptions['streams'] {
+  return {
+    chunkBytes,
+    fetchBytes: 2 * chunkBytes,
+    readAheadWindowBytes: 4 * chunkBytes,
+    callTimeoutMs: 2_000,
+    progressTimeoutMs,
+  };
 }
 
 export interface RingNode {
   readonly id: NodeId;
-  readonly store: MemoryRegisterStore;
+  readonly store: FaultyStore;
   readonly views: FakeViews;
   readonly replica: Replica;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
-  readonly pauses: Pauses;
-  /** Names left to the repair queue. */
-  readonly lacking: string[];
+  readonly sleeper: Sleeper;
+  /** Keys that were queued for repair. */
+  readonly queuedRepairs: string[];
   readonly coordinator: Coordinator;
 }
 
-/** Real replicas and coordinators of nodes a, b, c, ... over a network of function calls. */
+/** Real replicas and coordinators on nodes a, b, c and so on, connected by direct function calls. */
 export class ReplicaRing {
   readonly clock = new ManualClock();
   readonly nodes: readonly RingNode[];
   readonly calls: { readonly from: NodeId; readonly to: NodeId; readonly request: PeerRequest }[] = [];
-  /** What coordinators told repair. */
+  /** Missed writes that coordinators reported for repair. */
   readonly missed: {
     readonly seenBy: NodeId;
     readonly missedBy: NodeId;
@@ -192,13 +199,13 @@ export class ReplicaRing {
     readonly cause: string;
   }[] = [];
   interfere: Interference = () => undefined;
-  /** Turns of the microtask queue by which replies are late that an interference makes so. */
-  turnsLate = 0;
-  /** Operations of which a round began again. */
+  /** The delay of a 'late' reply, in microtask ticks. */
+  replyDelayTicks = 0;
+  /** Operations that retried a round. */
   readonly retried: string[] = [];
-  /** How clients' writes ended, in order. */
+  /** The outcomes of client writes, in order. */
   readonly writes: string[] = [];
-  /** By all downloads of large bodies. */
+  /** Total over all large-body downloads. */
   downloadedBytes = 0;
 
   constructor(
@@ -209,32 +216,32 @@ export class ReplicaRing {
   ) {
     const ids = Array.from({ length: nodeCount }, (_, i) => nodeId('abcdef'.charAt(i)));
     this.nodes = ids.map((id) => {
-      const store = new MemoryRegisterStore();
+      const store = new FaultyStore(id, this.clock);
       const views = new FakeViews(id, layout(ids));
-      const caller = this.#caller(id);
-      const pauses = new Pauses(this.clock);
-      const lacking: string[] = [];
-      const streams = streamsOf(bodies);
+      const caller = this.#createCaller(id);
+      const sleeper = new Sleeper(this.clock);
+      const queuedRepairs: string[] = [];
+      const streams = createStreamOptions(bodies);
       const downloads = new BodyDownloads(
         {
           caller,
           store,
           views,
-          pauses,
+          sleeper,
           onBytes: (bytes) => {
             this.downloadedBytes += bytes;
           },
-          pace: () => Promise.resolve(),
+          throttle: () => Promise.resolve(),
         },
         { ...streams, downloadsMax: 2, waitingMax: 10 },
       );
       const staging = new UploadSessions(
-        { store, views, pauses },
+        { store, views, sleeper },
         {
           chunkBytes: bodies.chunkBytes,
           sessionsMax: 4,
-          progressMs: bodies.progressMs,
-          wantedSilenceMs: 2_000,
+          progressTimeoutMs: bodies.progressTimeoutMs,
+          awaitedIdleMs: 2_000,
         },
       );
       const replica = new Replica(
@@ -243,27 +250,27 @@ export class ReplicaRing {
           views,
           caller,
           rules,
-          pauses,
+          sleeper,
           staging,
           downloads,
           operations: new StoreOperations(SIM_METER, this.clock),
-          onLacking: (name) => {
-            lacking.push(name);
+          onMissingBody: (name) => {
+            queuedRepairs.push(name);
           },
         },
         {
           inlineBytesMax: bodies.inlineBytesMax,
           bodyFetchTimeoutMs: 500,
-          bodyGraceMs: 20,
+          bodyHedgeDelayMs: 20,
           pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-          busyNames: { perNameMax: 20, totalMax: 1_000 },
+          hotKeys: { entriesPerKeyMax: 20, totalMax: 1_000 },
         },
       );
-      const repair: RepairNotes = {
-        missed: (missedBy, name, accepted, cause) => {
+      const repair: RepairListener = {
+        onMissedWrite: (missedBy, name, accepted, cause) => {
           this.missed.push({ seenBy: id, missedBy, name, accepted, cause });
         },
-        readRepaired: () => undefined,
+        onReadRepair: () => undefined,
       };
       const coordinator = new Coordinator(
         {
@@ -282,7 +289,7 @@ export class ReplicaRing {
         },
         { ...OPTIONS, bodies, streams },
       );
-      return { id, store, views, replica, staging, downloads, pauses, lacking, coordinator };
+      return { id, store, views, replica, staging, downloads, sleeper, queuedRepairs, coordinator };
     });
   }
 
@@ -292,31 +299,31 @@ export class ReplicaRing {
     return node;
   }
 
-  /** Kinds of the requests sent since, in order of sending. */
-  sent(kind: RequestKind): number {
+  /** Counts the requests of one kind sent so far. */
+  countSent(kind: RequestKind): number {
     return this.calls.filter((call) => call.request.kind === kind).length;
   }
 
-  #caller(from: NodeId): PeerCaller {
+  #createCaller(from: NodeId): PeerCaller {
     const call = async <K extends RequestKind>(
       target: PeerTarget,
       request: RequestOf<K> & { readonly kind: K },
       timeoutMs: number,
     ): Promise<CallOutcome<K>> => {
       const to = this.nodes.find((node) => node.id === target.nodeId);
-      if (to === undefined) return { kind: 'not-sent', detail: 'nobody there' };
+      if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
       this.calls.push({ from, to: to.id, request });
-      const fate = this.interfere(from, to.id, request);
-      if (fate === 'lose-request') return { kind: 'not-sent', detail: 'cut' };
-      if (fate === 'hang')
+      const fault = this.interfere(from, to.id, request);
+      if (fault === 'lose-request') return { kind: 'not-sent', detail: 'disconnected' };
+      if (fault === 'hang')
         return new Promise((resolve) => {
           this.clock.after(timeoutMs, () => {
-            resolve({ kind: 'no-answer', detail: 'timeout' });
+            resolve({ kind: 'no-reply', detail: 'timeout' });
           });
         });
-      const reply = typeof fate === 'object' ? fate : await dispatch(to, request);
-      if (fate === 'late') for (let turn = 0; turn < this.turnsLate; turn++) await Promise.resolve();
-      if (fate === 'lose-reply') return { kind: 'no-answer', detail: 'cut' };
+      const reply = typeof fault === 'object' ? fault : await dispatch(to, request);
+      if (fault === 'late') for (let tick = 0; tick < this.replyDelayTicks; tick++) await Promise.resolve();
+      if (fault === 'lose-reply') return { kind: 'no-reply', detail: 'disconnected' };
       return { kind: 'reply', from: to.id, reply: reply as ReplyOf<K> };
     };
     return { call };

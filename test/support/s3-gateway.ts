@@ -1,21 +1,24 @@
-/** The gateway's port on a real socket, before registers in memory: S3 and /v1 with users and keys, without a ring. */
+/**
+ * Runs the real gateway (the S3 and /v1 APIs, with users and access keys) on a socket, backed by an in-memory key-value
+ * store instead of a cluster.
+ */
 import { request, type IncomingHttpHeaders } from 'node:http';
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
-import type { Grant } from '../../src/access/principal.ts';
-import { Documents } from '../../src/documents/documents.ts';
-import { createGatewayApp } from '../../src/gateway/gateway-app.ts';
-import { Access } from '../../src/gateway/http/access.ts';
-import { rawProblem } from '../../src/gateway/http/problem.ts';
-import { RequestIds } from '../../src/gateway/http/request-ids.ts';
-import { bucketOfHost } from '../../src/gateway/s3/host-bucket.ts';
-import { Identities, type Credential } from '../../src/identity/identities.ts';
-import { Vault } from '../../src/identity/vault.ts';
-import { HttpServer } from '../../src/runtime/http-server.ts';
-import { NodeClock } from '../../src/runtime/node-clock.ts';
-import { NodeRandom } from '../../src/runtime/node-random.ts';
-import { DAY_MS } from '../../src/s3/lifecycle-rules.ts';
-import { ObjectStore } from '../../src/s3/object-store.ts';
-import { SWEEPER_OPTIONS } from '../../src/s3/sweeper.ts';
+import type { Grant } from '../../src/model/access/principal.ts';
+import { Documents } from '../../src/model/documents/documents.ts';
+import { createGatewayApp } from '../../src/api/gateway-app.ts';
+import { Authenticator } from '../../src/api/http/authenticator.ts';
+import { encodeRawProblem } from '../../src/api/http/problem.ts';
+import { RequestIds } from '../../src/api/http/request-ids.ts';
+import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
+import { Identities, type Credential } from '../../src/model/identity/identities.ts';
+import { Keyring } from '../../src/model/identity/keyring.ts';
+import { HttpServer } from '../../src/platform/runtime/http-server.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
+import { ObjectModel } from '../../src/model/objects/object-model.ts';
+import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { signedHeaders } from './sign-request.ts';
@@ -24,10 +27,10 @@ import { silentLog } from './silent-log.ts';
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
 
 /** Requests with the host BUCKET.s3.test are virtual-hosted-style. */
-const hostBucket = bucketOfHost('s3.test');
+const hostBucket = createHostBucketResolver('s3.test');
 
-export interface Asking extends Omit<RequestInit, 'headers'> {
-  /** ID:SECRET; left out: nothing is shown. */
+export interface BearerRequestInit extends Omit<RequestInit, 'headers'> {
+  /** ID:SECRET, sent as a bearer token. Omit it for an anonymous request. */
   readonly key?: string;
   readonly headers?: Readonly<Record<string, string>>;
 }
@@ -48,7 +51,6 @@ export interface S3Response {
   readonly code: string | null;
 }
 
-/** Of an express router. */
 interface Layer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
@@ -56,15 +58,15 @@ interface Layer {
 export class S3Gateway {
   readonly registers: MemoryObjects;
   readonly identities: Identities;
-  /** Those that express serves: "GET /path". */
+  /** The express routes, such as "GET /path". */
   readonly routes: readonly string[];
   readonly #server: HttpServer;
-  readonly store: ObjectStore;
+  readonly store: ObjectModel;
 
   private constructor(
     parts: Pick<S3Gateway, 'registers' | 'identities' | 'routes'> & {
       readonly server: HttpServer;
-      readonly store: ObjectStore;
+      readonly store: ObjectModel;
     },
   ) {
     this.registers = parts.registers;
@@ -77,14 +79,14 @@ export class S3Gateway {
   static async start(): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
-    const vault = new Vault({ documents, random, sealingKeys: () => [Buffer.alloc(32, 1)] });
-    const identities = new Identities({ documents, vault, clock, random, log, rootKey: () => ROOT_KEY });
-    const store = new ObjectStore(
-      { registers, clock, random, log, owns: () => true, sealer: vault },
-      { sweeper: SWEEPER_OPTIONS, lifecycle: { walkMs: DAY_MS, dayMs: DAY_MS } },
+    const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
+    const identities = new Identities({ documents, keyring, clock, random, log, rootKey: () => ROOT_KEY });
+    const store = new ObjectModel(
+      { registers, clock, random, log, owns: () => true, keyWrapper: keyring },
+      { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
     );
-    const key = (id: string): ReturnType<Identities['key']> => identities.key(id);
-    const access = new Access(log, {
+    const key = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
+    const access = new Authenticator(log, {
       hosts: { own: [], allowed: [] },
       isOpen: () => false,
       gatewayTokens: () => [],
@@ -95,7 +97,7 @@ export class S3Gateway {
       isAdminExposed: false,
     });
     const requestIds = new RequestIds(random);
-    const findUser = (name: string): ReturnType<Identities['user']> => identities.user(name);
+    const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
     const service = { store, region: 'us-east-1', findUser, accessKey: key };
     const app = createGatewayApp(
       {
@@ -107,7 +109,7 @@ export class S3Gateway {
         hostBucket,
         service: () => service,
         identities: () => identities,
-        clientOf: () => '',
+        getClientId: () => '',
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
@@ -120,13 +122,13 @@ export class S3Gateway {
       port: 0,
       tls: null,
       connectionsMax: 100,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, takingLooksMax: 10 },
-      errorAnswer: (code) => rawProblem(code, requestIds.next()),
+      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
+      formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
     return new S3Gateway({ registers, identities, routes, server, store });
   }
 
-  /** As clients name it when they sign. */
+  /** The Host header that clients sign. */
   get host(): string {
     return `127.0.0.1:${this.#server.port}`;
   }
@@ -182,9 +184,13 @@ export class S3Gateway {
     });
   }
 
-  ask(method: string, target: string, { key, headers = {}, ...init }: Asking = {}): Promise<Response> {
-    const shown = key === undefined ? {} : { authorization: `Bearer ${key}` };
+  sendWithToken(
+    method: string,
+    target: string,
+    { key, headers = {}, ...init }: BearerRequestInit = {},
+  ): Promise<Response> {
+    const authHeaders = key === undefined ? {} : { authorization: `Bearer ${key}` };
     const url = `http://127.0.0.1:${this.#server.port}${target}`;
-    return fetch(url, { ...init, method, headers: { ...shown, ...headers } });
+    return fetch(url, { ...init, method, headers: { ...authHeaders, ...headers } });
   }
 }

@@ -1,44 +1,44 @@
 /**
- * A directed scenario on whole nodes: a ring in the simulator with a network whose times are known to the millisecond,
- * so that a test can cut a link between a message and its answer. What clients do is kept as a history.
+ * Scripted scenarios on complete simulated nodes. Network and disk latencies are fixed, so that a test can partition a
+ * link between a request and its reply. Client operations are recorded and checked for linearizability.
  */
-import { PROTOCOL_VERSIONS } from '../../src/domain/protocol-versions.ts';
+import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 import { hash } from 'node:crypto';
-import { must } from '../../src/domain/assert.ts';
-import { operationOf, type OpId } from '../../src/domain/ids.ts';
-import { tagOf } from '../sim/workload.ts';
-import type { WriteCondition } from '../../src/domain/object-operation.ts';
-import type { Rules } from '../../src/domain/rules.ts';
-import { NODE_TUNING, type NodeTuning } from '../../src/node/node-tuning.ts';
-import { hasher } from '../../src/ring/hasher.ts';
-import { replicaSets } from '../../src/ring/placement.ts';
-import { checkBodies } from '../sim/checkers/bodies.ts';
-import { checkLinearizability } from '../sim/checkers/linearizability.ts';
-import { OBJECT_MODEL } from '../sim/checkers/object-model.ts';
-import { dhtProgram } from '../sim/dht-program.ts';
-import { History } from '../sim/history.ts';
-import { SimCluster } from '../sim/sim-cluster.ts';
-import { CALM_NETWORK, SimNetwork } from '../sim/sim-network.ts';
-import type { Meter } from '../../src/ports/meter.ts';
-import { SIM_METER } from '../sim/sim-meter.ts';
-import type { NodeProgram, SimNode } from '../sim/sim-node.ts';
-import { Simulation } from '../sim/simulation.ts';
+import { must } from '../../src/common/domain/assert.ts';
+import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
+import { getWriteTag } from '../simulation/harness/workload.ts';
+import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
+import type { Rules } from '../../src/common/domain/rules.ts';
+import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
+import { hasher } from '../../src/common/domain/hasher.ts';
+import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
+import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
+import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';
+import { OBJECT_MODEL } from '../simulation/harness/checkers/object-model.ts';
+import { createDhtProgram } from '../simulation/harness/dht-program.ts';
+import { History } from '../simulation/harness/history.ts';
+import { SimCluster } from '../simulation/harness/sim-cluster.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
+import type { Meter } from '../../src/common/ports/meter.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
+import type { NodeProgram, SimNode } from '../simulation/harness/sim-node.ts';
+import { Simulation } from '../simulation/harness/simulation.ts';
 
 export const KEY_BITS = 48;
-/** Milliseconds from one node to another, always. */
+/** One-way network latency. */
 export const TRANSIT_MS = 5;
-/** Milliseconds of a sync, always. */
+/** Latency of an fsync. */
 export const SYNC_MS = 1;
-const WAIT_MS_MAX = 60_000;
+const WAIT_TIMEOUT_MS = 60_000;
 
 export class Scenario {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   readonly cluster: SimCluster;
-  /** By name, what processes of nodes of an older build speak at most. */
+  /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
-  /** What a process of the node with this name counts with, each time one starts. */
-  meterOf: (name: string) => Meter = () => SIM_METER;
+  /** Supplies the meter each time a node starts. */
+  createMeter: (name: string) => Meter = () => SIM_METER;
   readonly #history = new History();
   #operations = 0;
 
@@ -47,22 +47,22 @@ export class Scenario {
     const transit = { latencyMinMs: TRANSIT_MS, latencyMaxMs: TRANSIT_MS };
     this.network = new SimNetwork(
       { clock: this.sim.clock, random: this.sim.random.fork('network') },
-      { ...CALM_NETWORK, ...transit },
+      { ...HEALTHY_NETWORK, ...transit },
     );
-    const startProgram = dhtProgram({
+    const startProgram = createDhtProgram({
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: {
         ...NODE_TUNING,
-        scrub: { passMs: 5_000, pieceMs: 1, noteMs: 1_000 },
+        scrub: { passDurationMs: 5_000, chunkDelayMs: 1, saveIntervalMs: 1_000 },
         store: {
           ...NODE_TUNING.store,
           segmentBytes: 2 ** 20,
-          space: { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastPieceBytes: 1024 },
+          space: { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
         },
         ...tuning,
       },
       outAfterMs: 600_000,
-      versionsOf: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
+      getVersions: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
       rules,
     });
     const sync = { minMs: SYNC_MS, maxMs: SYNC_MS };
@@ -70,27 +70,27 @@ export class Scenario {
       {
         sim: this.sim,
         network: this.network,
-        startProgram: (adapters, place) =>
-          startProgram({ ...adapters, meter: this.meterOf(`${place.host}:${place.port}`) }, place),
+        startProgram: (adapters, address) =>
+          startProgram({ ...adapters, meter: this.createMeter(`${address.host}:${address.port}`) }, address),
       },
       { disk: { capacityBytes: 2 ** 30, syncLatency: sync, otherLatency: { minMs: 0, maxMs: 0 } } },
     );
   }
 
-  /** Runs the scenario; gives what was violated, in words. */
-  async run(play: () => Promise<void>): Promise<readonly string[]> {
+  /** Runs the scenario and returns the violations. */
+  async run(script: () => Promise<void>): Promise<readonly string[]> {
     const { violations } = await this.sim.run(async () => {
-      await play();
-      const verdict = checkLinearizability(this.#history.entries(), OBJECT_MODEL, 100_000);
-      if (verdict.kind !== 'linearizable') this.sim.fail(`"${verdict.key}" is not linearizable (${verdict.kind})`);
+      await script();
+      const result = checkLinearizability(this.#history.entries(), OBJECT_MODEL, 100_000);
+      if (result.kind !== 'linearizable') this.sim.fail(`"${result.key}" is not linearizable (${result.kind})`);
     });
     return violations;
   }
 
-  /** Nodes that found a ring together, at rest. */
-  async found(names: readonly string[]): Promise<readonly SimNode[]> {
+  /** Bootstraps a cluster and waits until it is quiescent. */
+  async bootstrap(names: readonly string[]): Promise<readonly SimNode[]> {
     const nodes = names.map((name) => this.add(name, names, names.length));
-    await this.rest();
+    await this.waitUntilQuiescent();
     return nodes;
   }
 
@@ -99,28 +99,29 @@ export class Scenario {
     return this.cluster.add({ host, port: Number(port), seeds, bootstrapExpect });
   }
 
-  async rest(): Promise<void> {
+  async waitUntilQuiescent(): Promise<void> {
     await this.until(
-      () => this.cluster.isQuiet(),
-      () => `the ring comes to rest: ${this.cluster.unrest() ?? ''}`,
+      () => this.cluster.isQuiescent(),
+      () => `the cluster is quiescent: ${this.cluster.describeInstability() ?? ''}`,
     );
   }
 
-  /** Waits in virtual time, looking twice a millisecond. */
-  async until(condition: () => boolean, what: () => string): Promise<void> {
-    if (!(await this.sim.waitUntil(condition, WAIT_MS_MAX, 0.5))) throw new Error(`waited in vain until ${what()}`);
+  /** Polls the condition every half millisecond of virtual time. */
+  async until(condition: () => boolean, describe: () => string): Promise<void> {
+    if (!(await this.sim.waitUntil(condition, WAIT_TIMEOUT_MS, 0.5)))
+      throw new Error(`Timed out waiting until ${describe()}`);
   }
 
   sleep(delayMs: number): Promise<void> {
     return this.sim.clock.sleep(delayMs);
   }
 
-  /** Nothing passes between the two, either way. */
-  separate(a: SimNode, b: SimNode): void {
+  /** Partitions two nodes from each other in both directions. */
+  partition(a: SimNode, b: SimNode): void {
     this.network.partition([a.name], [b.name]);
   }
 
-  unite(a: SimNode, b: SimNode): void {
+  heal(a: SimNode, b: SimNode): void {
     this.network.heal(a.name, b.name);
     this.network.heal(b.name, a.name);
   }
@@ -129,10 +130,10 @@ export class Scenario {
     return must(node.program(), `the process of ${node.name}`);
   }
 
-  /** Names of the nodes that hold the name's copies in the layout of this node, best first. */
-  replicasOf(name: string, node: SimNode): readonly string[] {
+  /** Returns the names of the object's replicas in preference order, according to this node's layout. */
+  findReplicas(name: string, node: SimNode): readonly string[] {
     const layout = must(this.program(node).layout(), 'a layout');
-    const { new: replicas } = replicaSets(layout, hasher(name, layout.keyBits));
+    const { new: replicas } = findReplicaSets(layout, hasher(name, layout.keyBits));
     return replicas.map(
       (nodeId) =>
         must(
@@ -142,16 +143,16 @@ export class Scenario {
     );
   }
 
-  /** Begins a put and returns its end. */
-  put(through: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
+  /** Runs a put and resolves to its outcome kind. */
+  put(coordinator: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
     const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
-    const number = this.#history.invoke(through.name, name, {
+    const operationIndex = this.#history.invoke(coordinator.name, name, {
       kind: 'put',
-      tag: operationOf(opId),
+      tag: getOperationPrefix(opId),
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
-    const outcome = this.program(through).service.objects.put({
+    const outcome = this.program(coordinator).service.objects.put({
       name,
       body: bytes,
       contentType: 'text/plain',
@@ -159,44 +160,55 @@ export class Scenario {
       condition,
       opId,
     });
-    return outcome.then((end) => {
-      this.sim.note('client', `put ${name} "${body}" through ${through.name}: ${end.kind}`);
-      if (end.kind === 'stored') this.#history.returned(number, { kind: 'stored', isCreated: end.isCreated });
-      if (end.kind === 'not-applied') this.#history.drop(number);
-      return end.kind;
+    return outcome.then((result) => {
+      this.sim.note('client', `put ${name} "${body}" through ${coordinator.name}: ${result.kind}`);
+      if (result.kind === 'stored')
+        this.#history.recordResult(operationIndex, { kind: 'stored', isCreated: result.isCreated });
+      if (result.kind === 'not-applied') this.#history.drop(operationIndex);
+      return result.kind;
     });
   }
 
-  /** Begins a delete and returns its end. */
-  remove(through: SimNode, name: string): Promise<string> {
+  /** Runs a delete and resolves to its outcome kind. */
+  remove(coordinator: SimNode, name: string): Promise<string> {
     const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
-    const number = this.#history.invoke(through.name, name, { kind: 'delete', condition: { kind: 'none' } });
-    return this.program(through)
+    const operationIndex = this.#history.invoke(coordinator.name, name, {
+      kind: 'delete',
+      condition: { kind: 'none' },
+    });
+    return this.program(coordinator)
       .service.objects.delete({ name, condition: { kind: 'none' }, opId })
-      .then((end) => {
-        this.sim.note('client', `delete ${name} through ${through.name}: ${end.kind}`);
-        if (end.kind === 'deleted') this.#history.returned(number, { kind: 'deleted', wasPresent: end.wasPresent });
-        if (end.kind === 'not-applied') this.#history.drop(number);
-        return end.kind;
+      .then((result) => {
+        this.sim.note('client', `delete ${name} through ${coordinator.name}: ${result.kind}`);
+        if (result.kind === 'deleted')
+          this.#history.recordResult(operationIndex, { kind: 'deleted', wasPresent: result.wasPresent });
+        if (result.kind === 'not-applied') this.#history.drop(operationIndex);
+        return result.kind;
       });
   }
 
-  /** The body as text; null: absent. Throws when nothing can be read. */
-  async get(through: SimNode, name: string): Promise<string | null> {
-    const number = this.#history.invoke(through.name, name, { kind: 'get' });
-    const end = await this.program(through).service.objects.get({ name, consistency: 'linearizable', wantBody: true });
+  /** Returns the body as text, or null if the object is absent. Throws if it is unavailable. */
+  async get(coordinator: SimNode, name: string): Promise<string | null> {
+    const operationIndex = this.#history.invoke(coordinator.name, name, { kind: 'get' });
+    const result = await this.program(coordinator).service.objects.get({
+      name,
+      consistency: 'linearizable',
+      wantBody: true,
+    });
     this.sim.note(
       'client',
-      `get ${name} through ${through.name}: ${end.kind === 'found' ? String(end.body) : end.kind}`,
+      `get ${name} through ${coordinator.name}: ${result.kind === 'found' ? String(result.body) : result.kind}`,
     );
-    if (end.kind === 'unavailable') throw new Error(`"${name}" can't be read through ${through.name}: ${end.detail}`);
-    const tag = end.kind === 'found' ? tagOf(end.record) : null;
-    this.#history.returned(number, { kind: 'value', tag });
-    return end.kind === 'found' ? String(end.body) : null;
+    if (result.kind === 'unavailable')
+      throw new Error(`Cannot read "${name}" through ${coordinator.name}: ${result.detail}`);
+    const tag = result.kind === 'found' ? getWriteTag(result.record) : null;
+    this.#history.recordResult(operationIndex, { kind: 'value', tag });
+    return result.kind === 'found' ? String(result.body) : null;
   }
 
-  /** Reports records whose bodies aren't beside them. */
+  /** Fails the scenario if the node has a record without its body. */
   async checkBodies(node: SimNode): Promise<void> {
-    for (const wrong of await checkBodies(node.name, this.program(node).store, () => false)) this.sim.fail(wrong);
+    for (const violation of await checkBodies(node.name, this.program(node).store, () => false))
+      this.sim.fail(violation);
   }
 }

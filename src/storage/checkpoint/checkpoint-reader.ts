@@ -1,52 +1,52 @@
 /**
- * Reads a checkpoint into an empty state. All of it is checked: a checkpoint with one wrong byte counts as none, and
- * the caller throws away the state that was half filled. Then an older one and a longer piece of the log give the same
- * state.
+ * Loads and verifies checkpoints. Any corruption invalidates the whole file. The caller then discards the partially
+ * loaded state and rebuilds it from an older checkpoint and a longer log replay.
+ *
  * Source: protocol#checkpoints.
  */
-import type { Ballot } from '../../domain/ballot.ts';
-import type { BodyId, NodeId } from '../../domain/ids.ts';
-import type { MonotonicMs } from '../../domain/instant.ts';
-import { NAME_BYTES_MAX } from '../../domain/limits.ts';
-import type { ObjectKey } from '../../domain/ring-position.ts';
-import { assertNever } from '../../domain/assert.ts';
-import { BinaryReader, DecodeError } from '../../encoding/binary-reader.ts';
-import type { Disk } from '../../ports/disk.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import type { Disk } from '../../common/ports/disk.ts';
 import {
   BLOCK_HEADER_BYTES,
   CHECKPOINT_HEADER_BYTES,
-  isWholeBlock,
+  isValidBlock,
   parseBlockHeader,
   parseCheckpointHeader,
   type BlockKind,
 } from './checkpoint-format.ts';
-import { openIfThere } from '../bodies/body-disk.ts';
-import { FileWindows } from '../log/file-windows.ts';
+import { openIfExists } from '../bodies/disk-errors.ts';
+import { WindowedReader } from '../log/windowed-reader.ts';
 import { COMPACT, FULL } from '../index/entry-format.ts';
 import { KEY_BYTES } from '../index/name-block.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
 import { readLogRecord } from '../log/log-record.ts';
 import type { StoreState } from '../store-state.ts';
 
-/** A segment as the checkpoint found it. */
-export interface SegmentPlace {
+/** A segment's range of log positions, as recorded in a checkpoint. */
+export interface SegmentExtent {
   readonly number: number;
   readonly position: number;
-  /** At most the checkpoint's position: there the last one may go on. */
+  /** End position, capped at the checkpoint position. The last segment file may extend further. */
   readonly end: number;
 }
 
-export interface CheckpointRead extends LogBoundary {
+export interface LoadedCheckpoint extends LogBoundary {
   readonly kind: 'read';
   readonly bytes: number;
-  /** By position; never empty. */
-  readonly segments: readonly SegmentPlace[];
+  /** Sorted by position; never empty. */
+  readonly segments: readonly SegmentExtent[];
 }
 
 export type CheckpointOutcome =
-  | CheckpointRead
+  | LoadedCheckpoint
   | { readonly kind: 'newer'; readonly version: number }
-  | { readonly kind: 'damaged'; readonly offset: number; readonly detail: string };
+  | { readonly kind: 'corrupt'; readonly offset: number; readonly detail: string };
 
 export interface CheckpointReaderOptions {
   readonly keyBits: number;
@@ -55,16 +55,17 @@ export interface CheckpointReaderOptions {
 
 export interface CheckpointReaderDeps {
   readonly disk: Disk;
-  /** Awaited before a read that failed is made again. */
-  readonly pause: () => Promise<void>;
+  /** Delay before retrying a failed read. */
+  readonly delay: () => Promise<void>;
 }
 
 /**
- * `state`: empty; of no use unless the outcome is `read`. Bytes that can't be read are damage; rejects with other
- * errors of the disk.
+ * Loads a checkpoint. Unreadable sectors are reported as `corrupt`; other disk errors propagate.
+ *
+ * @param state - Must be empty, and must be discarded unless the outcome is `read`.
  */
 export async function readCheckpoint(
-  { disk, pause }: CheckpointReaderDeps,
+  { disk, delay }: CheckpointReaderDeps,
   path: string,
   options: CheckpointReaderOptions,
   state: StoreState,
@@ -72,81 +73,86 @@ export async function readCheckpoint(
 ): Promise<CheckpointOutcome> {
   const file = await disk.open(path, 'read');
   try {
-    return await readBlocks(new FileWindows(file, await file.size(), pause), options, { state, now });
+    return await readBlocks(new WindowedReader(file, await file.size(), delay), options, { state, now });
   } finally {
     await file.close();
   }
 }
 
-/** Reads all of it and keeps nothing, with a pause before each read; null: it is no longer there. */
+/** Verifies a checkpoint without loading it, awaiting `delay` before each read. Returns null if the file is gone. */
 export async function verifyCheckpoint(
-  { disk, pause }: CheckpointReaderDeps,
+  { disk, delay }: CheckpointReaderDeps,
   path: string,
   options: CheckpointReaderOptions,
 ): Promise<CheckpointOutcome | null> {
-  const file = await openIfThere(disk, path, 'read');
+  const file = await openIfExists(disk, path, 'read');
   if (file === null) return null;
   const read = async (position: number, length: number): Promise<Buffer> => {
-    await pause();
+    await delay();
     return file.read(position, length);
   };
   try {
-    return await readBlocks(new FileWindows({ read }, await file.size(), pause), options, null);
+    return await readBlocks(new WindowedReader({ read }, await file.size(), delay), options, null);
   } finally {
     await file.close();
   }
 }
 
-interface Filled {
+interface LoadTarget {
   readonly state: StoreState;
   readonly now: MonotonicMs;
 }
 
-/** `filled` null: the blocks are only checked. */
+/** Reads all blocks into `target`, or only verifies them if it is null. */
 async function readBlocks(
-  source: FileWindows,
+  source: WindowedReader,
   options: CheckpointReaderOptions,
-  filled: Filled | null,
+  target: LoadTarget | null,
 ): Promise<CheckpointOutcome> {
   const { keyBits, salt } = options;
   const parsed = parseCheckpointHeader(await source.view(0, CHECKPOINT_HEADER_BYTES), salt);
   if (parsed.kind === 'newer') return parsed;
-  if (parsed.kind === 'invalid') return { kind: 'damaged', offset: 0, detail: 'the header is invalid' };
+  if (parsed.kind === 'invalid') return { kind: 'corrupt', offset: 0, detail: 'invalid header' };
   const { position, sequence } = parsed.header;
-  if (parsed.header.keyBits !== keyBits) return { kind: 'damaged', offset: 0, detail: 'it is of another store' };
-  const segments: SegmentPlace[] = [];
+  if (parsed.header.keyBits !== keyBits)
+    return { kind: 'corrupt', offset: 0, detail: 'the checkpoint belongs to another store' };
+  const segments: SegmentExtent[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
   for (let blocks = 0; ; blocks++) {
-    const damaged = (detail: string): CheckpointOutcome => ({ kind: 'damaged', offset, detail });
+    const toCorruption = (detail: string): CheckpointOutcome => ({ kind: 'corrupt', offset, detail });
     const header = parseBlockHeader(await source.view(offset, BLOCK_HEADER_BYTES));
-    if (header === null) return damaged('it ends too early');
+    if (header === null) return toCorruption('the checkpoint is truncated');
     const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
     const block = await source.view(offset, blockBytes);
-    if (block.length !== blockBytes || !isWholeBlock(block, salt)) return damaged('a block fails its checksum');
+    if (block.length !== blockBytes || !isValidBlock(block, salt)) return toCorruption('block checksum mismatch');
     try {
       const reader = new BinaryReader(block, BLOCK_HEADER_BYTES);
       if (header.kind === 'end') {
-        const hasBlocks = reader.u32() === blocks && segments.length > 0 && offset + blockBytes === source.size;
+        const isComplete = reader.u32() === blocks && segments.length > 0 && offset + blockBytes === source.size;
         const registers = reader.u64();
-        if (!hasBlocks || (filled !== null && registers !== filled.state.index.registers))
-          return damaged('blocks are missing');
+        if (!isComplete || (target !== null && registers !== target.state.index.registers))
+          return toCorruption('blocks are missing');
         return { kind: 'read', position, sequence, bytes: source.size, segments };
       }
       while (reader.remaining > 0) {
         if (header.kind === 'segments')
           segments.push({ number: reader.u32(), position: reader.u64(), end: reader.u64() });
-        else if (filled === null) break;
-        else readItem(header.kind, reader, filled);
+        else if (target === null) break;
+        else readItem(header.kind, reader, target);
       }
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
-      return damaged(error.message);
+      return toCorruption(error.message);
     }
     offset += blockBytes;
   }
 }
 
-function readItem(kind: Exclude<BlockKind, 'segments' | 'end'>, reader: BinaryReader, { state, now }: Filled): void {
+function readItem(
+  kind: Exclude<BlockKind, 'segments' | 'end'>,
+  reader: BinaryReader,
+  { state, now }: LoadTarget,
+): void {
   switch (kind) {
     case 'records': {
       const type = reader.u8();
@@ -179,7 +185,7 @@ function readItem(kind: Exclude<BlockKind, 'segments' | 'end'>, reader: BinaryRe
       return;
     }
     case 'names':
-      state.names.add(reader.text(NAME_BYTES_MAX), reader.hex(KEY_BYTES) as ObjectKey);
+      state.names.add(reader.text(MAX_NAME_BYTES), reader.hex(KEY_BYTES) as ObjectKey);
       return;
     case 'name-blocks':
       state.names.loadBlock(reader.bytes(reader.remaining));
@@ -192,8 +198,9 @@ function readItem(kind: Exclude<BlockKind, 'segments' | 'end'>, reader: BinaryRe
   }
 }
 
+/** Loads one hash bucket of the key index. Compact entries precede `fullAt`, and full-size entries follow it. */
 function loadBucket({ index }: StoreState, bucket: number, bytes: Buffer, fullAt: number): void {
   if (fullAt < 0 || fullAt % COMPACT.bytes !== 0 || (bytes.length - fullAt) % FULL.bytes !== 0)
-    throw new DecodeError('a bucket of broken entries');
+    throw new DecodeError('malformed bucket entries');
   index.loadBucket(bucket, { bytes, fullAt });
 }

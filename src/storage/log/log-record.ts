@@ -1,28 +1,29 @@
 /**
- * The records of the log: every change of state that a node must not forget. Recovery is the repetition of these
- * changes in their order, so applying one is deterministic and needs nothing but the state before it.
+ * Log record types and their encoding. Every durable state change is one record. Recovery replays records in order, so
+ * applying one must be deterministic and depend only on the preceding state.
  *
- * A record's type number is for ever. A type that this version doesn't know means that the log isn't understood:
- * recovery refuses instead of skipping it. Source: protocol#layouts, protocol#founding, protocol#registers, R16.
+ * Type numbers are permanent. Recovery fails on an unknown type instead of skipping it.
+ *
+ * Source: protocol#layouts, protocol#bootstrap, protocol#registers, R16.
  */
-import type { Ballot } from '../../domain/ballot.ts';
-import type { BodyId, ClusterId, Epoch, NodeId } from '../../domain/ids.ts';
-import type { Layout } from '../../domain/layout.ts';
-import { NAME_BYTES_MAX } from '../../domain/limits.ts';
-import type { ObjectKey, Position, RingArc } from '../../domain/ring-position.ts';
-import type { ObjectRecord } from '../../domain/stored-object.ts';
-import { assertNever } from '../../domain/assert.ts';
-import { DecodeError, type BinaryReader } from '../../encoding/binary-reader.ts';
-import type { BinaryWriter } from '../../encoding/binary-writer.ts';
-import { readLayout, writeLayout } from '../../encoding/layout-encoding.ts';
-import { readRecord, writeRecord } from '../../encoding/record-encoding.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
+import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
+import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import type { LayoutSlot } from '../register-store.ts';
 
-/** Items of any list in a record at most. */
-const LIST_MAX = 1_000_000;
+/** Maximum length of any list in a record. */
+const MAX_LIST_LENGTH = 1_000_000;
 
 export type LogRecord =
-  /** `staged`: the body behind this record. */
+  /** A Paxos promise. `staged` identifies the inline body that follows this record, if any. */
   | {
       readonly kind: 'promise';
       readonly key: ObjectKey;
@@ -30,7 +31,7 @@ export type LogRecord =
       readonly ballot: Ballot;
       readonly staged: BodyId | null;
     }
-  /** `bodyAt`: the log position of the body that the record names; 0: not held here; BODY_IN_FILE: held in a file. */
+  /** A Paxos accept. `bodyAt` is the body's log position, BODY_IN_FILE if it has its own file, or 0 if it is absent. */
   | {
       readonly kind: 'accept';
       readonly key: ObjectKey;
@@ -40,17 +41,17 @@ export type LogRecord =
       readonly record: ObjectRecord;
     }
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
-  | { readonly kind: 'watermark'; readonly arc: RingArc; readonly watermark: Ballot }
+  | { readonly kind: 'watermark'; readonly range: TokenRange; readonly watermark: Ballot }
   | { readonly kind: 'release'; readonly keys: readonly ObjectKey[] }
-  | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly RingArc[] }
+  | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly TokenRange[] }
   | { readonly kind: 'slot'; readonly slot: LayoutSlot }
-  | { readonly kind: 'caught'; readonly epoch: Epoch; readonly arcEnds: readonly Position[] }
-  | { readonly kind: 'promised-founder'; readonly founder: NodeId }
-  | { readonly kind: 'remember'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  | { readonly kind: 'caught-up'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
+  | { readonly kind: 'promised-bootstrap'; readonly bootstrapNode: NodeId }
+  | { readonly kind: 'peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
   | { readonly kind: 'abandon-layout'; readonly clusterId: ClusterId }
-  /** Promises up to this ballot may have been answered without being in the log (promise-ceiling.ts). */
+  /** Promises up to this ballot may have been acknowledged before being logged (see promise-ceiling.ts). */
   | { readonly kind: 'ceiling'; readonly ballot: Ballot }
-  /** Compaction: the accepted record at log position `from` is here now; nothing else about it changes. */
+  /** Compaction: relocates the accepted record from log position `from`, with no other change. */
   | {
       readonly kind: 'move-record';
       readonly key: ObjectKey;
@@ -59,11 +60,11 @@ export type LogRecord =
       readonly from: number;
       readonly record: ObjectRecord;
     }
-  /** The body at log position `from` is behind this record now. `key`: whose record names it; null: it is staged. */
+  /** Compaction: relocates the body from log position `from` to follow this record. `key` is null for a staged body. */
   | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
-  /** The tombstones at these ballots go, and the watermarks of their buckets rise to them, in one step (rule R13). */
-  | { readonly kind: 'erase'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
-  /** The body's file is in its place, whole and durable. */
+  /** Deletes these tombstones, and atomically raises the watermark (minimum ballot) of their index buckets (R13). */
+  | { readonly kind: 'purge'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
+  /** The body file is complete, durable and at its final path. */
   | {
       readonly kind: 'body-file';
       readonly key: ObjectKey;
@@ -80,15 +81,15 @@ const TYPE_NUMBERS: Readonly<Record<LogRecord['kind'], number>> = {
   release: 5,
   'adopt-layout': 6,
   slot: 7,
-  caught: 8,
-  'promised-founder': 9,
-  remember: 10,
+  'caught-up': 8,
+  'promised-bootstrap': 9,
+  'peer-position': 10,
   'abandon-layout': 11,
   'body-file': 12,
   'move-record': 13,
   'move-body': 14,
   ceiling: 15,
-  erase: 25,
+  purge: 25,
 };
 
 const KINDS = new Map(Object.entries(TYPE_NUMBERS).map(([kind, number]) => [number, kind as LogRecord['kind']]));
@@ -133,7 +134,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
       writer.hex(record.bodyId, 16);
       return;
     case 'watermark':
-      writeArc(writer, record.arc);
+      writeRange(writer, record.range);
       writer.ballot(record.watermark);
       return;
     case 'release':
@@ -143,7 +144,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
       return;
     case 'adopt-layout':
       writeLayout(writer, record.layout);
-      writer.list(record.discards, writeArc);
+      writer.list(record.discards, writeRange);
       return;
     case 'slot':
       writer.ballot(record.slot.promised);
@@ -152,16 +153,16 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
         writeLayout(w, accepted.value);
       });
       return;
-    case 'caught':
+    case 'caught-up':
       writer.u64(record.epoch);
-      writer.list(record.arcEnds, (w, end) => {
+      writer.list(record.rangeEnds, (w, end) => {
         w.u64(end);
       });
       return;
-    case 'promised-founder':
-      writer.hex(record.founder, 16);
+    case 'promised-bootstrap':
+      writer.hex(record.bootstrapNode, 16);
       return;
-    case 'remember':
+    case 'peer-position':
       writer.hex(record.peer, 16);
       writer.u64(record.boot);
       writer.u64(record.position);
@@ -172,7 +173,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
     case 'ceiling':
       writer.ballot(record.ballot);
       return;
-    case 'erase':
+    case 'purge':
       writer.list(record.entries, (w, { key, ballot }) => {
         w.hex(key, 20);
         w.ballot(ballot);
@@ -189,10 +190,14 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
   }
 }
 
-/** Throws DecodeError: the type is unknown or the bytes are none of its records. */
+/**
+ * Decodes a log record.
+ *
+ * @throws DecodeError if the type is unknown or the record is malformed.
+ */
 export function readLogRecord(type: number, reader: BinaryReader): LogRecord {
   const kind = KINDS.get(type);
-  if (kind === undefined) throw new DecodeError(`unknown type ${type} of log record`);
+  if (kind === undefined) throw new DecodeError(`unknown log record type ${type}`);
   const record = readFields(kind, reader);
   reader.finish();
   return record;
@@ -204,7 +209,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
       return {
         kind,
         key: readKey(reader),
-        name: reader.text(NAME_BYTES_MAX),
+        name: reader.text(MAX_NAME_BYTES),
         ballot: reader.ballot(),
         staged: reader.optional((r) => r.hex(16) as BodyId),
       };
@@ -212,7 +217,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
       return {
         kind,
         key: readKey(reader),
-        name: reader.text(NAME_BYTES_MAX),
+        name: reader.text(MAX_NAME_BYTES),
         ballot: reader.ballot(),
         bodyAt: reader.u64(),
         record: readRecord(reader),
@@ -221,7 +226,7 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
       return {
         kind,
         key: readKey(reader),
-        name: reader.text(NAME_BYTES_MAX),
+        name: reader.text(MAX_NAME_BYTES),
         ballot: reader.ballot(),
         from: reader.u64(),
         record: readRecord(reader),
@@ -231,11 +236,11 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
     case 'stage':
       return { kind, key: readKey(reader), bodyId: reader.hex(16) as BodyId };
     case 'watermark':
-      return { kind, arc: readArc(reader), watermark: reader.ballot() };
+      return { kind, range: readRange(reader), watermark: reader.ballot() };
     case 'release':
-      return { kind, keys: reader.list(LIST_MAX, 20, readKey) };
+      return { kind, keys: reader.list(MAX_LIST_LENGTH, 20, readKey) };
     case 'adopt-layout':
-      return { kind, layout: readLayout(reader), discards: reader.list(LIST_MAX, 16, readArc) };
+      return { kind, layout: readLayout(reader), discards: reader.list(MAX_LIST_LENGTH, 16, readRange) };
     case 'slot':
       return {
         kind,
@@ -244,18 +249,18 @@ function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
           accepted: reader.optional((r) => ({ ballot: r.ballot(), value: readLayout(r) })),
         },
       };
-    case 'caught':
-      return { kind, epoch: reader.u64(), arcEnds: reader.list(LIST_MAX, 8, (r) => r.u64() as Position) };
-    case 'promised-founder':
-      return { kind, founder: reader.hex(16) as NodeId };
-    case 'remember':
+    case 'caught-up':
+      return { kind, epoch: reader.u64(), rangeEnds: reader.list(MAX_LIST_LENGTH, 8, (r) => r.u64() as Position) };
+    case 'promised-bootstrap':
+      return { kind, bootstrapNode: reader.hex(16) as NodeId };
+    case 'peer-position':
       return { kind, peer: reader.hex(16) as NodeId, boot: reader.u64(), position: reader.u64() };
     case 'abandon-layout':
       return { kind, clusterId: reader.hex(16) as ClusterId };
     case 'ceiling':
       return { kind, ballot: reader.ballot() };
-    case 'erase':
-      return { kind, entries: reader.list(LIST_MAX, 20, (r) => ({ key: readKey(r), ballot: r.ballot() })) };
+    case 'purge':
+      return { kind, entries: reader.list(MAX_LIST_LENGTH, 20, (r) => ({ key: readKey(r), ballot: r.ballot() })) };
     case 'body-file':
       return {
         kind,
@@ -273,11 +278,11 @@ function readKey(reader: BinaryReader): ObjectKey {
   return reader.hex(20) as ObjectKey;
 }
 
-function writeArc(writer: BinaryWriter, arc: RingArc): void {
-  writer.u64(arc.from);
-  writer.u64(arc.to);
+function writeRange(writer: BinaryWriter, range: TokenRange): void {
+  writer.u64(range.from);
+  writer.u64(range.to);
 }
 
-function readArc(reader: BinaryReader): RingArc {
+function readRange(reader: BinaryReader): TokenRange {
   return { from: reader.u64() as Position, to: reader.u64() as Position };
 }

@@ -1,48 +1,45 @@
 /**
- * Whose directory this is: `node.json`, one line of JSON and its CRC, readable by people. It binds the directory to one
- * node name and M, holds the node id that was made with the empty disk, the number of the present boot, and the salt of
- * the log's checksums. Replaced as a whole: written beside, synced, renamed, directory synced.
+ * The identity file, `node.json`: one line of JSON followed by its CRC. It binds the data directory to a node name and
+ * a key space size (`keyBits`), and stores the node ID, the boot number and the log checksum salt.
  *
- * What is written beside goes over a spare file that the write before left, so that a start needs no room on the
- * volume.
+ * The file is replaced atomically: write a temporary file, fsync, rename, fsync the directory. The temporary file is
+ * preallocated after each write, so that startup needs no free space.
  *
- * A missing identity means an empty disk only when there is no log either, and a missing log a new node only when there
- * never was one; everything else that can't be read is damage.
- * Source: protocol#identities, protocol#damaged-starts.
+ * A missing identity file is valid only if there is no log either. A missing log is valid only if `hasLog` is false.
+ * Any other missing or unreadable state is corruption.
+ *
+ * Source: protocol#identities, protocol#log-recovery.
  */
 import { crc32 } from 'node:zlib';
-import { isIdText, type NodeId } from '../../domain/ids.ts';
-import type { Disk } from '../../ports/disk.ts';
-import { openIfThere } from '../bodies/body-disk.ts';
+import { isValidId, type NodeId } from '../../common/domain/ids.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import { openIfExists } from '../bodies/disk-errors.ts';
 
-/** Of the directory. 2: the log may have ceilings, which version 1 can't read. */
+/** Format version of the data directory. Version 2 adds the `ceiling` log record type. */
 export const IDENTITY_FORMAT_VERSION = 2;
-/** The log's directory of an identity that came with an empty disk. */
-export const FIRST_LOG_NAME = 'log';
+/** Name of the log directory, until the node takes a new ID after data loss (identity-renewal.ts). */
+export const INITIAL_LOG_NAME = 'log';
 const FILE_NAME = 'node.json';
-const SPARE_NAME = 'node.json.tmp';
-/** Of a spare file: one block of a file system, which every identity but those of the largest rings fits. */
-const SPARE_BYTES = 4096;
-/** Bytes that are read at most: many times what is ever written. */
-const FILE_BYTES_MAX = 64 * 1024;
+const TEMP_FILE_NAME = 'node.json.tmp';
+/** One file system block. Only a very long `rejoin` list makes the file larger. */
+const TEMP_FILE_BYTES = 4096;
+/** Read limit, far above any valid file size. */
+const MAX_FILE_BYTES = 64 * 1024;
 
 export interface Identity {
-  /** `host:port`. */
+  /** The node name, `host:port`. */
   readonly name: string;
   readonly keyBits: number;
   readonly nodeId: NodeId;
-  /** Starts so far. */
+  /** Number of startups so far. */
   readonly boot: number;
-  /** 8 bytes, hex. */
+  /** 8 bytes, hex encoded. */
   readonly logSalt: string;
-  /** Directory of the log below the node's: `log`, but for renewed identities. */
+  /** Name of the log subdirectory: `log`, or `log-<nodeId>` after the node has taken a new ID. */
   readonly logName: string;
-  /**
-   * Something of this identity's log was durable once: a log without a segment is damage from then on, not a new
-   * node's.
-   */
+  /** Whether the log has ever held durable data. If so, a log with no segments is corrupt. */
   readonly hasLog: boolean;
-  /** Members of the ring that a renewed identity has to join again (see identity-renewal.ts); empty for all others. */
+  /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoin: readonly string[];
 }
 
@@ -50,41 +47,40 @@ export type IdentityOutcome =
   | { readonly kind: 'identity'; readonly identity: Identity }
   | { readonly kind: 'missing' }
   | { readonly kind: 'newer'; readonly version: number }
-  | { readonly kind: 'damaged'; readonly file: string; readonly detail: string };
+  | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
-/** Whether the directory is there and has an identity. */
-export async function isOwnDirectory(disk: Disk, directory: string): Promise<boolean> {
+export async function hasIdentityFile(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).includes(FILE_NAME);
 }
 
 export async function readIdentity(disk: Disk, directory: string): Promise<IdentityOutcome> {
-  if (!(await isOwnDirectory(disk, directory))) return { kind: 'missing' };
+  if (!(await hasIdentityFile(disk, directory))) return { kind: 'missing' };
   const path = `${directory}/${FILE_NAME}`;
   const file = await disk.open(path, 'read');
   try {
-    const outcome = parseIdentity((await file.read(0, FILE_BYTES_MAX)).toString('utf8'));
-    return outcome.kind === 'damaged' ? { ...outcome, file: path } : outcome;
+    const outcome = parseIdentity((await file.read(0, MAX_FILE_BYTES)).toString('utf8'));
+    return outcome.kind === 'corrupt' ? { ...outcome, file: path } : outcome;
   } finally {
     await file.close();
   }
 }
 
 export async function writeIdentity(disk: Disk, directory: string, identity: Identity): Promise<void> {
-  const spare = `${directory}/${SPARE_NAME}`;
-  await overwrite(disk, spare, Buffer.from(identityText(identity)));
-  await disk.rename(spare, `${directory}/${FILE_NAME}`);
+  const tempPath = `${directory}/${TEMP_FILE_NAME}`;
+  await overwrite(disk, tempPath, Buffer.from(formatIdentity(identity)));
+  await disk.rename(tempPath, `${directory}/${FILE_NAME}`);
   await disk.syncDirectory(directory);
-  await makeSpare(disk, directory).catch(() => undefined);
+  await preallocateTempFile(disk, directory).catch(() => undefined);
 }
 
-/** In the room of the file that was just replaced. Without it the next start needs some. */
-async function makeSpare(disk: Disk, directory: string): Promise<void> {
-  await overwrite(disk, `${directory}/${SPARE_NAME}`, Buffer.alloc(SPARE_BYTES, ' '));
+/** Preallocates the temporary file, using the space freed by the replaced identity file. */
+async function preallocateTempFile(disk: Disk, directory: string): Promise<void> {
+  await overwrite(disk, `${directory}/${TEMP_FILE_NAME}`, Buffer.alloc(TEMP_FILE_BYTES, ' '));
   await disk.syncDirectory(directory);
 }
 
 async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void> {
-  const file = (await openIfThere(disk, path, 'update')) ?? (await disk.open(path, 'create'));
+  const file = (await openIfExists(disk, path, 'update')) ?? (await disk.open(path, 'create'));
   try {
     await file.write(0, [bytes]);
     await file.truncate(bytes.length);
@@ -94,7 +90,7 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
   }
 }
 
-export function identityText(identity: Identity): string {
+export function formatIdentity(identity: Identity): string {
   const { name, keyBits, nodeId, boot, logSalt, logName, hasLog, rejoin } = identity;
   const line = JSON.stringify({
     format: IDENTITY_FORMAT_VERSION,
@@ -104,7 +100,7 @@ export function identityText(identity: Identity): string {
     boot,
     logSalt,
     ...(hasLog && { hasLog }),
-    ...(logName === FIRST_LOG_NAME ? {} : { logName, rejoin }),
+    ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin }),
   });
   return `${line}\ncrc32 ${checksum(line)}\n`;
 }
@@ -114,15 +110,15 @@ function checksum(line: string): string {
 }
 
 function parseIdentity(text: string): IdentityOutcome {
-  const damaged = (detail: string): IdentityOutcome => ({ kind: 'damaged', file: FILE_NAME, detail });
+  const toCorruption = (detail: string): IdentityOutcome => ({ kind: 'corrupt', file: FILE_NAME, detail });
   const [line = '', crcLine] = text.split('\n');
   let value: unknown;
   try {
     value = JSON.parse(line);
   } catch {
-    return damaged('it is no JSON');
+    return toCorruption('invalid JSON');
   }
-  if (typeof value !== 'object' || value === null) return damaged('it is no JSON object');
+  if (typeof value !== 'object' || value === null) return toCorruption('not a JSON object');
   const {
     format,
     name,
@@ -130,18 +126,18 @@ function parseIdentity(text: string): IdentityOutcome {
     nodeId,
     boot,
     logSalt,
-    logName = FIRST_LOG_NAME,
+    logName = INITIAL_LOG_NAME,
     hasLog = false,
     rejoin = [],
   } = value as Record<string, unknown>;
-  // Before the checksum, which a newer version may compute otherwise.
+  // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION) return { kind: 'newer', version: format };
-  if (crcLine !== `crc32 ${checksum(line)}`) return damaged('its checksum is wrong');
+  if (crcLine !== `crc32 ${checksum(line)}`) return toCorruption('checksum mismatch');
   if (
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||
     typeof nodeId !== 'string' ||
-    !isIdText(nodeId) ||
+    !isValidId(nodeId) ||
     typeof boot !== 'number' ||
     !Number.isSafeInteger(boot) ||
     typeof logSalt !== 'string' ||
@@ -152,7 +148,7 @@ function parseIdentity(text: string): IdentityOutcome {
     !Array.isArray(rejoin) ||
     !rejoin.every((address) => typeof address === 'string')
   ) {
-    return damaged('a field is missing or wrong');
+    return toCorruption('missing or invalid field');
   }
   return {
     kind: 'identity',

@@ -1,15 +1,15 @@
 /**
- * Walks AWS's S3 model. Each input member of each implemented operation is sent to the gateway, and must change the
- * response or what can be read afterwards, unless exemptions.ts says why it need not. Each output member must appear
- * in some response, with the same proviso. Upgrading the SDK therefore reveals what AWS has added.
+ * Checks the gateway against AWS's S3 API model. Every input member of every implemented operation must change the
+ * response or a subsequent read, and every output member must appear in some response, unless it is listed in
+ * exemptions.ts. Upgrading the SDK therefore reveals new members.
  */
 import { S3ServiceException } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { OPERATIONS } from '../../../src/gateway/s3/s3-operations.ts';
+import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
 import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './api-model.ts';
 import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';
-import { createFixture, followUp, samplesOf, scenariosOf, type Invoke } from './requests.ts';
+import { createFixture, completeStartedUpload, getSampleValues, getScenarios, type Invoke } from './requests.ts';
 
 const IMPLEMENTED = MODEL_OPERATIONS.filter(({ name }) => OPERATIONS.some((operation) => operation.name === name));
 
@@ -19,7 +19,7 @@ let versionId: unknown;
 let restoreFixture: () => Promise<void>;
 const seenOutputs = new Set<string>();
 
-/** test/integration covers each algorithm in a matrix, so here one of them stands for all. */
+/** Collapses all checksum members into one name, because s3-checksums.test.ts covers each algorithm. */
 const outputName = (operation: string, path: string): string =>
   `${operation}.${path.replace(/Checksum(?:CRC|SHA|MD5|XXHASH)\w*$/, 'Checksum<algorithm>')}`;
 const isExempt = (exemptions: readonly Exemption[], name: string): boolean =>
@@ -31,7 +31,7 @@ beforeAll(async () => {
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
   });
-  // The SDK computes the checksum that ChecksumAlgorithm selects, and only a wrong one shows that it is verified.
+  // Corrupt the checksum that the SDK computes for ChecksumAlgorithm: only a wrong value proves that it is verified.
   client.middlewareStack.add(
     (next) => (context) => {
       const { headers } = context.request as { headers: Record<string, string> };
@@ -51,7 +51,7 @@ beforeAll(async () => {
   restoreFixture = async () => {
     registers.clear();
     for (const [name, value] of stored) registers.set(name, value);
-    for (const name of ['bucket', 'empty', 'new']) await gateway.store.buckets.findNow(name);
+    for (const name of ['bucket', 'empty', 'new']) await gateway.store.buckets.findUncached(name);
   };
 });
 afterAll(() => gateway.stop());
@@ -68,7 +68,7 @@ async function attempt(operation: string, input: Shape): Promise<Shape> {
   }
 }
 
-type Prepare = ReturnType<typeof scenariosOf>[number];
+type Prepare = ReturnType<typeof getScenarios>[number];
 
 /** Runs a scenario on the fixture. Returns everything observable, without IDs and times that differ between runs. */
 async function observe(operation: string, prepare: Prepare, change = (input: Shape): Shape => input): Promise<string> {
@@ -77,7 +77,7 @@ async function observe(operation: string, prepare: Prepare, change = (input: Sha
   const input = change(original);
   const output = await attempt(operation, input);
   if ('error' in output) return JSON.stringify(output);
-  await followUp(attempt, operation, input, output);
+  await completeStartedUpload(attempt, operation, input, output);
   const observed = [output];
   for (const [read, readInput] of readBack) observed.push(await attempt(read, readInput));
   const isVolatile = /VersionId$|UploadId|^LastModified$|^Initiated$|^CreationDate$|^AbortDate$/;
@@ -95,18 +95,18 @@ test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
   '%s honors or rejects every input member',
   async (operation, { inputs }) => {
     const baselines: { prepare: Prepare; paths: readonly string[]; observed: string }[] = [];
-    for (const prepare of scenariosOf(operation)) {
+    for (const prepare of getScenarios(operation)) {
       const observed = await observe(operation, prepare);
-      // A baseline that fails or varies would make every member look honored.
+      // A failing or nondeterministic baseline would make every member appear to be honored.
       expect(observed).not.toMatch(/^\{"error"/);
       expect(await observe(operation, prepare)).toBe(observed);
       baselines.push({ prepare, observed, paths: listPaths((await prepare(s3, versionId)).input) });
     }
     const hasEffect = async (path: string): Promise<boolean> => {
-      // Without its required siblings, a nested member would be rejected for the wrong reason.
+      // Also set the required sibling members. Otherwise the request would be rejected because they are missing.
       const withParent = baselines.filter(({ paths }) => paths.includes(path.replace(/\.?\w+$/, '')));
       for (const { prepare, observed } of withParent.length > 0 ? withParent : baselines)
-        for (const value of samplesOf(path, versionId))
+        for (const value of getSampleValues(path, versionId))
           if ((await observe(operation, prepare, (input) => withMember(input, path, value))) !== observed) return true;
       return false;
     };

@@ -1,20 +1,33 @@
 import { expect, test } from '@jest/globals';
-import { conclude, type ScenarioResult } from '../../chaos/report.ts';
+import { summarizeRun, type ScenarioResult } from '../../e2e/chaos/report.ts';
 
-const ran = (...wrong: readonly string[]): ScenarioResult => ({
+const createResult = (...violations: readonly string[]): ScenarioResult => ({
   kind: 'ran',
-  keptAt: null,
-  verdict: { scenario: 'kill-pod', about: '', seed: 1, seconds: 1, wrong, timeline: [], summary: [], historyFile: '' },
+  dataLocation: null,
+  outcome: {
+    scenario: 'kill-pod',
+    description: '',
+    seed: 1,
+    seconds: 1,
+    violations,
+    timeline: [],
+    summary: [],
+    historyFile: '',
+    operationCount: 0,
+  },
 });
 
 test('a run passes when every scenario ran without a violation', () => {
-  expect(conclude([ran(), ran()]).exitCode).toBe(0);
+  expect(summarizeRun([createResult(), createResult()]).exitCode).toBe(0);
 });
 
 test.each<[string, readonly ScenarioResult[]]>([
   ['no scenario ran', []],
-  ['1 violations', [ran(), ran('lost')]],
-  ['full-disk did not run: needs root', [ran(), { kind: 'skipped', scenario: 'full-disk', why: 'needs root' }]],
+  ['1 violations', [createResult(), createResult('lost')]],
+  [
+    'full-disk did not run: needs root',
+    [createResult(), { kind: 'skipped', scenario: 'full-disk', reason: 'needs root' }],
+  ],
 ])('a run fails with "%s"', (reason, results) => {
-  expect(conclude(results)).toEqual({ text: `FAILED: ${reason}`, exitCode: 1 });
+  expect(summarizeRun(results)).toEqual({ text: `FAILED: ${reason}`, exitCode: 1 });
 });

@@ -1,17 +1,17 @@
 import { describe, expect, test } from '@jest/globals';
 import {
-  ackedLine,
+  formatAckedLine,
   AcknowledgedWrites,
   PREPARED_LINE,
-  refusedLine,
-  Refusals,
-  removedLine,
+  formatRejectedLine,
+  RejectionCounter,
+  formatRemovedLine,
 } from '../../../loadtest/lib/log-lines.ts';
 import { parseCommandLine } from '../../../loadtest/runner/command-line.ts';
-import { findK6, outcomeOf } from '../../../loadtest/runner/k6-program.ts';
+import { findK6, toOutcome } from '../../../loadtest/runner/k6-binary.ts';
 
-describe('the command line', () => {
-  test('names a scenario, or is told what there is', () => {
+describe('command-line parsing', () => {
+  test('parses a scenario with options, and reports invalid arguments', () => {
     expect(parseCommandLine(['steady', '--url', 'http://a,http://b', '--rate', '7'], 5)).toMatchObject({
       scenario: 'steady',
       profile: 'ci',
@@ -19,14 +19,14 @@ describe('the command line', () => {
       overrides: { rate: 7, seconds: null },
       seed: 5,
     });
-    expect(parseCommandLine([], 5)).toBe('Which scenario?');
+    expect(parseCommandLine([], 5)).toBe('Missing scenario.');
     expect(parseCommandLine(['stedy'], 5)).toContain('stedy');
     expect(parseCommandLine(['steady', '--profile', 'fast'], 5)).toContain('fast');
     expect(parseCommandLine(['steady', '--rate', '-1'], 5)).toContain('--rate');
     expect(parseCommandLine(['steady', '--speed', '1'], 5)).toContain('--speed');
   });
 
-  test('verify needs what to read, and where', () => {
+  test('verify requires --keys-file and --url', () => {
     expect(parseCommandLine(['verify', '--url', 'http://a'], 5)).toContain('--keys-file');
     expect(parseCommandLine(['verify', '--keys-file', 'x.json'], 5)).toContain('--url');
     expect(parseCommandLine(['verify', '--keys-file', '/x.json', '--url', 'http://a'], 5)).toMatchObject({
@@ -35,34 +35,34 @@ describe('the command line', () => {
   });
 });
 
-test('crossed limits are a result, anything else is a test that did not run', () => {
-  expect(outcomeOf(0, true)).toBe('passed');
-  expect(outcomeOf(0, false)).toBe('limits-broken');
-  expect(outcomeOf(99, false)).toBe('limits-broken');
-  // A ramp that found the knee.
-  expect(outcomeOf(99, true)).toBe('passed');
-  for (const broken of [107, 110, 1, null]) expect(outcomeOf(broken, true)).toBe('not-run');
-  expect(outcomeOf(0, null)).toBe('not-run');
+test('distinguishes failed thresholds from a run that did not complete', () => {
+  expect(toOutcome(0, true)).toBe('passed');
+  expect(toOutcome(0, false)).toBe('failed');
+  expect(toOutcome(99, false)).toBe('failed');
+  // A ramp aborts by design when it reaches the saturation point.
+  expect(toOutcome(99, true)).toBe('passed');
+  for (const exitCode of [107, 110, 1, null]) expect(toOutcome(exitCode, true)).toBe('not-run');
+  expect(toOutcome(0, null)).toBe('not-run');
 });
 
-test('says how to get k6 where there is none', () => {
+test('prints installation instructions if k6 is missing', () => {
   const missing = findK6({ K6: '/nowhere/k6' });
-  expect(missing.kind === 'missing' && missing.why).toContain('https://github.com/grafana/k6/releases');
+  expect(missing.kind === 'missing' && missing.reason).toContain('https://github.com/grafana/k6/releases');
 });
 
-describe('the acknowledged writes of a run', () => {
+describe('AcknowledgedWrites', () => {
   const version = (clock: number): string => `1-${clock.toString(16)}-${'0'.repeat(32)}`;
 
-  test('are the newest version of each key that was not deleted', () => {
+  test('keeps the newest version of each key that was not deleted', () => {
     const writes = new AcknowledgedWrites();
     for (const line of [
       PREPARED_LINE,
-      ackedLine('a', 1, version(16)),
-      ackedLine('a', 3, version(17)),
-      ackedLine('a', 2, version(9)),
-      ackedLine('b', 1, version(1)),
-      removedLine('b'),
-      ackedLine('c', 1, version(1)),
+      formatAckedLine('a', 1, version(16)),
+      formatAckedLine('a', 3, version(17)),
+      formatAckedLine('a', 2, version(9)),
+      formatAckedLine('b', 1, version(1)),
+      formatRemovedLine('b'),
+      formatAckedLine('c', 1, version(1)),
       '',
     ]) {
       expect(writes.read(line)).toBe(true);
@@ -73,26 +73,26 @@ describe('the acknowledged writes of a run', () => {
     ]);
   });
 
-  test('are told from what the script complains about', () => {
+  test('ignores error lines from the script', () => {
     expect(new AcknowledgedWrites().read('lost: a: 404, but generation 3 was acknowledged')).toBe(false);
   });
 });
 
-test('refusals are counted by what they say', () => {
-  const refusals = new Refusals();
+test('counts rejections by operation and reason', () => {
+  const rejections = new RejectionCounter();
   const problem = (code: string): string =>
     `503 {"code":"${code}","detail":"12 requests\nare being served","outcome":"not-applied"}`;
   for (const line of [
-    refusedLine('put', problem('A')),
-    refusedLine('put', problem('B')),
-    refusedLine('put', problem('B')),
-    refusedLine('get', 'dial: connection refused'),
+    formatRejectedLine('put', problem('A')),
+    formatRejectedLine('put', problem('B')),
+    formatRejectedLine('put', problem('B')),
+    formatRejectedLine('get', 'dial: connection refused'),
   ])
-    expect(refusals.read(line)).toBe(true);
-  expect(refusals.read('lost: a')).toBe(false);
-  expect(refusals.lines()).toEqual([
-    '     2 refused  put: B, not-applied',
-    '     1 refused  put: A, not-applied',
-    '     1 refused  get: dial: connection refused',
+    expect(rejections.read(line)).toBe(true);
+  expect(rejections.read('lost: a')).toBe(false);
+  expect(rejections.lines()).toEqual([
+    '     2 rejected  put: B, not-applied',
+    '     1 rejected  put: A, not-applied',
+    '     1 rejected  get: dial: connection refused',
   ]);
 });

@@ -1,0 +1,36 @@
+/**
+ * `npm run generate -- k8s` renders the chart's defaults and the production NetworkPolicy as plain manifests in k8s/.
+ * Requires Helm.
+ */
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { BASE, HELM, ROOT, render } from '../../test/deploy/chart/chart-files.ts';
+
+export interface Render {
+  readonly file: string;
+  readonly args: readonly string[];
+}
+
+export const RENDERS: readonly Render[] = [
+  { file: BASE, args: ['--set', 'tests.enabled=false'] },
+  {
+    file: path.join(ROOT, 'k8s/overlays/production/networkpolicy.yaml'),
+    args: [
+      '--set',
+      'networkPolicy.enabled=true',
+      '--set',
+      'tests.enabled=false',
+      '--show-only',
+      'templates/networkpolicy.yaml',
+    ],
+  },
+];
+
+if (process.argv[1] === import.meta.filename) {
+  if (HELM === null) throw new Error('Neither helm nor helm3 was found on the PATH');
+  for (const { file, args } of RENDERS) {
+    const rendered = render('dht', 'dht', args);
+    if (rendered.kind === 'failed') throw new Error(rendered.message);
+    writeFileSync(file, rendered.text);
+  }
+}

@@ -1,0 +1,201 @@
+/**
+ * The express app of the admin port: health checks, metrics, and node and cluster management. Every route except the
+ * health checks declares the role that it requires. The public role names are "see" (viewer), "run" (operator) and
+ * "own" (admin); "open" means that no role is required.
+ */
+import type { IncomingMessage, RequestListener } from 'node:http';
+import type { Router } from 'express';
+import type { ExplanationJson, NodeJson, SignInLinkJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { JoinOutcome, LeaveOutcome, NodeService, RecoverOutcome } from '../../node/status/node-service.ts';
+import type { SignInLinks } from '../console/sign-in-links.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { getAudit, createDisconnectResult } from '../http/audit-log.ts';
+import { hasRequestBody } from '../http/body-collector.ts';
+import { jsonMiddleware, MAX_JSON_BYTES, requireStarted, validateQuery } from '../http/json-requests.ts';
+import {
+  sendJson,
+  sendAuthRejection,
+  sendText,
+  addFallbackHandlers,
+  methodNotAllowed,
+  createExpressApp,
+  requireRole,
+} from '../http/express-app.ts';
+import type { RequestIds } from '../http/request-ids.ts';
+import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
+import { closeOnRevocation } from '../http/revocation.ts';
+import { collectSignedBody } from '../http/signed-body.ts';
+import { serveOpenApi } from '../openapi-document.ts';
+import {
+  filesPageQuery,
+  joinBody,
+  MAX_MEMBER_BYTES,
+  nodeQuery,
+  recoverBody,
+  removeMemberBody,
+} from '../request-schemas.ts';
+import { parseObjectName } from '../v1/objects/object-name.ts';
+import { coalesce } from './coalesce.ts';
+import { EventStreams } from './event-stream.ts';
+import { createHealthChecks, type HealthDeps } from './health.ts';
+import { removeMember, previewChange, type Hosting } from './membership-changes.ts';
+
+export interface MetricsSource {
+  readonly contentType: string;
+  text(): Promise<string>;
+}
+
+export interface AdminDeps extends HealthDeps {
+  readonly log: Log;
+  readonly metrics: MetricsSource;
+  readonly requestIds: RequestIds;
+  readonly access: Authenticator;
+  readonly hosting: Hosting;
+  readonly signInLinks: SignInLinks;
+  /** Returns the administrator's access key ID, or null if none is configured on this node. */
+  readonly adminKeyId: () => string | null;
+}
+
+export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): RequestListener {
+  const { requestIds, metrics, clock } = deps;
+  const app = createExpressApp(requestIds);
+  const getOnly = methodNotAllowed('GET, HEAD', requestIds);
+  app.use((req, res, next) => {
+    if (req.path === '/v1/events') closeOnRevocation(clock, req, res, () => true);
+    else if (hasRequestBody(req)) closeOnRevocation(clock, req, res);
+    next();
+  });
+  for (const [path, check] of createHealthChecks(deps)) {
+    app
+      .route(path)
+      .get(async (_req, res) => {
+        const { isOk, reason } = await check();
+        sendJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
+      })
+      .all(getOnly);
+  }
+  const renderMetrics = coalesce(clock, async () => Buffer.from(await metrics.text()));
+  // Needs no credentials, so metrics must never expose user names or object keys.
+  app
+    .route('/metrics')
+    .all(requireRole('open', deps))
+    .get(async (_req, res) => sendText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
+    .all(getOnly);
+  const viewer = requireRole('see', deps);
+  app
+    .route('/v1/openapi.json')
+    .all(viewer)
+    .get(serveOpenApi('admin', version, requestIds))
+    .all(getOnly);
+  addStatusRoutes(app.router, deps);
+  addManagementRoutes(app.router, deps);
+  app.use(viewer);
+  addFallbackHandlers(app, deps);
+  return app;
+}
+
+function addStatusRoutes(router: Router, deps: AdminDeps): void {
+  const { requestIds, access, hosting } = deps;
+  const json = jsonMiddleware(requestIds, deps.node);
+  const getOnly = methodNotAllowed('GET, HEAD', requestIds);
+  const viewer = requireRole('see', deps);
+  const streams = new EventStreams(deps.clock);
+  const getRing = json({}, (node) => node.ring());
+  const getCapacity = json({}, (node) => node.capacity());
+  const getPreview = json({}, (node, request) => previewChange(hosting, node, request));
+  const getPlacement = json({}, (node, { req }) => explainPlacement(node, req));
+
+  router.route('/v1/ring').all(viewer).get(getRing).all(getOnly);
+  router.route('/v1/ring/capacity').all(viewer).get(getCapacity).all(getOnly);
+  router.route('/v1/ring/preview').all(requireRole('run', deps)).get(getPreview).all(getOnly);
+  // Requires the admin role, because it exposes the keys, sizes and digests of objects in any bucket.
+  router.route('/v1/ring/lookup').all(requireRole('own', deps)).get(getPlacement).all(getOnly);
+  router
+    .route('/v1/events')
+    .all(viewer)
+    .get((req, res) => streams.serve(requireStarted(deps.node()), req, res, requestIds.next()))
+    .all(getOnly);
+  router
+    .route('/v1/node')
+    .all(viewer)
+    .get(async (req, res) => {
+      const requestId = requestIds.next();
+      const node = requireStarted(deps.node());
+      if (validateQuery(nodeQuery, req).files === 'false') return sendJson(res, 200, node.view(), requestId);
+      const { limit, cursor = null } = validateQuery(filesPageQuery, req);
+      // Fetch one entry first, so that an unauthorized caller cannot make the node build a full page. `files` and
+      // `backUpFiles` are the public names of the node's primary and non-primary replicas.
+      let page = await node.files(cursor, 1);
+      // Skip the role check for an empty node, which exposes no keys and may have no cluster to authenticate against.
+      if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
+        const decision = await access.checkRole(req, 'own', requestId);
+        getAudit(req)?.recordDecision(decision.kind === 'allowed');
+        if (decision.kind === 'rejected') return sendAuthRejection(req, res, decision, requestId);
+        page = await node.files(cursor, limit);
+      }
+      sendJson(res, 200, { ...node.view(), ...page } satisfies NodeJson, requestId);
+    })
+    .all(getOnly);
+}
+
+function addManagementRoutes(router: Router, deps: AdminDeps): void {
+  const { requestIds, hosting } = deps;
+  const json = jsonMiddleware(requestIds, deps.node);
+  const postOnly = methodNotAllowed('POST', requestIds);
+  const operator = requireRole('run', deps);
+  const tooLargeCode = 'DHT_ERR_REQUEST_INVALID';
+  const join = json({ schema: joinBody }, async (node, { body }) => {
+    throwIfFailed(await node.join(body.seeds));
+    return node.view();
+  });
+  const recover = json({ schema: recoverBody, tooLargeCode }, async (node, { body }) => {
+    throwIfFailed(await node.recover(body.acceptDataLoss));
+    return node.ring();
+  });
+  const remove = json(
+    { schema: removeMemberBody, maxBytes: MAX_MEMBER_BYTES, tooLargeCode, status: 202 },
+    (node, request) => removeMember(hosting, node, request),
+  );
+
+  router.route('/v1/node/join').all(operator).post(join).all(postOnly);
+  router.route('/v1/ring/recover').all(operator).post(recover).all(postOnly);
+  router.route('/v1/ring/remove').all(operator).post(remove).all(postOnly);
+  router
+    .route('/v1/node/leave')
+    .all(operator)
+    .post(async (req, res) => {
+      const requestId = requestIds.next();
+      const node = requireStarted(deps.node());
+      // The body is ignored, but an aborted request must not take effect.
+      const body = await collectSignedBody(req, res, MAX_JSON_BYTES);
+      if (body.kind === 'aborted') return getAudit(req)?.finish(createDisconnectResult(requestId));
+      throwIfFailed(await node.leave());
+      sendJson(res, 202, node.view(), requestId);
+    })
+    .all(postOnly);
+  router
+    .route('/v1/sign-in-link')
+    .all(requireRole('own', deps))
+    .post((req, res) => sendJson(res, 200, createSignInLink(deps, req), requestIds.next()))
+    .all(postOnly);
+}
+
+function explainPlacement(node: NodeService, req: IncomingMessage): Promise<ExplanationJson> {
+  const parsed = parseObjectName(getRawQueryValue(parseRequestTarget(req.url ?? '').query, 'name') ?? '');
+  if (parsed.kind === 'rejected') throw new DhtError(parsed.code, parsed.detail);
+  return node.explain(parsed.name);
+}
+
+function createSignInLink(deps: AdminDeps, req: IncomingMessage): SignInLinkJson {
+  if (deps.access.isOpen) return { path: '/' };
+  const keyId = deps.adminKeyId();
+  if (keyId === null) throw new DhtError('DHT_ERR_CONFLICT', 'No administrator access key is configured on this node.');
+  getAudit(req)?.set({ targetAccessKeyId: keyId });
+  return { path: deps.signInLinks.create(keyId) };
+}
+
+function throwIfFailed(outcome: JoinOutcome | LeaveOutcome | RecoverOutcome): void {
+  if (outcome.kind === 'failed') throw new DhtError(outcome.code, outcome.detail);
+}

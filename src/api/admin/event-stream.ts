@@ -1,0 +1,78 @@
+/**
+ * GET /v1/events streams cluster events as server-sent events. A client that reconnects with Last-Event-ID receives the
+ * retained events that it missed. Periodic comments serve as heartbeats.
+ *
+ * A client that falls more than MAX_BUFFERED_BYTES behind is disconnected, and reconnects automatically. Source: [HTML]
+ * "Server-sent events".
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import { getAudit } from '../http/audit-log.ts';
+import { BROWSER_HEADERS } from '../http/browser-headers.ts';
+import { sendProblem } from '../http/express-app.ts';
+
+const MAX_CLIENTS = 32;
+/** Per client. Holds a few hundred events. */
+const MAX_BUFFERED_BYTES = 64 * 1024;
+/** Below the typical proxy idle timeout of 30 to 60 s. */
+const HEARTBEAT_MS = 15_000;
+/** The reconnection delay sent to clients. */
+const RETRY_MS = 2_000;
+const LAST_ID = /^[0-9-]{1,40}$/;
+
+export class EventStreams {
+  readonly #clock: Clock;
+  #clientCount = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  serve(node: NodeService, req: IncomingMessage, res: ServerResponse, requestId: string): void {
+    if (this.#clientCount >= MAX_CLIENTS)
+      return sendProblem(req, res, 'DHT_ERR_OVERLOADED', `Too many event streams (limit ${MAX_CLIENTS}).`, requestId);
+    getAudit(req)?.finish({ requestId, status: 200 });
+    res.writeHead(200, {
+      'content-type': 'text/event-stream; charset=utf-8',
+      'cache-control': 'no-store',
+      'x-accel-buffering': 'no',
+      'x-request-id': requestId,
+      ...BROWSER_HEADERS,
+    });
+    if (req.method === 'HEAD') {
+      res.end();
+      return;
+    }
+    this.#clientCount += 1;
+    const write = (text: string): void => {
+      res.write(text);
+      if (res.writableLength > MAX_BUFFERED_BYTES) res.destroy();
+    };
+    write(`retry: ${RETRY_MS}\n\n`);
+    const lastId = req.headers['last-event-id'];
+    for (const event of node.events.after(typeof lastId === 'string' && LAST_ID.test(lastId) ? lastId : null))
+      write(formatEvent(event));
+    const unsubscribe = node.events.subscribe((event) => {
+      write(formatEvent(event));
+    });
+    let timer: Timer | null = null;
+    const sendHeartbeat = (): void => {
+      timer = this.#clock.after(HEARTBEAT_MS, sendHeartbeat);
+      write(': heartbeat\n\n');
+    };
+    timer = this.#clock.after(HEARTBEAT_MS, sendHeartbeat);
+    // Closing a browser tab only half-closes the connection. Release the slot immediately.
+    if (req.socket.readableEnded) res.destroy();
+    else req.socket.once('end', () => res.destroy());
+    res.on('close', () => {
+      unsubscribe();
+      timer?.cancel();
+      this.#clientCount -= 1;
+    });
+  }
+}
+
+function formatEvent(event: RingEvent): string {
+  return `id: ${event.id}\nevent: ${event.kind}\ndata: ${JSON.stringify(event)}\n\n`;
+}

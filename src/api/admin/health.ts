@@ -1,0 +1,60 @@
+/**
+ * The health checks. The admin port returns each result with its reason; the Kubernetes probes port omits the reason.
+ */
+import type { Clock } from '../../common/ports/clock.ts';
+import type { HealthView, NodeService } from '../../node/status/node-service.ts';
+import { coalesce } from './coalesce.ts';
+
+export interface HealthDeps {
+  readonly clock: Clock;
+  /** Returns null while the node is starting. */
+  readonly node: () => NodeService | null;
+  /** Returns what the process is waiting for before it can create the node, or null. */
+  readonly waitReason: () => string | null;
+  /** Returns why startup is delayed, or null if no cause is known. */
+  readonly startupDelayReason: () => string | null;
+  /** Returns why a serving node should receive no new traffic, or null. */
+  readonly drainReason: () => string | null;
+}
+
+export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
+
+export function createHealthChecks({
+  clock,
+  node,
+  waitReason,
+  startupDelayReason,
+  drainReason,
+}: HealthDeps): HealthChecks {
+  const withDelayReason = (state: string): string =>
+    startupDelayReason() === null ? state : `${state}: ${startupDelayReason() ?? ''}`;
+  const createNodeCheck = (read: (node: NodeService) => HealthView, isOkWhileWaiting: boolean) => (): HealthView => {
+    const service = node();
+    if (service !== null) return read(service);
+    const reason = waitReason();
+    return reason === null
+      ? { isOk: false, reason: withDelayReason('the node is starting') }
+      : { isOk: isOkWhileWaiting, reason };
+  };
+  return new Map<string, () => HealthView | Promise<HealthView>>([
+    // Always passes: a restart would not fix any condition that could be detected here.
+    ['/livez', () => ({ isOk: true, reason: withDelayReason('the process is responsive') })],
+    [
+      '/readyz',
+      createNodeCheck((service) => {
+        const reason = drainReason();
+        return reason === null ? service.readiness() : { isOk: false, reason };
+      }, false),
+    ],
+    // Passes while waiting for other nodes, because a restart would not help.
+    ['/startupz', createNodeCheck((service) => service.startup(), true)],
+    // Coalesced because it examines every token range.
+    [
+      '/healthz/cluster',
+      coalesce(
+        clock,
+        createNodeCheck((service) => service.clusterHealth(), false),
+      ),
+    ],
+  ]);
+}

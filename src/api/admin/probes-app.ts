@@ -1,0 +1,28 @@
+/**
+ * Serves Kubernetes probes. Responses reveal only pass or fail, so no authentication is needed. Each connection is
+ * closed after its response, so that idle connections cannot lock out the next probe.
+ */
+import type { RequestListener, ServerResponse } from 'node:http';
+import type { HealthChecks } from './health.ts';
+import { parseRequestTarget } from '../http/request-target.ts';
+
+export function createProbesApp(checks: HealthChecks): RequestListener {
+  return (req, res) => {
+    const check = checks.get(parseRequestTarget(req.url ?? '').path);
+    if (check === undefined) return respond(res, 404, 'not found\n');
+    Promise.resolve(check()).then(
+      ({ isOk }) => (isOk ? respond(res, 200, 'ok\n') : respond(res, 503, 'unavailable\n')),
+      () => respond(res, 500, 'error\n'),
+    );
+  };
+}
+
+function respond(res: ServerResponse, status: number, text: string): void {
+  res.writeHead(status, {
+    'content-type': 'text/plain',
+    'content-length': text.length,
+    'cache-control': 'no-store',
+    connection: 'close',
+  });
+  res.end(text);
+}

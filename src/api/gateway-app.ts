@@ -1,0 +1,57 @@
+/**
+ * The request listener of the gateway port. Bucket and object requests are routed by their raw target and bypass
+ * express, which replaces the prototype of each request and thereby slows down all later property access.
+ */
+import type { IncomingMessage, RequestListener } from 'node:http';
+import { addBucketRoutes } from './v1/bucket-routes.ts';
+import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission.ts';
+import { hasRequestBody } from './http/body-collector.ts';
+import {
+  sendError,
+  addFallbackHandlers,
+  hasDuplicateHost,
+  methodNotAllowed,
+  createExpressApp,
+  requireRole,
+} from './http/express-app.ts';
+import { closeOnRevocation } from './http/revocation.ts';
+import { ObjectRoutes, type ObjectRoutesOptions } from './v1/objects/object-routes.ts';
+import { serveOpenApi } from './openapi-document.ts';
+import type { S3Service } from './s3/s3-request.ts';
+import { S3Routes } from './s3/s3-routes.ts';
+import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
+
+export interface GatewayDeps extends AdmissionDeps, UserRoutesDeps {
+  /** Returns null while the node is starting. */
+  readonly service: () => S3Service | null;
+  /** Returns the bucket of a virtual-hosted-style request, or "". */
+  readonly hostBucket: (req: IncomingMessage) => string;
+}
+
+export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly version: string };
+
+export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): RequestListener {
+  const admission = new Admission(deps, options);
+  const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
+  const s3 = new S3Routes({ ...deps, admission });
+  const app = createExpressApp(deps.requestIds);
+  addUserRoutes(app.router, deps);
+  addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
+  app.use(requireRole('open', deps));
+  app
+    .route('/v1/openapi.json')
+    .get(serveOpenApi('gateway', options.version, deps.requestIds))
+    .all(methodNotAllowed('GET, HEAD', deps.requestIds));
+  addFallbackHandlers(app, deps);
+  const listener: RequestListener = (req, res) => {
+    try {
+      if (hasRequestBody(req)) closeOnRevocation(deps.clock, req, res);
+      // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
+      if (hasDuplicateHost(req) || (!s3.tryHandle(req, res) && !objects.tryHandle(req, res))) app(req, res);
+    } catch (error) {
+      sendError(req, res, error, deps);
+    }
+  };
+  // Expose the router, as an express app does, so that tests can enumerate the routes.
+  return Object.assign(listener, { router: app.router });
+}

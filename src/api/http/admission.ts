@@ -1,0 +1,145 @@
+/**
+ * Admission control for S3 and /v1 object requests, which share the same limits. A request is authenticated, takes a
+ * slot, and is queued if the event loop is overloaded.
+ *
+ * Invariant: a request over the limit is rejected before its body is read.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
+import { getCanonicalId } from '../../model/access/principal.ts';
+import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Authenticator, RequestIdentity, AuthRejection } from './authenticator.ts';
+import { createDisconnectResult, type AuditFields } from './audit-log.ts';
+import { getContentLength, hasRequestBody } from './body-collector.ts';
+import { Exchange, type ExchangeDeps } from './exchange.ts';
+import { GatewayMetrics, type Route } from './gateway-metrics.ts';
+import type { RequestIds } from './request-ids.ts';
+import { RequestSlots } from './request-slots.ts';
+import { ResponseMemory } from './response-memory.ts';
+import { withRechecks } from './revocation.ts';
+import { ConcurrencyLimiter } from './concurrency-limiter.ts';
+
+/** Limits the total entries of all listings in progress. An entry typically takes 2 KiB, and at most 25 KiB. */
+const MAX_LISTED_ENTRIES = 8000;
+/** Limits concurrent batch deletes and, separately, multipart completions and aborts. Each uses a few MiB. */
+const MAX_BULK_WRITES = 32;
+/** One user may hold at most this fraction of either limit, because such requests can run for minutes. */
+const MAX_USER_SHARE = 3 / 4;
+
+export interface AdmissionDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly meter: Meter;
+  readonly requestIds: RequestIds;
+  readonly access: Authenticator;
+  /** Returns the client ID used for fair sharing. */
+  readonly getClientId: (req: IncomingMessage) => string;
+}
+
+export interface AdmissionOptions {
+  /**
+   * Maximum concurrent requests. Each buffers up to a few hundred KiB. See request-slots.ts for the allocation policy.
+   */
+  readonly requestsMax: number;
+  /** Maximum concurrent requests whose body is large or of unknown length. */
+  readonly uploadsMax: number;
+}
+
+/** The API-specific handling of one request. `reject`, `serve` and `onError` must each complete the exchange. */
+export interface AdmissionHandler {
+  readonly route: Route;
+  /** For the audit log. Called before authentication, so that rejected requests are described too. */
+  describe?(): AuditFields;
+  reject(exchange: Exchange, rejection: AuthRejection | 'overload'): void;
+  serve(exchange: Exchange, identity: RequestIdentity): Promise<void>;
+  onError(exchange: Exchange, error: unknown): void;
+}
+
+export class Admission {
+  readonly #deps: AdmissionDeps;
+  readonly #exchangeDeps: ExchangeDeps;
+  readonly #requests: RequestSlots;
+  readonly #uploads: RequestSlots;
+  readonly #limiter: ConcurrencyLimiter;
+
+  constructor(deps: AdmissionDeps, options: AdmissionOptions) {
+    this.#deps = deps;
+    const { clock, log } = deps;
+    this.#requests = new RequestSlots(clock, options.requestsMax);
+    this.#uploads = new RequestSlots(clock, options.uploadsMax);
+    this.#limiter = new ConcurrencyLimiter(clock);
+    const metrics = new GatewayMetrics(deps.meter, () => this.#requests.usedCount);
+    const createSemaphore = (capacity: number): FairSemaphore =>
+      new FairSemaphore(clock, capacity, capacity * MAX_USER_SHARE);
+    const listedEntries = createSemaphore(MAX_LISTED_ENTRIES);
+    const bulkWrites = {
+      keys: createSemaphore(MAX_BULK_WRITES),
+      parts: createSemaphore(MAX_BULK_WRITES),
+    };
+    this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries, bulkWrites };
+  }
+
+  get requestsInFlight(): number {
+    return this.#requests.usedCount;
+  }
+
+  begin(req: IncomingMessage, res: ServerResponse, handler: AdmissionHandler): void {
+    const requestId = this.#deps.requestIds.next();
+    const audit = this.#deps.access.beginAudit(req);
+    audit?.set(handler.describe?.() ?? {});
+    const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: handler.route });
+    const completion = withRechecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
+      handler.onError(exchange, error),
+    );
+    // Has no effect if a response was sent, because that already finished the audit entry.
+    if (audit !== undefined) void completion.then(() => audit.finish(createDisconnectResult(requestId)));
+  }
+
+  async #admit(exchange: Exchange, handler: AdmissionHandler): Promise<void> {
+    const { access, getClientId } = this.#deps;
+    const { req, requestId } = exchange;
+    const identity = await access.authenticate(req, requestId);
+    if (identity.kind !== 'accepted') {
+      exchange.metrics.recordRejection(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
+      return handler.reject(exchange, identity);
+    }
+    const client = getClientId(req);
+    exchange.client = client;
+    const user = getCanonicalId(identity.principal);
+    exchange.queueKey = user === null ? `client ${client}` : `user ${user}`;
+    const release = this.#acquireSlots(exchange, client);
+    if (release === null) {
+      exchange.metrics.recordRejection('overload');
+      return handler.reject(exchange, 'overload');
+    }
+    try {
+      const ready = this.#limiter.begin(client);
+      if (ready === null || (await exchange.waitFor(ready))) await handler.serve(exchange, identity);
+    } finally {
+      exchange.runDeferredReleases();
+      this.#limiter.end();
+      release();
+    }
+  }
+
+  /** Returns a function that releases the slots, or null if none is available to the client. */
+  #acquireSlots(exchange: Exchange, client: string): (() => void) | null {
+    const release = this.#requests.acquire(exchange, client);
+    if (release === null || !isLargeUpload(exchange.req)) return release;
+    const releaseUpload = this.#uploads.acquire(exchange, client);
+    if (releaseUpload === null) release();
+    return releaseUpload === null
+      ? null
+      : () => {
+          release();
+          releaseUpload();
+        };
+  }
+}
+
+function isLargeUpload(req: IncomingMessage): boolean {
+  return hasRequestBody(req) && (getContentLength(req) ?? Infinity) > MAX_INLINE_BODY_BYTES;
+}

@@ -1,0 +1,93 @@
+/**
+ * Buffers small request bodies directly from 'data' events. A stream pipeline would more than halve their throughput.
+ *
+ * A body is complete only if the HTTP parser reached its declared end. The body of a rejected request is drained up to
+ * a limit, so that a client that writes before it reads still receives the response.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { ChunkQueue } from './chunk-queue.ts';
+
+export type BodyOutcome =
+  | { readonly kind: 'body'; readonly bytes: Buffer }
+  | { readonly kind: 'too-large' }
+  /** The client disconnected or aborted, so no response can be sent. */
+  | { readonly kind: 'aborted' };
+
+const EMPTY = Buffer.alloc(0);
+/** The connection is closed after this many bytes of a rejected body. */
+const MAX_DISCARD_BYTES = 4 * 1024 * 1024;
+
+/**
+ * Whether the client waits for "100 Continue" before sending its body. Matches the parsing of node:http, which accepts
+ * repeated or list-valued Expect headers and ignores them in HTTP/1.0.
+ */
+export function expectsContinue({ headers, httpVersion }: IncomingMessage): boolean {
+  const { expect } = headers;
+  return expect !== undefined && httpVersion === '1.1' && /(?:^|\W)100-continue(?:$|\W)/i.test(expect);
+}
+
+export function sendContinue(req: IncomingMessage, res: ServerResponse): void {
+  if (expectsContinue(req) && !res.closed) res.writeContinue();
+}
+
+export function hasRequestBody(req: IncomingMessage): boolean {
+  const length = req.headers['content-length'];
+  return req.headers['transfer-encoding'] !== undefined || (length !== undefined && length !== '0');
+}
+
+export function getContentLength(req: IncomingMessage): number | null {
+  const text = req.headers['content-length'];
+  return text === undefined ? null : Number(text);
+}
+
+/** Buffers a body of up to `maxBytes` bytes, first sending "100 Continue" if needed. Never rejects. */
+export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes: number): Promise<BodyOutcome> {
+  sendContinue(req, res);
+  // The server emits no stream events for a request without a body.
+  if (!hasRequestBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
+  const hasArrived = req.complete && !req.destroyed && req.readableLength <= maxBytes;
+  if (hasArrived)
+    return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });
+  return new Promise((resolve) => {
+    const queue = new ChunkQueue();
+    let byteCount = 0;
+    const onData = (chunk: Buffer): void => {
+      byteCount += chunk.length;
+      if (byteCount > maxBytes) settle({ kind: 'too-large' });
+      else queue.push(chunk);
+    };
+    const onEnd = (): void => {
+      if (!req.complete) return settle({ kind: 'aborted' });
+      const chunks = queue.drain();
+      const [first] = chunks;
+      settle({
+        kind: 'body',
+        bytes:
+          chunks.length === 1 && first !== undefined
+            ? first
+            : chunks.length === 0
+              ? EMPTY
+              : Buffer.concat(chunks, byteCount),
+      });
+    };
+    const onAbort = (): void => settle({ kind: 'aborted' });
+    const settle = (outcome: BodyOutcome): void => {
+      req.off('data', onData).off('end', onEnd).off('close', onAbort);
+      resolve(outcome);
+    };
+    req.on('data', onData).on('end', onEnd).on('close', onAbort).on('error', onAbort);
+    if (req.destroyed) onAbort();
+  });
+}
+
+/** Drains the rest of a rejected request's body, up to a limit. */
+export function discardBody(req: IncomingMessage): void {
+  if (req.complete) return;
+  let byteCount = 0;
+  req.on('error', () => undefined);
+  req.on('data', (chunk: Buffer) => {
+    byteCount += chunk.length;
+    if (byteCount > MAX_DISCARD_BYTES) req.destroy();
+  });
+  req.resume();
+}

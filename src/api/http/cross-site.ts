@@ -1,0 +1,90 @@
+/**
+ * Protects requests without credentials against CSRF and DNS rebinding. Any page that a user opens can make the browser
+ * send requests to localhost or the local network, so network reachability proves nothing.
+ *
+ * Two checks apply. First, the Host header must be one of this node's names, which defeats DNS rebinding. IP addresses
+ * and single-label names, as used by Docker Compose, are always accepted because an attacker cannot register them.
+ * Second, Origin and Sec-Fetch-Site, which scripts cannot set, must indicate the same origin. Non-browser clients send
+ * neither, and direct navigation sends "Sec-Fetch-Site: none". Source: [Fetch Metadata] "The Sec-Fetch-Site HTTP
+ * Request Header"; [Fetch] "Origin header".
+ */
+import type { IncomingMessage } from 'node:http';
+
+export interface HostNames {
+  /** The host names in this node's configuration. */
+  readonly own: readonly string[];
+  /**
+   * Additional names of this node, and trusted origins. "*.x" matches any subdomain of x. "*" accepts any Host header.
+   */
+  readonly allowed: readonly string[];
+}
+
+const ABSOLUTE = /^https?:\/\//i;
+const AUTHORITY = /^(?:https?:\/\/)?(?<authority>(?<name>\[[^\]]*\]|[^:/?#]*)(?::\d*)?)(?:[/?#]|$)/i;
+const IP_ADDRESS = /^(?:\[[\da-f:.]+\]|\d+(?:\.\d+){3})$/;
+const LOCALHOST = /^(?:.+\.)?localhost$/;
+
+/** Returns why the request must be rejected, or null if it passes both checks. */
+export function checkCrossSite({ url = '', headers, socket }: IncomingMessage, hosts: HostNames): string | null {
+  // An absolute-form target takes precedence over the Host header.
+  const target = parseHost(ABSOLUTE.test(url) ? url : (headers.host ?? ''));
+  const isAllowedHost =
+    target.name === '' ||
+    IP_ADDRESS.test(target.name) ||
+    LOCALHOST.test(target.name) ||
+    !target.name.includes('.') ||
+    hosts.allowed.includes('*') ||
+    matchesAny(target.name, [...hosts.own, ...hosts.allowed]) ||
+    matchesCertificate(socket, target.name);
+  if (!isAllowedHost)
+    return `Host "${target.name}" is not allowed. Use the node's IP address, or add the name to --allowed-hosts.`;
+  const { origin, referer, 'sec-fetch-site': site } = headers;
+  // Older browsers send only Origin. It is just a fallback, because a proxy may have rewritten the Host header.
+  const isCrossSite =
+    site === undefined
+      ? origin !== undefined && parseHost(origin).authority !== target.authority
+      : site !== 'none' && site !== 'same-origin';
+  if (!isCrossSite || matchesAny(parseHost(origin ?? referer ?? '').name, hosts.allowed)) return null;
+  return (
+    `Cross-site request from ${origin ?? referer ?? 'an unknown origin'} rejected. Open the URL directly, or ` +
+    'add that host to --allowed-hosts.'
+  );
+}
+
+interface Host {
+  readonly authority: string;
+  readonly name: string;
+}
+
+/** A single-entry cache, since nearly all requests have the same Host header. */
+let cachedHost: { readonly text: string; readonly host: Host } | null = null;
+
+/** Parses a URL or Host header. Malformed input is returned as the name. */
+function parseHost(text: string): Host {
+  if (cachedHost?.text === text) return cachedHost.host;
+  const { authority = text, name = text } = AUTHORITY.exec(text)?.groups ?? {};
+  const host = { authority: authority.toLowerCase(), name: normalizeHostName(name) };
+  cachedHost = { text, host };
+  return host;
+}
+
+function normalizeHostName(name: string): string {
+  return name.toLowerCase().replace(/\.$/, '');
+}
+
+function matchesAny(name: string, patterns: readonly string[]): boolean {
+  return patterns
+    .map(normalizeHostName)
+    .some((pattern) => (pattern.startsWith('*.') ? name.endsWith(pattern.slice(1)) : name === pattern));
+}
+
+interface CertificateSource {
+  getX509Certificate(): { checkHost(name: string): string | undefined } | undefined;
+}
+
+/** Names in the server certificate are trusted, because browsers verify them. */
+function matchesCertificate(socket: IncomingMessage['socket'], name: string): boolean {
+  return (
+    'getX509Certificate' in socket && (socket as CertificateSource).getX509Certificate()?.checkHost(name) !== undefined
+  );
+}

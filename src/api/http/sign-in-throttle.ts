@@ -1,0 +1,104 @@
+/**
+ * Slows down brute-force attacks with a token bucket per client address, mechanism and access key.
+ *
+ * Only failures consume tokens. Once a token bucket is empty, valid attempts are throttled too; otherwise the response
+ * would reveal a correct guess. To protect legitimate users at the attacker's address, attempts are delayed before they
+ * are rejected, and a connection that has already authenticated with the key is exempt until its next failure.
+ *
+ * @see docs/reference/s3.md#failed-sign-ins
+ */
+import type { IncomingMessage } from 'node:http';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getClientKey } from '../../common/pacing/fair-shares.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Counter, Meter } from '../../common/ports/meter.ts';
+import { getRemoteClient } from './remote-client.ts';
+
+const LIMITS = {
+  console: { burst: 10, intervalMs: 5_000, maxDelayMs: 0 },
+  cookie: { burst: 20, intervalMs: 1_000, maxDelayMs: 2_000 },
+  token: { burst: 20, intervalMs: 1_000, maxDelayMs: 2_000 },
+  // Higher, because a proxy that rewrites some requests causes mismatches even with the correct secret.
+  signature: { burst: 100, intervalMs: 200, maxDelayMs: 2_000 },
+} as const;
+const MAX_BUCKETS = 10_000;
+
+export type Mechanism = keyof typeof LIMITS;
+
+export interface Attempt {
+  readonly mechanism: Mechanism;
+  /** An existing access key ID, or "" for an unknown one, so that made-up IDs cannot evict other token buckets. */
+  readonly keyId: string;
+  readonly isValid: boolean;
+  /** The authenticated user, if several users share the token bucket. */
+  readonly user?: string | undefined;
+  /** True for a presigned URL or POST policy, which does not prove that the client has the secret key. */
+  readonly isDelegated?: boolean;
+}
+
+export class SignInThrottle {
+  readonly #clock: Clock;
+  readonly #failures: Counter;
+  readonly #throttled: Counter;
+  /** The monotonic time at which each token bucket will be full again, in LRU order. */
+  readonly #fullAt = new Map<string, number>();
+  /** The token bucket and user for which each connection is exempt from throttling. */
+  readonly #exemptions = new WeakMap<IncomingMessage['socket'], string>();
+
+  constructor(clock: Clock, meter: Meter) {
+    this.#clock = clock;
+    const labels = { labelNames: ['mechanism'], initial: Object.keys(LIMITS).map((mechanism) => ({ mechanism })) };
+    this.#failures = meter.counter({
+      name: 'dht_gateway_sign_in_failures_total',
+      help: 'Requests with a wrong secret, session cookie, token or signature.',
+      ...labels,
+    });
+    this.#throttled = meter.counter({
+      name: 'dht_gateway_sign_ins_throttled_total',
+      help: 'Requests that were delayed or rejected because of earlier failures from the same address.',
+      ...labels,
+    });
+  }
+
+  /**
+   * Records an attempt. The caller must not reveal its outcome before this resolves.
+   *
+   * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS, whether or not the attempt is valid.
+   */
+  async check(
+    req: IncomingMessage,
+    { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
+  ): Promise<void> {
+    const bucket = `${getClientKey(getRemoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
+    // The exemption is per user. Otherwise an attacker could sign in as one user to get an unthrottled guess at
+    // another.
+    const exemption = `${bucket} ${user}`;
+    if (isValid && this.#exemptions.get(req.socket) === exemption) return;
+    if (!isValid) this.#exemptions.delete(req.socket);
+    const { burst, intervalMs, maxDelayMs } = LIMITS[mechanism];
+    const now = this.#clock.monotonicNow();
+    const fullAt = Math.max(this.#fullAt.get(bucket) ?? now, now);
+    const delayMs = fullAt - now - (burst - 1) * intervalMs;
+    if (delayMs > 0) this.#throttled.add(1, { mechanism });
+    if (delayMs > maxDelayMs)
+      throw new DhtError('DHT_ERR_TOO_MANY_ATTEMPTS', 'Too many failed sign-ins from this address. Try again shortly.');
+    if (!isValid) {
+      // Attempts rejected above are not counted, because the public /metrics would reveal which guess was correct.
+      this.#failures.add(1, { mechanism });
+      this.#charge(bucket, fullAt + intervalMs);
+    }
+    if (delayMs > 0)
+      await new Promise<void>((resolve) => {
+        this.#clock.after(delayMs, resolve);
+      });
+    if (isValid && !isDelegated) this.#exemptions.set(req.socket, exemption);
+  }
+
+  #charge(bucket: string, fullAt: number): void {
+    this.#fullAt.delete(bucket);
+    this.#fullAt.set(bucket, fullAt);
+    if (this.#fullAt.size <= MAX_BUCKETS) return;
+    const [oldest = ''] = this.#fullAt.keys();
+    this.#fullAt.delete(oldest);
+  }
+}

@@ -1,0 +1,545 @@
+/**
+ * The OpenAPI documents of the gateway and admin ports. Schemas are generated from zod. Tests check the paths against
+ * the routers, and the status codes against every response that they receive. Source: [OpenAPI 3.1].
+ *
+ * Nonstandard public names: `rights` (permissions), `Receipt` (write result), `arcsLeft` (token ranges left to stream)
+ * and the "own" role (admin).
+ */
+import type { RequestListener } from 'node:http';
+import { z } from 'zod';
+import * as api from '../common/domain/api-types.ts';
+import { ERRORS } from '../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES, MAX_OBJECT_BYTES } from '../common/domain/limits.ts';
+import type { WriteReceipt } from '../common/domain/object-operation.ts';
+import type * as status from '../node/status/node-service.ts';
+import { RING_EVENT_KINDS } from '../node/status/node-service.ts';
+import { sendText } from './http/express-app.ts';
+import type { RequestIds } from './http/request-ids.ts';
+import * as requests from './request-schemas.ts';
+
+export type ApiPort = 'gateway' | 'admin';
+
+export interface OpenApiDocument {
+  readonly openapi: '3.1.0';
+  readonly info: { readonly title: string; readonly version: string; readonly description: string };
+  /** Keyed by path, then by lowercase method. */
+  readonly paths: Readonly<Record<string, Readonly<Record<string, OpenApiOperation>>>>;
+  readonly components: unknown;
+}
+
+export interface OpenApiOperation {
+  readonly summary: string;
+  readonly parameters?: readonly unknown[];
+  readonly requestBody?: unknown;
+  readonly responses: Readonly<Record<string, unknown>>;
+  readonly security?: readonly unknown[];
+}
+
+type Paths = OpenApiDocument['paths'];
+
+const SCHEMAS = {
+  Problem: z.object({
+    type: z.string(),
+    title: z.string(),
+    status: z.int(),
+    code: z.enum(Object.keys(ERRORS)),
+    detail: z.string(),
+    retryable: z.boolean(),
+    requestId: z.string(),
+    outcome: z.enum(['not-applied', 'unknown']).optional().describe('Whether a failed write may have been applied.'),
+    currentEtag: z.string().nullish(),
+    name: z.string().nullish().describe('For form uploads, the file that failed.'),
+    parts: z.array(z.looseObject({})).optional().describe('For form uploads, the result of each part.'),
+  }),
+  Event: z.object({
+    id: z.string(),
+    at: z.iso.datetime(),
+    kind: z.enum(RING_EVENT_KINDS),
+    member: z.string().nullable(),
+    epoch: z.int(),
+    count: z.int().nullable().describe('Token ranges for "moved", objects for "repaired".'),
+    message: z.string(),
+  }) satisfies z.ZodType<status.RingEvent>,
+  Capacity: z.object({
+    history: z.array(z.object({ atMs: z.number(), bodyBytes: z.int() })),
+    firstFull: z.object({ name: z.string(), seconds: z.number(), measuredSeconds: z.number() }).nullable(),
+    members: z.array(
+      z.object({
+        name: z.string(),
+        capacity: z
+          .record(
+            // `arcsLeft` is the API's field name for the token ranges still to be received.
+            z.enum(['totalBytes', 'freeBytes', 'bodyBytes', 'arcsLeft', 'bytesLeft', 'copyBytesPerSecond']),
+            z.number(),
+          )
+          .nullable(),
+      }),
+    ),
+  }) satisfies z.ZodType<status.CapacityView>,
+  Health: z.object({ status: z.enum(['ok', 'unavailable']), reason: z.string() }),
+  Receipt: api.receiptSchema satisfies z.ZodType<WriteReceipt>,
+  Node: api.nodeSchema satisfies z.ZodType<status.NodeView>,
+  Ring: api.ringSchema satisfies z.ZodType<status.RingView>,
+  Preview: api.previewSchema satisfies z.ZodType<status.ChangePreview>,
+  Explanation: api.explanationSchema satisfies z.ZodType<status.ExplainView>,
+  Listing: api.listPageSchema,
+  User: api.userSchema,
+  UserList: api.userListSchema,
+  KeyList: api.keyListSchema,
+  NewKey: api.newKeySchema,
+  BucketList: api.bucketListSchema,
+  Permissions: api.permissionsSchema,
+  Quota: api.quotaSchema,
+  SignInLink: api.signInLinkSchema,
+};
+
+/**
+ * Uses zod's "input" mode, which omits `additionalProperties: false`, so that new response fields do not break clients.
+ */
+function toJsonSchema(schema: z.ZodType, io: 'input' | 'output' = 'input'): z.core.JSONSchema.JSONSchema {
+  const jsonSchema = z.toJSONSchema(schema, { io });
+  delete jsonSchema.$schema;
+  return jsonSchema;
+}
+
+const STRING = { type: 'string' } as const;
+const BINARY = { type: 'string', format: 'binary' } as const;
+const BYTES = { '*/*': { schema: BINARY } };
+
+const ref = (name: keyof typeof SCHEMAS): unknown => ({ $ref: `#/components/schemas/${name}` });
+const json = (schema: unknown): unknown => ({ 'application/json': { schema } });
+const response = (description: string, content?: unknown): unknown =>
+  content === undefined ? { description } : { description, content };
+const jsonResponse = (description: string, name: keyof typeof SCHEMAS): unknown =>
+  response(description, json(ref(name)));
+const problem = (description: string): unknown =>
+  response(description, { 'application/problem+json': { schema: ref('Problem') } });
+const jsonBody = (schema: z.ZodType, required = true): unknown => ({ required, content: json(toJsonSchema(schema)) });
+const query = (name: string, description: string | undefined, schema: unknown = STRING, required = false): unknown => ({
+  name,
+  in: 'query',
+  required,
+  schema,
+  description,
+});
+const queryParameters = ({ shape }: z.ZodObject<Record<string, z.ZodType>>): unknown[] =>
+  Object.entries(shape).map(([name, schema]) => query(name, schema.description, toJsonSchema(schema, 'output')));
+const header = (name: string, description: string): unknown => ({ name, in: 'header', schema: STRING, description });
+const pathName = (description: string): unknown => ({
+  name: 'name',
+  in: 'path',
+  required: true,
+  schema: { ...STRING, minLength: 1 },
+  description,
+});
+
+const OBJECT_NAME = pathName(
+  `The object key: 1 to ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL, percent-encoded once ("?" is %3F). ` +
+    'Slashes need no encoding. "." and ".." segments are rejected.',
+);
+const USER_NAME = pathName('The user name.');
+const BUCKET_NAME = pathName('The bucket name.');
+const IF_MATCH = header('If-Match', 'Proceed only if the object has one of these ETags, or for "*", if it exists.');
+const IDEMPOTENCY_KEY = header(
+  'Idempotency-Key',
+  'Unique per write and reused for its retries. A write with a UUIDv7 is never applied twice. Other values are ' +
+    'deduplicated only against the most recent writes to the object.',
+);
+const READ_PARAMETERS = [
+  OBJECT_NAME,
+  query(
+    'consistency',
+    '"one" reads the nearest replica, which may be stale. The response then has x-dht-consistency: one.',
+    { enum: ['linearizable', 'one'] },
+  ),
+  IF_MATCH,
+  header('If-None-Match', 'Return 304 if the object has one of these ETags.'),
+  header('If-Modified-Since', 'Return 304 if the object is not newer. Ignored if If-None-Match is present.'),
+  header('If-Unmodified-Since', 'Return 412 if the object is newer. Ignored if If-Match is present.'),
+];
+
+const UNAVAILABLE = { 503: problem('No quorum, or the node is starting or overloaded.') };
+const NOT_READY = { 503: problem('The node is starting.') };
+const PRECONDITION_FAILED = { 412: problem('Precondition failed.') };
+const NO_USER = { 404: problem('The user does not exist.') };
+const NO_BUCKET = { 404: problem('The bucket does not exist.') };
+const FORBIDDEN_OR_THROTTLED = {
+  403: problem('Access denied, or a cross-site request without credentials.'),
+  429: problem('Too many failed sign-ins from this address.'),
+};
+const READ_RESPONSES = {
+  304: response('Not modified.'),
+  400: problem('Invalid object key or parameter.'),
+  404: problem('The object does not exist.'),
+  ...PRECONDITION_FAILED,
+  ...UNAVAILABLE,
+};
+const WRITE_RESPONSES = {
+  400: problem('Invalid object key or header, or an unexpected query parameter.'),
+  409: problem('This attempt was not applied, but an earlier attempt of the same write may have been.'),
+  ...PRECONDITION_FAILED,
+  503: problem('The write failed (outcome "not-applied") or may have been applied (outcome "unknown").'),
+  507: problem('Out of disk space.'),
+};
+const PART_RESULTS = json({ type: 'array', items: { anyOf: [ref('Receipt'), ref('Problem')] } });
+
+const OPEN_API: OpenApiOperation = {
+  summary: 'Get this OpenAPI document',
+  responses: { 200: response('OpenAPI 3.1', json({ type: 'object' })), ...FORBIDDEN_OR_THROTTLED },
+};
+
+const OBJECT_PATHS: Paths = {
+  '/v1/objects': {
+    get: {
+      summary: 'List objects across the cluster, in byte order of their keys',
+      parameters: [
+        query('prefix', 'Return only keys that start with this prefix.'),
+        query('delimiter', 'Group keys that contain the delimiter after the prefix into common prefixes.'),
+        query('limit', 'Maximum number of objects and common prefixes per page.', {
+          type: 'integer',
+          minimum: 1,
+          maximum: MAX_LIST_PAGE_SIZE,
+        }),
+        query('cursor', 'The cursor of the previous page.'),
+      ],
+      responses: {
+        200: jsonResponse('One page of results.', 'Listing'),
+        400: problem('Invalid or unknown parameter.'),
+        ...UNAVAILABLE,
+      },
+    },
+    post: {
+      summary: 'Upload the files of a form, using their file names as object keys',
+      parameters: [query('prefix', 'Prepended to each file name.')],
+      requestBody: {
+        required: true,
+        content: { 'multipart/form-data': { schema: { type: 'object', additionalProperties: BINARY } } },
+      },
+      responses: {
+        200: response('All parts were stored. One result per file, in order.', PART_RESULTS),
+        207: response('All files were stored. Each non-empty field that is not a file has a problem.', PART_RESULTS),
+        400: problem(
+          'Malformed or truncated form. If a file could not be stored, the status and code are those of the first ' +
+            'such file, as for a PUT. "parts" has the result of each part that was processed.',
+        ),
+        411: problem('The request has no body.'),
+        413: problem('Too many parts or too much non-file data. "parts" has the results of the preceding parts.'),
+        503: problem('The node is starting or overloaded, or a file could not be stored.'),
+        507: problem('Out of disk space.'),
+      },
+    },
+  },
+  '/v1/objects/{name}': {
+    get: {
+      summary: 'Get an object or a byte range of it',
+      parameters: [
+        ...READ_PARAMETERS,
+        header('Range', 'bytes=a-b, bytes=a- or bytes=-n. Multiple ranges return the whole object.'),
+        header('If-Range', 'Return the whole object unless it has this ETag. A date never matches.'),
+      ],
+      responses: {
+        200: response(
+          'The object, with ETag, x-dht-version, Last-Modified, Repr-Digest, Accept-Ranges, Content-Type and ' +
+            'x-dht-meta-* headers.',
+          BYTES,
+        ),
+        206: response('The requested range, with Content-Range.', BYTES),
+        416: problem('Range not satisfiable. Content-Range has the object size.'),
+        ...READ_RESPONSES,
+      },
+    },
+    head: {
+      summary: 'Get object metadata',
+      parameters: READ_PARAMETERS,
+      responses: { 200: response('The same headers as GET.'), ...READ_RESPONSES },
+    },
+    put: {
+      summary: 'Create or replace an object',
+      parameters: [
+        OBJECT_NAME,
+        IF_MATCH,
+        header('If-None-Match', '"*" writes only if the object does not exist.'),
+        IDEMPOTENCY_KEY,
+        header('Content-MD5', 'Verified before the write is committed.'),
+        header('Content-Digest', 'md5, sha-256 or sha-512. Verified before the write is committed.'),
+        header('Repr-Digest', 'Same as Content-Digest.'),
+      ],
+      requestBody: {
+        description:
+          `At most ${MAX_OBJECT_BYTES} bytes, with Content-Length or chunked. Content-Type and x-dht-meta-* are ` +
+          'stored. To upload a form, POST it to /v1/objects.',
+        required: true,
+        content: BYTES,
+      },
+      responses: {
+        200: jsonResponse('Replaced.', 'Receipt'),
+        201: jsonResponse('Created.', 'Receipt'),
+        411: problem('Content-Length or chunked encoding is required.'),
+        422: problem('The body does not match the declared digest.'),
+        ...WRITE_RESPONSES,
+      },
+    },
+    delete: {
+      summary: 'Delete an object',
+      parameters: [OBJECT_NAME, IF_MATCH, IDEMPOTENCY_KEY],
+      responses: {
+        204: response('Deleted, or the object did not exist.'),
+        422: problem('The Idempotency-Key was already used for a different request.'),
+        ...WRITE_RESPONSES,
+      },
+    },
+  },
+};
+
+const USER_AND_BUCKET_PATHS: Paths = {
+  '/v1/users': { get: { summary: 'List users', responses: { 200: jsonResponse('All users.', 'UserList') } } },
+  '/v1/users/{name}': {
+    put: {
+      summary: 'Create a user or replace its permissions',
+      parameters: [USER_NAME],
+      requestBody: jsonBody(requests.putUserBody),
+      responses: { 200: jsonResponse('The stored user.', 'User'), 409: problem('The user already exists.') },
+    },
+    delete: {
+      summary: 'Delete a user and its access keys',
+      parameters: [USER_NAME],
+      responses: { 204: response('Deleted.'), ...NO_USER },
+    },
+  },
+  '/v1/users/{name}/keys': {
+    post: {
+      summary: 'Create an access key',
+      parameters: [USER_NAME],
+      requestBody: jsonBody(requests.createKeyBody, false),
+      responses: {
+        200: jsonResponse('The new key. The secret key cannot be retrieved later.', 'NewKey'),
+        ...NO_USER,
+        409: problem('The access key already exists.'),
+        501: problem('No secret is configured for encrypting access keys.'),
+      },
+    },
+  },
+  '/v1/keys': { get: { summary: 'List access keys', responses: { 200: jsonResponse('All keys.', 'KeyList') } } },
+  '/v1/keys/{name}': {
+    delete: {
+      summary: 'Delete an access key (effective on all nodes within seconds)',
+      parameters: [pathName('The access key ID.')],
+      responses: { 204: response('Deleted.'), 404: problem('The access key does not exist.') },
+    },
+  },
+  '/v1/buckets': {
+    get: {
+      summary: 'List the buckets that the caller can access',
+      responses: { 200: jsonResponse("The buckets, with the caller's permissions.", 'BucketList') },
+    },
+  },
+  '/v1/buckets/{name}/rights': {
+    get: {
+      summary: "Get the caller's object permissions in a bucket",
+      parameters: [BUCKET_NAME, ...queryParameters(requests.permissionsQuery)],
+      responses: { 200: jsonResponse('The allowed actions.', 'Permissions') },
+    },
+  },
+  '/v1/buckets/{name}/quota': {
+    get: {
+      summary: 'Get the quota and usage of a bucket',
+      parameters: [BUCKET_NAME],
+      responses: { 200: jsonResponse('The quota.', 'Quota'), ...NO_BUCKET },
+    },
+    put: {
+      summary: 'Set the quota of a bucket and start counting its usage',
+      parameters: [BUCKET_NAME],
+      requestBody: jsonBody(requests.putQuotaBody),
+      responses: { 200: jsonResponse('The new quota.', 'Quota'), ...NO_BUCKET },
+    },
+    delete: {
+      summary: 'Remove the quota of a bucket',
+      parameters: [BUCKET_NAME],
+      responses: { 204: response('Removed.'), ...NO_BUCKET },
+    },
+  },
+};
+
+const STATUS_PATHS: Paths = {
+  '/v1/node': {
+    get: {
+      summary: 'Get the status of this node',
+      parameters: [...queryParameters(requests.nodeQuery), ...queryParameters(requests.filesPageQuery)],
+      responses: { 200: jsonResponse('Node status.', 'Node') },
+    },
+  },
+  '/v1/ring': {
+    get: {
+      summary: "Get this node's view of the cluster",
+      responses: { 200: jsonResponse('Members, liveness, token ranges, rebalancing and redundancy.', 'Ring') },
+    },
+  },
+  '/v1/ring/capacity': {
+    get: {
+      summary: 'Get the disk usage reported by each member',
+      responses: { 200: jsonResponse('Disk usage, and the data that remains to be streamed.', 'Capacity') },
+    },
+  },
+  '/v1/events': {
+    get: {
+      summary: 'Stream cluster events as server-sent events, starting with the retained history',
+      parameters: [header('Last-Event-ID', 'Resume after this event.')],
+      responses: {
+        200: response('`event` is the kind, `data` is the event as JSON, and `id` is for Last-Event-ID.', {
+          'text/event-stream': { schema: ref('Event') },
+        }),
+        503: problem('The node is starting, or too many event streams are open.'),
+      },
+    },
+  },
+  '/v1/ring/lookup': {
+    get: {
+      summary: 'Explain the placement of an object (requires the "own" role)',
+      parameters: [query('name', 'The object key.', STRING, true)],
+      responses: { 200: jsonResponse('Hash, token range, preference list and replica states.', 'Explanation') },
+    },
+  },
+};
+
+const MANAGEMENT_PATHS: Paths = {
+  '/v1/ring/preview': {
+    get: {
+      summary: 'Preview adding or removing a node',
+      parameters: queryParameters(requests.previewQuery),
+      responses: {
+        200: jsonResponse('The data to move, estimated duration and risks, or the reason for rejection.', 'Preview'),
+        400: problem('Exactly one of add and remove is required, or the member does not exist.'),
+      },
+    },
+  },
+  '/v1/ring/remove': {
+    post: {
+      summary: 'Decommission a live member, or remove one that is down',
+      requestBody: jsonBody(requests.removeMemberBody),
+      responses: {
+        202: jsonResponse('Started. Poll GET /v1/ring for progress.', 'Ring'),
+        400: problem('Invalid body, or the member does not exist.'),
+        409: problem('Rejected, for the reason shown by the preview.'),
+      },
+    },
+  },
+  '/v1/node/join': {
+    post: {
+      summary: 'Join a cluster through any of the seeds, or bootstrap a new cluster if the list is empty',
+      requestBody: jsonBody(requests.joinBody),
+      responses: {
+        200: jsonResponse('The node has joined and is serving.', 'Node'),
+        409: problem('The node belongs to another cluster.'),
+        503: problem('No seed responded in time.'),
+      },
+    },
+  },
+  '/v1/sign-in-link': {
+    post: {
+      summary: 'Create a single-use console sign-in link for the administrator, valid for 10 minutes',
+      responses: {
+        200: jsonResponse('The link.', 'SignInLink'),
+        409: problem('No administrator access key is configured on this node.'),
+        503: problem('The credentials cannot be verified because the cluster is unavailable.'),
+      },
+    },
+  },
+  '/v1/node/leave': {
+    post: {
+      summary: 'Decommission this node',
+      responses: {
+        202: jsonResponse('Started. Poll GET /v1/node for progress.', 'Node'),
+        409: problem('The node cannot leave in its current state.'),
+      },
+    },
+  },
+  '/v1/ring/recover': {
+    post: {
+      summary:
+        'Force-remove the members that are down after permanent loss of quorum. Without acceptDataLoss, only reports ' +
+        'what would be lost',
+      requestBody: jsonBody(requests.recoverBody),
+      responses: {
+        200: jsonResponse('The recovered cluster.', 'Ring'),
+        409: problem('Nothing to recover, data loss was not accepted (see "detail"), or a surviving node objected.'),
+      },
+    },
+  },
+};
+
+/** Adds responses, and optionally a security scheme, to every operation. Existing responses take precedence. */
+function withDefaults(
+  paths: Paths,
+  responses: OpenApiOperation['responses'],
+  scheme?: 'gatewayToken' | 'adminToken',
+): Paths {
+  const mapValues = <T>(record: Readonly<Record<string, T>>, map: (value: T) => T): Record<string, T> =>
+    Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]));
+  const authErrors = {
+    401: problem('Missing or invalid credentials, or insufficient role.'),
+    ...FORBIDDEN_OR_THROTTLED,
+  };
+  return mapValues(paths, (operations) =>
+    mapValues(operations, (operation) => ({
+      ...operation,
+      responses: { ...responses, ...(scheme && authErrors), ...operation.responses },
+      ...(scheme && { security: [{ [scheme]: [] }, {}] }),
+    })),
+  );
+}
+
+const healthCheck = (summary: string, failure?: string): OpenApiOperation => ({
+  summary,
+  responses: { 200: jsonResponse('Healthy.', 'Health'), ...(failure && { 503: jsonResponse(failure, 'Health') }) },
+});
+
+const PATHS: Readonly<Record<ApiPort, Paths>> = {
+  gateway: {
+    ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS }, UNAVAILABLE, 'gatewayToken'),
+    '/v1/openapi.json': { get: OPEN_API },
+  },
+  admin: {
+    '/livez': { get: healthCheck('Liveness probe') },
+    '/readyz': { get: healthCheck('Readiness probe', 'The node is not serving.') },
+    '/startupz': { get: healthCheck('Startup probe', 'The node is still starting.') },
+    '/healthz/cluster': { get: healthCheck('Check that every token range has a live quorum', 'Quorum is lost.') },
+    '/metrics': {
+      get: {
+        summary: 'Get Prometheus metrics',
+        responses: { 200: response('Text format.', { 'text/plain': { schema: STRING } }), ...FORBIDDEN_OR_THROTTLED },
+      },
+    },
+    ...withDefaults({ '/v1/openapi.json': { get: OPEN_API } }, {}, 'gatewayToken'),
+    ...withDefaults(STATUS_PATHS, NOT_READY, 'gatewayToken'),
+    ...withDefaults(MANAGEMENT_PATHS, NOT_READY, 'adminToken'),
+  },
+};
+
+export function buildOpenApiDocument(port: ApiPort, version: string): OpenApiDocument {
+  return {
+    openapi: '3.1.0',
+    info: {
+      title: port === 'gateway' ? 'dht gateway API' : 'dht admin API',
+      version,
+      description: 'An S3-compatible, strongly consistent object store. Any node can serve any object.',
+    },
+    paths: withDefaults(PATHS[port], { 400: problem('Invalid request.'), 413: problem('Request body too large.') }),
+    components: {
+      schemas: Object.fromEntries(Object.entries(SCHEMAS).map(([name, schema]) => [name, toJsonSchema(schema)])),
+      securitySchemes: {
+        gatewayToken: { type: 'http', scheme: 'bearer', description: 'Required if authentication is enabled.' },
+        adminToken: {
+          type: 'http',
+          scheme: 'bearer',
+          description: 'Derived from the cluster secret. Required if the admin port is not bound to loopback.',
+        },
+      },
+    },
+  };
+}
+
+/** Returns the handler of GET /v1/openapi.json. It serializes once, so that unread responses share one buffer. */
+export function serveOpenApi(port: ApiPort, version: string, requestIds: RequestIds): RequestListener {
+  const body = Buffer.from(`${JSON.stringify(buildOpenApiDocument(port, version), null, 2)}\n`);
+  return (_req, res) => sendText(res, 200, 'application/json', body, requestIds.next());
+}

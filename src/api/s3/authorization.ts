@@ -1,0 +1,171 @@
+/**
+ * Maps S3 operations to the actions and condition values that they require. access/decision.ts evaluates each action.
+ * Source: [S3] "Required permissions for Amazon S3 API operations".
+ */
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
+import { toVersionedAction, type Action } from '../../model/access/actions.ts';
+import type { ConditionValues } from '../../model/access/condition-keys.ts';
+import type { Authorization } from '../../model/access/decision.ts';
+import { getAttribute, type Attributes, type Tags } from '../../model/objects/attributes.ts';
+import type { Bucket } from '../../model/objects/bucket.ts';
+import { getAcl, type AccessQuery } from '../../model/objects/authorizer.ts';
+import type { Upload } from '../../model/objects/multipart-uploads.ts';
+import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
+import { createS3ConditionValues, type S3Request } from './s3-request.ts';
+import { encodeTagQuery, TAGS_HEADER } from './tag-document.ts';
+
+/** Condition keys that describe the new object. For a multipart upload, CreateMultipartUpload sets them. */
+const NEW_OBJECT_KEYS = /^s3:(?:RequestObjectTag|object-lock-|x-amz-(?:acl|grant-|server-side-|storage-|website-))/;
+/** The headers that supply those keys. The SSE-C key is not among them and must never be stored. */
+const NEW_OBJECT_HEADERS =
+  /^x-amz-(?:tagging$|object-lock-|acl$|grant-|storage-|website-|server-side-encryption(?!-customer-key))/;
+
+/** Condition keys whose values come from the body or the copy source. The handler authorizes again with them. */
+const DEFERRED_KEYS: ReadonlyMap<string, RegExp> = new Map([
+  ['CopyObject', /^s3:RequestObjectTag/],
+  ['PutObjectTagging', /^s3:RequestObjectTag/],
+  ['PutObjectRetention', /^s3:object-lock-/],
+  ['PutObjectLegalHold', /^s3:object-lock-/],
+]);
+const UPLOAD_OPERATIONS: readonly string[] = ['UploadPart', 'UploadPartCopy', 'CompleteMultipartUpload'];
+
+/**
+ * Authorizes an operation on the bucket or object in the request's address.
+ *
+ * @param operation - The name in the S3 API Reference.
+ * @throws S3Error AccessDenied.
+ */
+export async function authorizeOperation(
+  request: S3Request,
+  operation: string,
+  action: Action,
+  bucket: Bucket,
+): Promise<Authorization> {
+  const key = request.key === '' ? null : request.key;
+  const versionId = request.query.get('versionId') ?? null;
+  const options = bucket.access.policy === null ? {} : await resolveConditionOptions(request, operation);
+  const authorize = (requiredAction: Action): Promise<Authorization> =>
+    request.authorize(
+      versionId === null ? requiredAction : toVersionedAction(requiredAction),
+      bucket,
+      key,
+      versionId,
+      options,
+    );
+  const authz = await authorize(action);
+  if (action !== 's3:GetObjectAttributes') return authz;
+  const readAuthz = await authorize('s3:GetObject');
+  return authz.objectSnapshot === undefined ? readAuthz : authz;
+}
+
+async function resolveConditionOptions(request: S3Request, operation: string): Promise<Partial<AccessQuery>> {
+  if (!UPLOAD_OPERATIONS.includes(operation)) return deferKeys(request, DEFERRED_KEYS.get(operation));
+  const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
+  // The upload does not exist, so nothing will be written. The handler returns NoSuchUpload, or the earlier result if
+  // this is a retried completion.
+  if (upload === null) return deferKeys(request, NEW_OBJECT_KEYS);
+  return buildUploadConditionOptions(request, upload);
+}
+
+/** `begunMs` is the stored name of the upload's initiation time. */
+function buildUploadConditionOptions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<AccessQuery> {
+  if (conditionHeaders === undefined) return {};
+  const createRequest = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
+  const createdValues = createS3ConditionValues(createRequest, () => begunMs);
+  return { conditionValues: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.conditionValues(key)) };
+}
+
+function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<AccessQuery> {
+  if (keys === undefined) return {};
+  const conditionValues: ConditionValues = (key) => (keys.test(key) ? undefined : request.conditionValues(key));
+  return { conditionValues, isProvisional: true };
+}
+
+/**
+ * Returns the CreateMultipartUpload headers that are stored to evaluate policy conditions for the upload's later
+ * requests.
+ */
+export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<string, string>> {
+  const names = Object.keys(headers).filter((name) => NEW_OBJECT_HEADERS.test(name));
+  return Object.fromEntries(names.map((name) => [name, String(headers[name])]));
+}
+
+/**
+ * Authorizes the ACL, tags and Object Lock settings of a new object.
+ *
+ * @param putAuthz - The authorization for s3:PutObject.
+ * @param copiedTags - For CopyObject, the tags of the copy. s3:PutObject is authorized again with them.
+ * @returns The object's owner and ACL.
+ * @throws S3Error AccessDenied, or an error for an invalid ACL.
+ */
+export async function authorizeNewObject(
+  original: S3Request,
+  putAuthz: Authorization,
+  bucket: Bucket,
+  copiedTags: Tags | null,
+): Promise<Attributes> {
+  const request = copiedTags === null ? original : original.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
+  const { key } = putAuthz;
+  const authz = copiedTags === null ? putAuthz : await request.authorize('s3:PutObject', bucket, key);
+  const authorize = (
+    action: Action,
+    mode: NonNullable<AccessQuery['mode']> = 'upload-option',
+  ): Promise<Authorization> => request.authorize(action, bucket, key, null, { mode });
+  const owner = resolveNewObjectOwner(request, authz, bucket);
+  const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
+  // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
+  if (acl !== null)
+    await authorize('s3:PutObjectAcl', isPrivateAcl(acl, owner, bucket.owner) ? 'unless-denied' : undefined);
+  if ((request.header(TAGS_HEADER) ?? '') !== '') await authorize('s3:PutObjectTagging');
+  if (request.header('x-amz-object-lock-mode') !== null) await authorize('s3:PutObjectRetention');
+  if (request.header('x-amz-object-lock-legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
+  if (acl !== null) checkObjectAcl(request, bucket, acl);
+  return {
+    owner,
+    'writer-owned': owner === bucket.owner ? null : 'yes',
+    acl: acl === null || !bucket.access.hasAcls ? null : JSON.stringify(acl),
+  };
+}
+
+/**
+ * Authorizes the ACL and Object Lock settings of a multipart upload again, for the client that completes it. That
+ * client chooses the content, and the permissions or Block Public Access may have changed since the upload was created.
+ *
+ * @throws S3Error AccessDenied.
+ */
+export async function authorizeCompletion(request: S3Request, bucket: Bucket, upload: Upload): Promise<void> {
+  const options = { ...buildUploadConditionOptions(request, upload), mode: 'upload-option' } as const;
+  const authorize = (action: Action): Promise<Authorization> =>
+    request.authorize(action, bucket, request.key, null, options);
+  const acl = bucket.access.hasAcls ? getAcl(upload) : null;
+  if (acl !== null && !isPrivateAcl(acl, upload.owner ?? '', bucket.owner)) {
+    await authorize('s3:PutObjectAcl');
+    checkBucketAcl(request, bucket, acl);
+  }
+  if (getAttribute(upload, 'retention-mode') !== null) await authorize('s3:PutObjectRetention');
+  if (getAttribute(upload, 'legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
+}
+
+/**
+ * The bucket owner owns objects written under a per-user grant, as an AWS account owns those of its IAM users. A writer
+ * authorized by the bucket's ACL or policy is treated as another account and owns the objects that it writes.
+ */
+function resolveNewObjectOwner(request: S3Request, { source }: Authorization, { owner, ownership }: Bucket): string {
+  if (ownership === 'BucketOwnerEnforced') return owner;
+  if (ownership === 'BucketOwnerPreferred' && request.header('x-amz-acl') === 'bucket-owner-full-control') return owner;
+  return source === 'acl' || source === 'policy' ? request.user : owner;
+}
+
+/** Whether the client may also perform `action` on the object version that it has just read. */
+export function isAllowedOnRecord(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
+  const { principal, conditionValues, store, key } = request;
+  const versionId = request.query.get('versionId') ?? null;
+  const accessRequest = {
+    principal,
+    conditionValues,
+    versionId,
+    action: versionId === null ? action : toVersionedAction(action),
+  };
+  return store.authorizer.authorizeRecord(accessRequest, bucket, key, record) !== null;
+}

@@ -1,0 +1,147 @@
+/**
+ * Conditional requests. Write preconditions are evaluated inside the object's Paxos round, so exactly one of two
+ * concurrent conditional creates succeeds. A condition of kind 'judged' is a custom predicate on the current record.
+ * ETags are accepted with or without quotes. Source: [RFC 9110] "Precedence of Preconditions"; [S3] "Conditional
+ * requests".
+ */
+import type { WriteCondition } from '../../common/domain/object-operation.ts';
+import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
+import { getEtag, modifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import type { Precondition } from '../../model/objects/multipart-uploads.ts';
+import { isDeleteMarker } from '../../model/objects/versions.ts';
+import { parseHttpDate } from '../http/http-date.ts';
+import { parseIsoDate } from './dates.ts';
+import { invalidArgument, type S3Request } from './s3-request.ts';
+
+const NONE: WriteCondition = { kind: 'none' };
+
+/** Parses an ETag list. "*" matches any ETag. */
+function parseEtags(header: string): readonly string[] {
+  return header.split(',').map((tag) =>
+    tag
+      .trim()
+      .replace(/^W\//, '')
+      .replace(/^"(.*)"$/, '$1'),
+  );
+}
+
+function matches(tags: readonly string[], record: LiveRecord): boolean {
+  return tags.includes('*') || tags.includes(getEtag(record));
+}
+
+/**
+ * Returns the If-Match or If-None-Match header of a write, or null if it has neither.
+ *
+ * @throws S3Error NotImplemented if it has both.
+ */
+export function parsePrecondition(request: S3Request): Precondition | null {
+  const ifMatch = request.header('if-match');
+  const ifNoneMatch = request.header('if-none-match');
+  if (ifMatch !== null && ifNoneMatch !== null)
+    throw new S3Error('NotImplemented', 'A write cannot have both If-Match and If-None-Match.');
+  const etags = ifMatch ?? ifNoneMatch;
+  return etags === null ? null : { etags, isMatchWanted: ifMatch !== null };
+}
+
+/**
+ * Builds the condition of a write. For If-Match, a missing object is reported as NoSuchKey, not PreconditionFailed.
+ *
+ * @param inherited - The precondition with which the multipart upload was created.
+ * @returns `isMatchWanted`, a stored field name, is true for If-Match.
+ * @throws S3Error InvalidRequest if the request's precondition differs from `inherited`, or as `parsePrecondition`
+ *   does.
+ */
+export function parseWriteCondition(
+  request: S3Request,
+  inherited: Precondition | null = null,
+): { readonly condition: WriteCondition; readonly isMatchWanted: boolean } {
+  const precondition = parsePrecondition(request) ?? inherited;
+  if (precondition === null) return { condition: NONE, isMatchWanted: false };
+  const { etags, isMatchWanted } = precondition;
+  if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isMatchWanted))
+    throw new S3Error('InvalidRequest', 'The precondition differs from that of CreateMultipartUpload.');
+  return { condition: createEtagCondition(etags, isMatchWanted), isMatchWanted };
+}
+
+export function createEtagCondition(header: string, mustMatch: boolean): WriteCondition {
+  const tags = parseEtags(header);
+  if (tags.includes('*')) return { kind: mustMatch ? 'present' : 'absent' };
+  return {
+    kind: 'judged',
+    id: `${mustMatch ? 'if-match' : 'if-none-match'} ${tags.join()}`,
+    holds: (current: ObjectRecord | null) =>
+      current?.kind === 'object' && !isDeleteMarker(current) ? matches(tags, current) === mustMatch : !mustMatch,
+  };
+}
+
+/**
+ * Returns the condition of a delete: on ETag, modification time and size.
+ *
+ * @param header - Returns the value of a DeleteObject header, or null if it is absent.
+ * @throws S3Error InvalidArgument.
+ */
+export function parseDeleteCondition(header: (name: string) => string | null): WriteCondition {
+  const etag = header('if-match');
+  const date = header('x-amz-if-match-last-modified-time');
+  const size = header('x-amz-if-match-size');
+  if (etag === null && date === null && size === null) return NONE;
+  const tags = etag === null ? null : parseEtags(etag);
+  const seconds = date === null ? null : Math.floor(parseConditionDate('LastModifiedTime', date) / 1000);
+  if (size !== null && !/^\d{1,15}$/.test(size)) throw invalidArgument('Size', size, 'The size must be an integer.');
+  return {
+    kind: 'judged',
+    id: `delete if ${[etag, date, size].join()}`,
+    holds: (current) =>
+      current?.kind === 'object' &&
+      // A delete marker has no ETag, so it matches only "*".
+      (!isDeleteMarker(current) || etag === '*') &&
+      (tags === null || matches(tags, current)) &&
+      (seconds === null || Math.floor(modifiedMs(current) / 1000) === seconds) &&
+      (size === null || getObjectSize(current) === Number(size)),
+  };
+}
+
+function parseConditionDate(name: string, text: string): number {
+  const ms = parseHttpDate(text.replace(/ (?:\+0000|UTC)$/, ' GMT')) ?? parseIsoDate(text);
+  if (ms === null) throw invalidArgument(name, text, 'The value must be an HTTP date.');
+  return ms;
+}
+
+/**
+ * Returns whether the Range header applies: If-Range is absent or identifies this version. A date identifies no
+ * version, because two can be written in the same second. Source: [RFC 9110] "If-Range".
+ */
+export function isRangeApplicable(request: S3Request, record: LiveRecord): boolean {
+  const validator = request.header('if-range');
+  return validator === null || validator === `"${getEtag(record)}"` || validator === getEtag(record);
+}
+
+export type ReadConditionResult = 'proceed' | 'not-modified' | 'failed';
+
+/**
+ * Evaluates the preconditions of a read.
+ *
+ * @param prefix - "x-amz-copy-source-" to evaluate those of a copy source.
+ */
+export function evaluateReadConditions(request: S3Request, record: LiveRecord, prefix = ''): ReadConditionResult {
+  const header = (name: string): string | null => request.header(prefix + name);
+  const date = (name: string): number | null => {
+    const text = header(name);
+    if (text === null) return null;
+    // HTTP requires a read to ignore an invalid date. A copy rejects it instead, to avoid an unconditional overwrite.
+    return prefix === '' ? parseHttpDate(text) : parseConditionDate(prefix + name, text);
+  };
+  // An If-Modified-Since date in the future is ignored.
+  const now = request.exchange.wallNow();
+  const seconds = Math.floor(modifiedMs(record) / 1000) * 1000;
+  const ifMatch = header('if-match');
+  const unmodifiedSince = date('if-unmodified-since');
+  if (ifMatch !== null) {
+    if (!matches(parseEtags(ifMatch), record)) return 'failed';
+  } else if (unmodifiedSince !== null && seconds > unmodifiedSince) return 'failed';
+  const ifNoneMatch = header('if-none-match');
+  const modifiedSince = date('if-modified-since');
+  if (ifNoneMatch !== null) return matches(parseEtags(ifNoneMatch), record) ? 'not-modified' : 'proceed';
+  return modifiedSince !== null && modifiedSince <= now && seconds <= modifiedSince ? 'not-modified' : 'proceed';
+}

@@ -1,0 +1,16 @@
+import { encodeKeyPath } from '../../common/domain/url-path.ts';
+import { getRemoteClient } from '../http/remote-client.ts';
+import { getRequestHost, parseRequestTarget } from '../http/request-target.ts';
+import { decodeText, type S3Request } from './s3-request.ts';
+
+/**
+ * Returns the URL of an object, with the scheme, host and addressing style that the client used.
+ *
+ * @param request - Addresses the object or its bucket.
+ */
+export function buildObjectUrl(request: S3Request, key: string): string {
+  const { req, bucket } = request;
+  const isVirtualHosted = decodeText(parseRequestTarget(req.url ?? '').path) === `/${request.key}`;
+  const origin = `${getRemoteClient(req).scheme}://${getRequestHost(req)}`;
+  return `${origin}${isVirtualHosted ? '' : `/${bucket}`}/${encodeKeyPath(key)}`;
+}

@@ -1,0 +1,21 @@
+import { buildAclDocument, checkBucketAcl, parseAclRequest } from '../acl-document.ts';
+import { createGetHandler, MAX_CONFIGURATION_BODY_BYTES } from '../bucket-configuration.ts';
+import type { ResourceHandler } from '../s3-request.ts';
+
+export const getBucketAcl = createGetHandler(({ owner, acl, access }) =>
+  buildAclDocument(owner, access.hasAcls ? acl : null),
+);
+
+export const putBucketAcl: ResourceHandler = async (request, _authz, bucket) => {
+  const acl = await parseAclRequest(
+    request,
+    await request.readBody(MAX_CONFIGURATION_BODY_BYTES),
+    bucket,
+    bucket.owner,
+  );
+  await request.store.buckets.update(bucket, (current) => {
+    checkBucketAcl(request, current, acl);
+    return { acl };
+  });
+  request.respond(200);
+};

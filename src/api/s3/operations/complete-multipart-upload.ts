@@ -1,0 +1,104 @@
+import type { Authorization } from '../../../model/access/decision.ts';
+import { getAttribute } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { MAX_PARTS, type RequestedPart } from '../../../model/objects/multipart-uploads.ts';
+import { authorizeCompletion } from '../authorization.ts';
+import {
+  buildChecksumNodes,
+  parseChecksumHeader,
+  parseChecksumType,
+  requireAlgorithm,
+  parseChecksumTrailer,
+} from '../checksum-headers.ts';
+import { parseWriteCondition } from '../conditions.ts';
+import { parseCustomerKey, buildEncryptionHeaders } from '../encryption-headers.ts';
+import { getUploadId, isCustomerKeyMissing } from '../multipart-request.ts';
+import { buildExpirationHeader, buildVersionHeader } from '../object-headers.ts';
+import { buildObjectUrl } from '../object-url.ts';
+import type { S3Request } from '../s3-request.ts';
+import { parseXmlBody } from '../upload-body.ts';
+import { malformedXml, type XmlElement } from '../xml.ts';
+
+/** Large enough for 10,000 parts, each with a checksum. */
+const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
+
+export async function completeMultipartUpload(
+  request: S3Request,
+  authz: Authorization,
+  bucketSettings: Bucket,
+): Promise<void> {
+  const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
+  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, authz, bucketSettings, document));
+}
+
+async function completeFromDocument(
+  request: S3Request,
+  authz: Authorization,
+  bucketSettings: Bucket,
+  document: Buffer,
+): Promise<void> {
+  const parts = parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
+  const expected = {
+    size: parseObjectSize(request),
+    checksum: parseChecksumHeader(request),
+    checksumType: parseChecksumType(request),
+    customerKey: parseCustomerKey(request),
+  };
+  const upload = await request.store.uploads.find(authz, getUploadId(request));
+  if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucketSettings), upload);
+  const completed = await request.store.uploads.complete(authz, getUploadId(request), parts, {
+    ...parseWriteCondition(request, upload?.precondition),
+    ...expected,
+    isAwaited: request.exchange.isClientWaiting,
+  });
+  const { bucket, key } = request;
+  request.respondXml(
+    [
+      'CompleteMultipartUploadResult',
+      [
+        ['Location', buildObjectUrl(request, key)],
+        ['Bucket', bucket],
+        ['Key', key],
+        ['ETag', `"${completed.etag}"`],
+        ...buildChecksumNodes(completed.checksum),
+      ],
+    ],
+    [
+      ...buildVersionHeader(completed.versionId),
+      ...buildExpirationHeader(request, bucketSettings, completed, Number(getAttribute(completed, 'size'))),
+      ...(isCustomerKeyMissing(request, completed) ? [] : buildEncryptionHeaders(completed)),
+    ],
+  );
+}
+
+function parseObjectSize(request: S3Request): number | null {
+  const text = request.header('x-amz-mp-object-size');
+  if (text === null) return null;
+  if (!/^\d{1,15}$/.test(text))
+    throw new S3Error('InvalidRequest', 'x-amz-mp-object-size must be a non-negative integer.');
+  return Number(text);
+}
+
+/** @throws S3Error MalformedXML, InvalidArgument, InvalidPartOrder */
+function parseParts(root: XmlElement): RequestedPart[] {
+  const parts = root.childrenNamed('Part').map(parsePart);
+  if (parts.length === 0) throw malformedXml('at least one Part is required');
+  if (parts.length > MAX_PARTS)
+    throw new S3Error('InvalidArgument', `A multipart upload has at most ${MAX_PARTS} parts, not ${parts.length}.`);
+  // Dropping one of two entries with the same number would silently truncate the object.
+  if (parts.some(({ number }, i) => number <= (parts[i - 1]?.number ?? 0)))
+    throw new S3Error('InvalidPartOrder', 'Part numbers must be unique and in ascending order.');
+  return parts;
+}
+
+function parsePart(part: XmlElement): RequestedPart {
+  const number = part.childInteger('PartNumber', 1);
+  if (number === null) throw malformedXml('Part requires PartNumber');
+  const etag = part.requireChild('ETag').text.trim();
+  const checksums = part.children
+    .filter(({ name, text }) => name.startsWith('Checksum') && text.trim() !== '')
+    .map(({ name, text }) => ({ algorithm: requireAlgorithm(name.slice('Checksum'.length)), value: text.trim() }));
+  if (checksums.length > 1) throw new S3Error('InvalidPart', `Part ${number} has more than one checksum.`);
+  return { number, etag: etag.replace(/^"(.*)"$/, '$1'), checksum: checksums[0] ?? null };
+}

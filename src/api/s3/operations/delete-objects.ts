@@ -1,0 +1,125 @@
+/** DeleteObjects: deletes up to 1,000 keys or versions, each authorized separately. */
+import pMap from 'p-map';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
+import { compareNames } from '../../../common/domain/name-order.ts';
+import type { Budget } from '../../../model/access/wildcard.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { toS3Error } from '../../../model/objects/failures.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { isVersionId } from '../../../model/objects/versions.ts';
+import { parseDeleteCondition } from '../conditions.ts';
+import { accessDenied, parseKey, type S3Request } from '../s3-request.ts';
+import { withDocumentMemory } from '../upload-body.ts';
+import { malformedXml, parseXmlInSlices, type XmlElement, type XmlNode } from '../xml.ts';
+import { deleteObjectOrVersion } from './delete-object.ts';
+
+const MAX_BODY_BYTES = 4 * 2 ** 20;
+/** Lower for anonymous clients, because the body is parsed before authorization and 4 MiB takes about a second. */
+const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
+/** Limits policy evaluation for an anonymous request to about 50 ms. Any remaining keys are denied. */
+const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
+/** Maximum length of each byte value after XML escaping. */
+const ESCAPED_LENGTHS = Uint8Array.from({ length: 256 }, (_, byte) =>
+  byte < 0x20 || '"&<>'.includes(String.fromCharCode(byte)) ? 6 : 1,
+);
+const DELETE_CONCURRENCY = 16;
+/** Maps each conditional header of DeleteObject to the equivalent child of an Object element. */
+const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
+  'if-match': 'ETag',
+  'x-amz-if-match-last-modified-time': 'LastModifiedTime',
+  'x-amz-if-match-size': 'Size',
+};
+
+export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
+  const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
+  const body = await request.readBody(maxBytes);
+  const byteCount = estimateResponseBytes(body);
+  request.exchange.reserveMemory(byteCount);
+  await withDocumentMemory(request, byteCount, body.length, () =>
+    request.exchange.runBulkWrite('keys', () => deleteEntries(request, initialBucket, body)),
+  );
+}
+
+/** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */
+function estimateResponseBytes(body: Buffer): number {
+  // The "<" and ">" of markup are counted too, which covers the elements that the response adds.
+  let sum = 0;
+  for (let at = 0; at < body.length; at++) sum += ESCAPED_LENGTHS[body[at] as number] as number;
+  return sum;
+}
+
+async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Buffer): Promise<void> {
+  const root = await parseXmlInSlices(body, 'Delete', request.exchange.clock);
+  // The policy or ACL may have changed while the body arrived.
+  const bucket = await request.reloadBucket(initialBucket);
+  const objects = root.childrenNamed('Object');
+  if (objects.some((object) => object.childText('Key') === '')) throw malformedXml('Key must not be empty');
+  const isQuiet = root.childText('Quiet') === 'true';
+  const results: XmlNode[] = [];
+  const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : Infinity };
+  // Versions of the same key must be deleted sequentially.
+  const byKey = Map.groupBy(objects, (object) => object.requireChild('Key').text);
+  const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
+  const deleteVersions = async (versions: readonly XmlElement[]): Promise<void> => {
+    for (const object of versions) {
+      const node = await deleteEntry(request, bucket, object, budget);
+      results.push(node);
+      // Yield to the event loop. A denied key involves no I/O, so a thousand policy evaluations would otherwise block
+      // it.
+      if (node?.[0] === 'Error' && bucket.policy !== null)
+        await new Promise<void>((resolve) => {
+          request.exchange.clock.after(0, resolve);
+        });
+    }
+  };
+  await pMap(groups, deleteVersions, { concurrency: DELETE_CONCURRENCY });
+  request.respondXml(['DeleteResult', results.filter((node) => !isQuiet || node?.[0] === 'Error')]);
+}
+
+async function deleteEntry(
+  request: S3Request,
+  initialBucket: Bucket,
+  object: XmlElement,
+  sharedBudget: Budget,
+): Promise<XmlNode> {
+  const key = object.requireChild('Key').text;
+  const versionId = object.childText('VersionId');
+  const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
+  const action = versionId === null ? 's3:DeleteObject' : 's3:DeleteObjectVersion';
+  const { audit, requestId } = request.exchange;
+  let isAuthorized = false;
+  try {
+    if (versionId !== null && !isVersionId(versionId))
+      throw new S3Error('NoSuchVersion', 'Invalid version id specified');
+    await request.exchange.recheckAccess();
+    const bucket = await request.reloadBucket(initialBucket);
+    const { store, principal, conditionValues } = request;
+    const authz = await store.authorizer.authorize(
+      { principal, action, conditionValues, versionId, sharedBudget },
+      bucket,
+      // Accept keys above the S3 length limit, which the /v1 API may have written before the bucket was created.
+      versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
+    );
+    if (authz === null) throw accessDenied();
+    isAuthorized = true;
+    const condition = parseDeleteCondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
+    const deleted = await deleteObjectOrVersion(request, authz, bucket, { versionId, condition });
+    const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
+    const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };
+    audit?.finishItem(fields, true, { requestId, status: 200 });
+    const marker: readonly XmlNode[] = deleted.isMarker
+      ? [
+          ['DeleteMarker', true],
+          ['DeleteMarkerVersionId', deleted.versionId ?? ''],
+        ]
+      : [];
+    return ['Deleted', [['Key', key], version, ...marker]];
+  } catch (error) {
+    const failure = error instanceof DhtError ? toS3Error(error.code, error.message) : error;
+    const { status, code } = failure instanceof S3Error ? failure : { status: 500, code: 'InternalError' };
+    audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
+    if (!(failure instanceof S3Error)) throw error;
+    return ['Error', [['Key', key], version, ['Code', failure.code], ['Message', failure.message]]];
+  }
+}

@@ -1,0 +1,244 @@
+/**
+ * POST Object: a browser uploads a file with an HTML form whose fields carry the key, the metadata and the signature.
+ *
+ * @see S3 API Reference, "POST Object"
+ */
+import { createHash } from 'node:crypto';
+import type { IncomingHttpHeaders } from 'node:http';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { BodySource } from '../../../common/domain/object-operation.ts';
+import { getPrincipalName } from '../../../model/access/principal.ts';
+import { encodeAttributes } from '../../../model/objects/attributes.ts';
+import type { Bucket } from '../../../model/objects/bucket.ts';
+import { encodeChecksum, startChecksum, type RunningChecksum } from '../../../model/objects/checksums.ts';
+import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
+import { S3Error } from '../../../model/objects/s3-error.ts';
+import { recheckKey, type RequestIdentity } from '../../http/authenticator.ts';
+import { redactKeyId } from '../../http/audit-log.ts';
+import { toHeaders } from '../../http/header-values.ts';
+import { parseFormSignature } from '../../http/signature.ts';
+import type { FormPart } from '../../v1/objects/form-reader.ts';
+import { RequestBody } from '../../v1/objects/request-body.ts';
+import { toChecksumHeaderName, parseExpectedChecksum, type ExpectedChecksum } from '../checksum-headers.ts';
+import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
+import { parseObjectHeaders, buildVersionHeader } from '../object-headers.ts';
+import { buildObjectUrl } from '../object-url.ts';
+import { selectInputs, type InputSet } from '../operation-inputs.ts';
+import { conflictingFieldError, readPostForm, type PostForm } from '../post-form.ts';
+import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../post-policy.ts';
+import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
+import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
+import { parseContentMd5 } from '../upload-body.ts';
+import { parseXml, XML_TYPE, serializeXml } from '../xml.ts';
+import { MAX_PUT_BYTES } from './put-object.ts';
+
+const HEADER_FIELD = /^(?:x-amz-|content-|if-|cache-control$|expires$)/;
+
+type Fields = PostForm['fields'];
+
+/** @param inputs - The form fields that are honored as headers. */
+export async function postObject(request: S3Request, bucket: Bucket, inputs: InputSet): Promise<void> {
+  const { exchange, req, identity } = request;
+  if (identity.payload?.kind === 'chunked')
+    throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
+  const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
+  const sha256 = signedHash === null ? null : createHash('sha256');
+  const body = new RequestBody(req, exchange.res, {
+    maxBytes: 2 * MAX_PUT_BYTES,
+    onBytes: (bytes) => {
+      sha256?.update(bytes);
+      exchange.recordReceived(bytes.length);
+    },
+  });
+  const matchesSignedHash = async (): Promise<boolean> => {
+    if (sha256 === null) return true;
+    while ((await body.next()) !== null);
+    return sha256.copy().digest('hex') === signedHash;
+  };
+  try {
+    const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
+    // The policy or ACL may have changed while the fields arrived.
+    await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
+  } catch (error) {
+    if (body.failure === 'aborted') return exchange.metrics.recordAbort('upload');
+    throw error instanceof DhtError ? toS3Error(error.code, error.message) : error;
+  } finally {
+    body.release();
+  }
+}
+
+async function storeFile(
+  request: S3Request,
+  bucket: Bucket,
+  inputs: InputSet,
+  { fields, file }: PostForm,
+  matchesSignedHash: () => Promise<boolean>,
+): Promise<void> {
+  const { exchange, service, store } = request;
+  if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
+  exchange.audit?.set({ key: fields.get('key') });
+  const identity = await authenticate(request, fields);
+  exchange.audit?.set({ user: getPrincipalName(identity.principal) });
+  const key = parseKey(fields.get('key') ?? '');
+  const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
+  if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
+  if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingFieldError('bucket');
+  // Use only the form fields, because the signed policy covers neither the query nor the request headers.
+  const formInputs = { headers: fieldsToHeaders(fields), query: new Map<string, string>() };
+  const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
+  const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
+  upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
+  const authz = await upload.authorize('s3:PutObject', bucket, key);
+  const metadata = await parseObjectHeaders(upload, authz, bucket);
+  const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
+  const cipher = await createObjectCipher(upload, authz, bucket);
+  const source = new VerifiedFile(file, {
+    ...sizes,
+    md5: parseContentMd5(upload),
+    checksum: parseExpectedChecksum(upload, null),
+    matchesSignedHash,
+  });
+  const outcome = await store.objects.putStream(authz, {
+    ...metadata,
+    source,
+    cipher,
+    expectedSize: null,
+    verify: () => (source.error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: source.error.message }),
+    deriveMeta: () => encodeAttributes({ etag: source.etag, checksum: source.storedChecksum() }),
+    condition: { kind: 'none' },
+    opId: null,
+    isAwaited: exchange.isClientWaiting,
+  });
+  if (outcome.kind !== 'stored') throw source.error ?? toS3WriteError(outcome);
+  const responseHeaders = [
+    ...buildVersionHeader(outcome.versionId),
+    ...buildCipherHeaders(cipher),
+    ...source.checksumHeaders(),
+  ];
+  respond(request, fields, key, `"${source.etag}"`, responseHeaders);
+}
+
+function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {
+  const headers = new Map([...fields].filter(([name]) => HEADER_FIELD.test(name)));
+  const add = (name: string, value: string): void => {
+    if ((headers.get(name) ?? value) !== value) throw conflictingFieldError(name);
+    headers.set(name, value);
+  };
+  const acl = fields.get('acl');
+  if (acl !== undefined) add('x-amz-acl', acl);
+  const tagging = fields.get('tagging');
+  if (tagging !== undefined) {
+    const tags = parseTagging(parseXml(Buffer.from(tagging), 'Tagging'));
+    checkTags(tags);
+    add(TAGS_HEADER, encodeTagQuery(tags));
+  }
+  return toHeaders([...headers]);
+}
+
+/** Returns the signer of the form's policy, or the request's own identity if the form is unsigned. */
+async function authenticate({ identity, service, req, exchange }: S3Request, fields: Fields): Promise<RequestIdentity> {
+  const signature = parseFormSignature((name) => fields.get(name) ?? null);
+  if (signature === null) return identity;
+  if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
+  if (identity.payload !== null)
+    throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
+  const { keyId } = signature;
+  const key = await service.accessKey(keyId);
+  // With authentication disabled, every request already has a user and any key is accepted.
+  if (key === null && identity.principal.kind === 'user') return identity;
+  exchange.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
+  if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.');
+  const isValid = signature.verify(key.secret) !== null;
+  await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
+  if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
+  recheckKey(req, key, service.accessKey);
+  return { kind: 'accepted', principal: key.user, payload: null, isPresigned: true };
+}
+
+function respond(request: S3Request, fields: Fields, key: string, etag: string, headers: readonly string[]): void {
+  const { bucket } = request;
+  const redirect = fields.get('success_action_redirect') ?? fields.get('redirect') ?? '';
+  if (URL.canParse(redirect) && /^https?:/i.test(redirect)) {
+    const url = new URL(redirect);
+    const query = new URLSearchParams({ bucket, key, etag }).toString();
+    url.search = url.search === '' ? query : `${url.search.slice(1)}&${query}`;
+    return request.respond(303, ['location', url.href, 'etag', etag, ...headers]);
+  }
+  const location = buildObjectUrl(request, key);
+  const responseHeaders = ['location', location, 'etag', etag, ...headers];
+  const status = fields.get('success_action_status');
+  if (status !== '201') return request.respond(status === '200' ? 200 : 204, responseHeaders);
+  const elements = Object.entries({ Location: location, Bucket: bucket, Key: key, ETag: etag });
+  request.respond(201, ['content-type', XML_TYPE, ...responseHeaders], serializeXml(['PostResponse', elements]));
+}
+
+interface FileConstraints {
+  /** Bytes. */
+  readonly min: number;
+  readonly max: number;
+  /** Base64. */
+  readonly md5: string | null;
+  readonly checksum: ExpectedChecksum | null;
+  /** Reads the rest of the request and compares it with x-amz-content-sha256. */
+  readonly matchesSignedHash: () => Promise<boolean>;
+}
+
+/** The file of a form. `error`, `etag` and the checksum are final once `next` has returned null. */
+class VerifiedFile implements BodySource {
+  readonly #file: FormPart;
+  readonly #expected: FileConstraints;
+  readonly #md5 = createHash('md5');
+  readonly #hasher: RunningChecksum | null;
+  #checksum = '';
+  etag = '';
+  error: S3Error | null = null;
+
+  constructor(file: FormPart, expected: FileConstraints) {
+    this.#file = file;
+    this.#expected = expected;
+    this.#hasher = expected.checksum === null ? null : startChecksum(expected.checksum.algorithm);
+  }
+
+  async next(): Promise<Buffer | null> {
+    const chunk = await this.#file.next();
+    if (this.#file.byteCount > this.#expected.max) {
+      this.error = new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size');
+      throw new DhtError('DHT_ERR_TOO_LARGE', this.error.message);
+    }
+    if (chunk !== null) {
+      this.#md5.update(chunk);
+      this.#hasher?.update(chunk);
+    } else if (this.etag === '') {
+      this.error = await this.#verify();
+    }
+    return chunk;
+  }
+
+  storedChecksum(): string | null {
+    const { checksum } = this.#expected;
+    return checksum && encodeChecksum({ algorithm: checksum.algorithm, type: 'FULL_OBJECT', value: this.#checksum });
+  }
+
+  checksumHeaders(): readonly string[] {
+    const { checksum } = this.#expected;
+    return checksum === null
+      ? []
+      : [toChecksumHeaderName(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
+  }
+
+  async #verify(): Promise<S3Error | null> {
+    const { min, md5, checksum, matchesSignedHash } = this.#expected;
+    const digest = this.#md5.digest();
+    this.etag = digest.toString('hex');
+    this.#checksum = this.#hasher?.digest().toString('base64') ?? '';
+    if (!(await matchesSignedHash()))
+      return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
+    if (this.#file.byteCount < min)
+      return new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size');
+    if (md5 !== null && md5 !== digest.toString('base64'))
+      return new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
+    return (checksum?.value ?? this.#checksum) === this.#checksum
+      ? null
+      : new S3Error('BadDigest', 'The checksum you specified did not match the calculated checksum.');
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Reads the form of a POST Object request up to its file. This happens before authentication, so everything is bounded.
+ *
+ * @see S3 API Reference, "Creating an HTML Form"
+ */
+import { isUtf8 } from 'node:buffer';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import { FormReader, type FormPart } from '../v1/objects/form-reader.ts';
+
+export interface PostForm {
+  /** By lower-case name, with ${filename} expanded. As on AWS, fields after the file are ignored. */
+  readonly fields: ReadonlyMap<string, string>;
+  readonly file: FormPart;
+}
+
+/** Total size of all field names and values. AWS allows 20 KB. */
+const MAX_FIELD_BYTES = 64 * 1024;
+const MAX_FIELDS = 1000;
+/** Everything that is read before the file starts, including part headers and one socket read of the file itself. */
+const MAX_PRE_DATA_BYTES = 512 * 1024;
+const FILENAME = '${filename}';
+/** Repeated values are joined with commas, which is meaningful only for these fields. */
+const REPEATABLE = /^x-(?:amz-meta|amz-grant|ignore)-/;
+
+/**
+ * @throws S3Error MalformedPOSTRequest, MaxPostPreDataLengthExceededError or InvalidArgument.
+ * @throws DhtError if the multipart encoding is invalid.
+ */
+export async function readPostForm(
+  headers: IncomingHttpHeaders,
+  body: BodySource,
+  maxFileBytes: number,
+): Promise<PostForm> {
+  let remainingBytes = MAX_PRE_DATA_BYTES;
+  const next = async (): Promise<Buffer | null> => {
+    if (remainingBytes < 0) throw tooLargeError();
+    const chunk = await body.next();
+    remainingBytes -= chunk?.length ?? 0;
+    return chunk;
+  };
+  const form = FormReader.create(headers, { next }, maxFileBytes);
+  if (form === null) throw new S3Error('MalformedPOSTRequest', 'The body must be multipart/form-data.');
+  const fields = new Map<string, string>();
+  let byteCount = 0;
+  for (let count = 0, part = await form.next(); part !== null; count++, part = await form.next()) {
+    const name = part.headers.field.toLowerCase();
+    if (name === 'file') {
+      remainingBytes = Infinity;
+      return { fields: expandFilename(fields, part.headers.fileName ?? ''), file: part };
+    }
+    byteCount += name.length;
+    if (count >= MAX_FIELDS || byteCount > MAX_FIELD_BYTES) throw tooLargeError();
+    addField(fields, name, await readText(part, MAX_FIELD_BYTES - byteCount));
+    byteCount += part.byteCount;
+  }
+  throw new S3Error('InvalidArgument', 'POST requires exactly one file upload per request.', {
+    details: { ArgumentName: 'file', ArgumentValue: '0' },
+  });
+}
+
+async function readText(part: FormPart, maxBytes: number): Promise<string> {
+  const chunks: Buffer[] = [];
+  for (let chunk = await part.next(); chunk !== null; chunk = await part.next()) {
+    if (part.byteCount > maxBytes) throw tooLargeError();
+    chunks.push(chunk);
+  }
+  const bytes = Buffer.concat(chunks);
+  // Lenient decoding would map different keys to the same object.
+  if (part.headers.field.toLowerCase() === 'key' && !isUtf8(bytes))
+    throw new S3Error('InvalidArgument', 'The key must be UTF-8.', { details: { ArgumentName: 'key' } });
+  return bytes.toString('utf8');
+}
+
+function addField(fields: Map<string, string>, name: string, value: string): void {
+  const previous = fields.get(name);
+  if (previous === undefined) fields.set(name, value);
+  else if (REPEATABLE.test(name)) fields.set(name, `${previous},${value}`);
+  else if (previous !== value) throw conflictingFieldError(name);
+}
+
+function expandFilename(fields: ReadonlyMap<string, string>, path: string): ReadonlyMap<string, string> {
+  const filename = path.slice(Math.max(path.lastIndexOf('/'), path.lastIndexOf('\\')) + 1);
+  let addedLength = 0;
+  return new Map(
+    [...fields].map(([name, value]) => {
+      const literals = value.split(FILENAME);
+      // Check the size before expanding, because many placeholders and a long file name could produce a huge string.
+      addedLength += (literals.length - 1) * filename.length;
+      if (addedLength > MAX_FIELD_BYTES) throw tooLargeError();
+      return [name, literals.join(filename)];
+    }),
+  );
+}
+
+export function conflictingFieldError(name: string): S3Error {
+  return new S3Error('InvalidArgument', 'The form has conflicting values for one field.', {
+    details: { ArgumentName: name },
+  });
+}
+
+function tooLargeError(): S3Error {
+  return new S3Error('MaxPostPreDataLengthExceededError', 'The form fields that precede the file are too large.');
+}

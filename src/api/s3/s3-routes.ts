@@ -1,0 +1,162 @@
+/**
+ * Dispatches S3 requests, which share the gateway port with /v1: finds the operation, validates its inputs, authorizes
+ * it and calls its handler.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Action } from '../../model/access/actions.ts';
+import { noSuchBucket } from '../../model/objects/buckets.ts';
+import { toS3Error } from '../../model/objects/failures.ts';
+import { S3Error } from '../../model/objects/s3-error.ts';
+import type { RequestIdentity, AuthRejection } from '../http/authenticator.ts';
+import type { Admission } from '../http/admission.ts';
+import { hasRequestBody, discardBody } from '../http/body-collector.ts';
+import type { Exchange } from '../http/exchange.ts';
+import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
+import { isApiPath, parseRequestTarget } from '../http/request-target.ts';
+import { describeS3Request } from './audit-fields.ts';
+import { authorizeOperation } from './authorization.ts';
+import { applyCorsHeaders } from './cors.ts';
+import { findOperation } from './s3-operations.ts';
+import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
+import { XML_TYPE, serializeXml } from './xml.ts';
+
+/** Truncates error texts, which may quote client input. The limit is longer than any valid object key. */
+const MAX_ERROR_TEXT_LENGTH = 1100;
+
+export interface S3RoutesDeps {
+  readonly admission: Admission;
+  /** Null while the node is starting. */
+  readonly service: () => S3Service | null;
+  /** Returns the bucket of a virtual-hosted-style request, or "" for path style. */
+  readonly hostBucket: (req: IncomingMessage) => string;
+}
+
+export class S3Routes {
+  readonly #deps: S3RoutesDeps;
+
+  constructor(deps: S3RoutesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Handles every request whose path is outside /v1. Returns false for the others. */
+  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+    const { path, query } = parseRequestTarget(req.url ?? '');
+    const hostBucket = this.#deps.hostBucket(req);
+    if (!path.startsWith('/') || (hostBucket === '' && isApiPath(path))) return false;
+    const isObjectRequest = hostBucket === '' ? path.indexOf('/', 1) > 0 && !/^\/[^/]*\/$/.test(path) : path !== '/';
+    this.#deps.admission.begin(req, res, {
+      route: isObjectRequest ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
+      describe: () =>
+        describeS3Request(
+          req.method ?? '',
+          () => parseAddress(path, hostBucket),
+          () => ({ headers: req.headers, query: parseQuery(query) }),
+        ),
+      reject: sendRejection,
+      onError: sendError,
+      serve: async (exchange, identity) => {
+        try {
+          await this.#serve(exchange, identity, path, query, hostBucket);
+        } catch (error) {
+          if (error instanceof S3Error && error.code === 'AccessDenied')
+            exchange.metrics.recordRejection('unauthorized');
+          sendError(exchange, error);
+        }
+      },
+    });
+    return true;
+  }
+
+  async #serve(
+    exchange: Exchange,
+    identity: RequestIdentity,
+    path: string,
+    encodedQuery: string,
+    hostBucket: string,
+  ): Promise<void> {
+    const service = this.#deps.service();
+    if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
+    const address = parseAddress(path, hostBucket);
+    const rawRequest = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
+    // A presigned URL can carry headers in its query, so the audit fields are recomputed.
+    exchange.audit?.set(
+      describeS3Request(
+        exchange.req.method ?? '',
+        () => address,
+        () => rawRequest,
+      ),
+    );
+    const operation = findOperation(exchange.req.method ?? '', address, rawRequest);
+    const { handler } = operation;
+    if (handler.scope === 'service') {
+      const request = rawRequest.restrictTo(operation, encodedQuery);
+      await authorizeServiceAction(request, handler.action);
+      return await handler.handle(request);
+    }
+    const { buckets } = service.store;
+    // Bucket-level operations bypass the cache, so that they observe a change made through any node.
+    const bucket = await (address.key === null
+      ? buckets.findUncached(rawRequest.bucket)
+      : buckets.find(rawRequest.bucket));
+    if (bucket === null) throw noSuchBucket(rawRequest.bucket);
+    if (exchange.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
+    const request = rawRequest.restrictTo(operation, encodedQuery);
+    request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
+    if (handler.scope === 'body') return await handler.handle(request, bucket);
+    const authz = await authorizeOperation(request, operation.name, handler.action, bucket);
+    await handler.handle(request, authz, bucket);
+  }
+}
+
+async function authorizeServiceAction(
+  { exchange, store, principal, conditionValues }: S3Request,
+  action: Action,
+): Promise<void> {
+  const authz = await store.authorizer.authorize({ principal, action, conditionValues }, null, null);
+  exchange.audit?.recordDecision(authz !== null, action);
+  if (authz === null) throw accessDenied();
+}
+
+function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'): void {
+  sendError(
+    exchange,
+    rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3,
+  );
+}
+
+function sendError(exchange: Exchange, error: unknown): void {
+  const { req, res, requestId, log } = exchange;
+  const mappedError = error instanceof DhtError ? toS3Error(error.code, error.message) : error;
+  if (res.headersSent) {
+    log.warn('S3 response aborted after the headers were sent', { requestId, error: String(error) });
+    res.destroy();
+    return;
+  }
+  if (!(mappedError instanceof S3Error))
+    log.error('S3 request failed', {
+      requestId,
+      method: req.method,
+      error: error instanceof Error ? error.stack : String(error),
+    });
+  const failure =
+    mappedError instanceof S3Error
+      ? mappedError
+      : new S3Error('InternalError', "Internal error. See the node's log for details.");
+  const { code, message, details, status } = failure;
+  exchange.audit?.finish({ requestId, status, error: code });
+  const { path } = parseRequestTarget(req.url ?? '');
+  const elements = Object.entries({ Code: code, Message: message, ...details, Resource: path, RequestId: requestId });
+  const body = serializeXml(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);
+  const headers = ['x-amz-request-id', requestId, ...failure.headers];
+  if (status === 503) headers.push('retry-after', '1');
+  const isUnread = !req.complete && hasRequestBody(req);
+  const isHead = req.method === 'HEAD';
+  if (!isHead) headers.push('content-type', XML_TYPE, 'content-length', String(body.length));
+  exchange.respond(status, headers, isHead ? null : body);
+  if (isUnread) discardBody(req);
+}
+
+function truncate(text: string): string {
+  return text.length > MAX_ERROR_TEXT_LENGTH ? `${text.slice(0, MAX_ERROR_TEXT_LENGTH).toWellFormed()}…` : text;
+}

@@ -1,0 +1,181 @@
+/**
+ * Bucket routes that have no S3 equivalent: the caller's effective permissions (`rights` in the public API) and quotas.
+ */
+import type { Request, RequestHandler, Response, Router } from 'express';
+import type { BucketListJson, BucketSummaryJson, PermissionsJson, QuotaJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { FairShares } from '../../common/pacing/fair-shares.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { requiredPermission, type Action } from '../../model/access/actions.ts';
+import { ANONYMOUS, getPrincipalName } from '../../model/access/principal.ts';
+import type { Bucket, Quota } from '../../model/objects/bucket.ts';
+import type { AccessQuery } from '../../model/objects/authorizer.ts';
+import type { ObjectModel } from '../../model/objects/object-model.ts';
+import { rejectMissingCredentials, type Authenticator } from '../http/authenticator.ts';
+import { getAudit } from '../http/audit-log.ts';
+import { hasRequestBody } from '../http/body-collector.ts';
+import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import type { RequestIds } from '../http/request-ids.ts';
+import { createConditionValues } from '../http/condition-values.ts';
+import { ResponseMemory } from '../http/response-memory.ts';
+import { recheckNow, withRechecks } from '../http/revocation.ts';
+import { anyObject, permissionsQuery, putQuotaBody } from '../request-schemas.ts';
+
+export interface BucketRoutesDeps {
+  /** Returns null while the node is starting. */
+  readonly store: () => ObjectModel | null;
+  readonly access: Authenticator;
+  readonly requestIds: RequestIds;
+  readonly clock: Clock;
+}
+
+type Caller = Omit<AccessQuery, 'action'>;
+
+interface BucketRequest extends JsonRequest<unknown> {
+  readonly store: ObjectModel;
+  readonly caller: Caller;
+}
+
+/** These routes bypass admission control and buffer the body before authorization, so they need their own limit. */
+const MAX_BODIES_IN_FLIGHT = 64;
+/** Includes queued listings. */
+const MAX_LISTINGS_IN_FLIGHT = 256;
+/** The actions for which the console has controls. */
+const OBJECT_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:PutObjectTagging', 's3:DeleteObject'];
+const BUCKET_ACTIONS: readonly Action[] = [
+  's3:PutBucketVersioning',
+  's3:PutBucketPolicy',
+  's3:PutLifecycleConfiguration',
+  's3:PutBucketCORS',
+  's3:PutBucketQuota',
+  's3:DeleteBucket',
+];
+
+export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
+  const json = jsonMiddleware(deps.requestIds, deps.store);
+  const bodies = new FairShares(MAX_BODIES_IN_FLIGHT);
+  const listings = new FairShares(MAX_LISTINGS_IN_FLIGHT);
+  const responseMemory = new ResponseMemory();
+  const authenticated =
+    (handler: (request: BucketRequest) => Promise<unknown>): RequestHandler =>
+    (req: Request, res: Response) =>
+      withRechecks(req, async () => {
+        const caller = await authenticate(deps, req);
+        const serve = json({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
+        if (!hasRequestBody(req)) return await serve(req, res);
+        await withSlot(bodies, caller, 'request bodies', () => serve(req, res));
+      });
+  router.get(
+    '/v1/buckets',
+    authenticated((request) => listBuckets(request, listings, responseMemory)),
+  );
+  router.get('/v1/buckets/:name/rights', authenticated(getPermissions));
+  router
+    .route('/v1/buckets/:name/quota')
+    .get(authenticated(getQuota))
+    .put(authenticated(putQuota))
+    .delete(authenticated(deleteQuota));
+}
+
+/** @throws DhtError if the credentials are missing or invalid. */
+async function authenticate({ access, requestIds, clock }: BucketRoutesDeps, req: Request): Promise<Caller> {
+  access.beginAudit(req);
+  const identity = await access.authenticate(req, requestIds.next());
+  if (identity.kind === 'accepted' && identity.principal !== ANONYMOUS) {
+    const conditionValues = createConditionValues({ req, wallNow: () => clock.wallNow() }, () => undefined);
+    return { principal: identity.principal, conditionValues };
+  }
+  const { code, detail } = identity.kind === 'rejected' ? identity : rejectMissingCredentials();
+  throw new DhtError(code, detail);
+}
+
+/** @throws DhtError DHT_ERR_FORBIDDEN, or DHT_ERR_NOT_FOUND if the action is allowed but the bucket does not exist. */
+async function authorize({ store, caller, name, req }: BucketRequest, action: Action): Promise<Bucket> {
+  const bucket = await store.buckets.findUncached(name);
+  const authz = await store.authorizer.authorize({ ...caller, action }, bucket, null);
+  getAudit(req)?.recordDecision(authz !== null, action);
+  if (authz === null)
+    throw new DhtError(
+      'DHT_ERR_FORBIDDEN',
+      `Access denied: requires ${requiredPermission(action)} permission on the bucket.`,
+    );
+  if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
+  return bucket;
+}
+
+async function withSlot<T>(slots: FairShares, caller: Caller, resource: string, work: () => Promise<T>): Promise<T> {
+  const user = getPrincipalName(caller.principal) ?? '';
+  if (!slots.canAcquire(user)) throw new DhtError('DHT_ERR_OVERLOADED', `Too many ${resource} are in flight.`);
+  slots.acquire(user);
+  return await work().finally(() => slots.release(user));
+}
+
+async function listBuckets(
+  { store, caller, req, res }: BucketRequest,
+  listings: FairShares,
+  responseMemory: ResponseMemory,
+): Promise<BucketListJson | undefined> {
+  const summarize = (bucket: Bucket): BucketSummaryJson => ({
+    name: bucket.name,
+    created: new Date(bucket.createdMs).toISOString(),
+    // `may` (the allowed actions) and `folders` (the listable prefixes) are public field names.
+    may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
+    folders: findListablePrefixes(store, caller, bucket),
+  });
+  const buckets = await withSlot(listings, caller, 'bucket listings', () =>
+    store.buckets.listFor(caller.principal, summarize, () => !res.closed),
+  );
+  // The listing may have been queued for minutes.
+  if (!(await recheckNow(req))) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+  if (res.closed) return undefined;
+  const user = getPrincipalName(caller.principal) ?? '';
+  const byteCount = JSON.stringify({ buckets }, null, 2).length;
+  responseMemory.reserve(user, byteCount);
+  res.once('close', () => responseMemory.release(user, byteCount));
+  return { buckets };
+}
+
+/** Returns `['']` if the caller is not restricted to particular prefixes. */
+function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket): readonly string[] {
+  const { principal } = caller;
+  const root = `${bucket.name}/`;
+  const mayListAll = store.authorizer.filterAllowed(caller, bucket, null, ['s3:ListBucket']).length > 0;
+  const grants = principal.kind === 'user' && !mayListAll ? principal.grants : [];
+  const prefixes = grants
+    .filter(({ rights }) => rights.includes('list') || rights.includes('backup'))
+    .filter(({ resource }) => resource.startsWith(root) && resource.endsWith('/'))
+    .map(({ resource }) => resource.slice(root.length));
+  return prefixes.length === 0 ? [''] : prefixes;
+}
+
+async function getPermissions({ store, caller, name, req }: BucketRequest): Promise<PermissionsJson> {
+  const { prefix } = validateQuery(permissionsQuery, req);
+  const bucket = await store.buckets.find(name);
+  // No 404, which would reveal which buckets exist.
+  return { may: bucket === null ? [] : store.authorizer.filterAllowed(caller, bucket, prefix, OBJECT_ACTIONS) };
+}
+
+async function getQuota(request: BucketRequest): Promise<QuotaJson> {
+  return toQuotaJson((await authorize(request, 's3:GetBucketQuota')).quota);
+}
+
+async function putQuota(request: BucketRequest): Promise<QuotaJson> {
+  const { store, name, body } = request;
+  const bucket = await authorize(request, 's3:PutBucketQuota');
+  const limits = validate(putQuotaBody, body);
+  await store.buckets.update(bucket, ({ quota }) => ({ quota: { used: null, ...quota, ...limits } }));
+  // Not awaited: counting a large bucket takes minutes.
+  void store.usage.count(name);
+  return toQuotaJson((await store.buckets.get(name)).quota);
+}
+
+async function deleteQuota(request: BucketRequest): Promise<void> {
+  const bucket = await authorize(request, 's3:PutBucketQuota');
+  await request.store.buckets.update(bucket, () => ({ quota: null }));
+}
+
+function toQuotaJson(quota: Quota | null): QuotaJson {
+  const { bytes, objects, used } = quota ?? { bytes: null, objects: null, used: null };
+  const usage = used && { bytes: used.bytes, objects: used.objects, counted: new Date(used.countedMs).toISOString() };
+  return { bytes, objects, used: usage };
+}

@@ -1,0 +1,91 @@
+/**
+ * Verifies client-supplied digests before a write is committed: Content-MD5, Content-Digest and Repr-Digest. The last
+ * two are equivalent here, because bodies are stored without decoding. Unknown algorithms are ignored, as the RFC
+ * requires. A malformed header is an error, because the client relies on it. Source: [RFC 9530] "The Content-Digest
+ * Field"; [RFC 1864].
+ */
+import { createHash, hash, type Hash } from 'node:crypto';
+import type { IncomingHttpHeaders } from 'node:http';
+
+export interface DeclaredDigest {
+  readonly header: string;
+  readonly algorithm: 'md5' | 'sha256' | 'sha512';
+  readonly base64: string;
+}
+
+const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: DeclaredDigest['algorithm']; readonly bytes: number }> =
+  new Map([
+    ['md5', { algorithm: 'md5', bytes: 16 }],
+    ['sha-256', { algorithm: 'sha256', bytes: 32 }],
+    ['sha-512', { algorithm: 'sha512', bytes: 64 }],
+  ]);
+
+const NONE: readonly DeclaredDigest[] = [];
+
+/** Returns the digests to verify, or an error message if a header is malformed. */
+export function parseDigestHeaders(headers: IncomingHttpHeaders): readonly DeclaredDigest[] | string {
+  const md5 = headers['content-md5'];
+  const content = headers['content-digest'];
+  const repr = headers['repr-digest'];
+  if (md5 === undefined && content === undefined && repr === undefined) return NONE;
+  const digests: DeclaredDigest[] = [];
+  if (md5 !== undefined) {
+    const base64 = normalizeBase64(String(md5).trim(), 16);
+    if (base64 === null) return 'Content-MD5 must be 16 bytes in base64.';
+    digests.push({ header: 'Content-MD5', algorithm: 'md5', base64 });
+  }
+  for (const [header, value] of [
+    ['Content-Digest', content],
+    ['Repr-Digest', repr],
+  ] as const) {
+    if (value === undefined) continue;
+    for (const member of String(value).split(',')) {
+      const match = /^[ \t]*([a-z*][a-z0-9_.*-]*)=:([A-Za-z0-9+/=]*):[ \t]*(?:;.*)?$/.exec(member);
+      if (match === null) return `${header} must be a list of algorithm=:base64: members.`;
+      const spec = ALGORITHMS.get(match[1] ?? '');
+      if (spec === undefined) continue;
+      const base64 = normalizeBase64(match[2] ?? '', spec.bytes);
+      if (base64 === null) return `The ${match[1] ?? ''} value of ${header} must be ${spec.bytes} bytes in base64.`;
+      digests.push({ header, algorithm: spec.algorithm, base64 });
+    }
+  }
+  return digests;
+}
+
+function normalizeBase64(text: string, byteCount: number): string | null {
+  const bytes = Buffer.from(text, 'base64');
+  const canonical = bytes.toString('base64');
+  return bytes.length === byteCount && canonical.replaceAll('=', '') === text.replaceAll('=', '') ? canonical : null;
+}
+
+/** Returns an error message for the first digest that does not match, or null. */
+export function findDigestMismatch(body: Buffer, digests: readonly DeclaredDigest[]): string | null {
+  for (const { header, algorithm, base64 } of digests) {
+    const actual = hash(algorithm, body, 'base64');
+    if (actual !== base64)
+      return `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual} over ${body.length} bytes.`;
+  }
+  return null;
+}
+
+/** Verifies the digests of a streamed body. */
+export class DigestCheck {
+  readonly #digests: readonly (DeclaredDigest & { readonly hash: Hash })[];
+
+  constructor(digests: readonly DeclaredDigest[]) {
+    this.#digests = digests.map((digest) => ({ ...digest, hash: createHash(digest.algorithm) }));
+  }
+
+  update(bytes: Buffer): void {
+    for (const { hash: runningHash } of this.#digests) runningHash.update(bytes);
+  }
+
+  /** Returns an error message for the first digest that does not match, or null. Call it once, after the last chunk. */
+  findMismatch(): string | null {
+    for (const { header, algorithm, base64, hash: runningHash } of this.#digests) {
+      const actual = runningHash.digest('base64');
+      if (actual !== base64) return `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual}.`;
+    }
+    return null;
+  }
+}

@@ -1,0 +1,223 @@
+/**
+ * POST /v1/objects uploads a multipart form, as sent by a browser or `curl -F`. Files are streamed to storage in order,
+ * each under its file name. The response has a result for every file.
+ *
+ * Invariants: 200 means that every part was stored, and 207 that all files were stored but other fields were skipped.
+ * Any other response is an RFC 9457 problem document whose `parts` field has the results. A truncated file is never
+ * stored. Memory use is bounded regardless of the size of the form.
+ */
+import type { IncomingHttpHeaders } from 'node:http';
+import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
+import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import type { ObjectModel } from '../../../model/objects/object-model.ts';
+import { describeName } from '../../http/api-operations.ts';
+import { hasRequestBody } from '../../http/body-collector.ts';
+import { toWriteProblem, type Exchange } from '../../http/exchange.ts';
+import { FormReader, type FormPart } from './form-reader.ts';
+import { validateObjectName, parseQueryText } from './object-name.ts';
+import { toProblemJson, type Problem } from '../../http/problem.ts';
+import { RequestBody } from './request-body.ts';
+import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
+
+const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
+/** Each name is stored twice (results and duplicate detection), at up to two bytes per character. */
+const MEMORY_PER_RESPONSE_BYTE = 4;
+const MAX_ECHOED_LENGTH = 100;
+/** These headers only make sense for a single object. They are rejected, because ignoring them would be unsafe. */
+const SINGLE_OBJECT_HEADERS = [
+  'if-match',
+  'if-none-match',
+  'if-unmodified-since',
+  'content-md5',
+  'content-digest',
+  'repr-digest',
+  'content-encoding',
+  'content-range',
+  'idempotency-key',
+];
+type PartProblem = { readonly name: string | null } & Pick<Problem, 'code' | 'detail' | 'outcome'>;
+type PartResult = WriteReceipt | PartProblem;
+
+/** Per-file audit fields that the result does not include. */
+interface FileProgress {
+  isAuthorized: boolean;
+  createdVersionId?: string | undefined;
+}
+
+const PLAIN_ENCODINGS = ['7bit', '8bit', 'binary'];
+const CONTENT_TYPE = /^[\t\x20-\x7e\x80-\xff]*$/;
+
+/** Resolves to null if the caller may not write the object. */
+type AuthorizeWrite = (name: string) => Promise<Authorization | null>;
+
+export async function uploadForm(
+  exchange: Exchange,
+  store: ObjectModel,
+  authorizeWrite: AuthorizeWrite,
+  query: string,
+  maxFileBytes: number,
+): Promise<void> {
+  const { req, res } = exchange;
+  const queryError = checkUnknownParameters(query, ['prefix']);
+  if (queryError !== null) return exchange.reject('DHT_ERR_REQUEST_INVALID', queryError);
+  const prefix = parseQueryText(getRawQueryValue(query, 'prefix') ?? '', MAX_OBJECT_NAME_BYTES);
+  if (prefix === null)
+    return exchange.reject(
+      'DHT_ERR_REQUEST_INVALID',
+      `prefix must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`,
+    );
+  const unsupported = findUnsupportedHeader(req.headers);
+  if (unsupported !== null)
+    return exchange.reject(
+      'DHT_ERR_REQUEST_INVALID',
+      `${unsupported} is not supported for form uploads. PUT each file separately.`,
+    );
+  if (!hasRequestBody(req)) return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
+  const body = new RequestBody(req, res, {
+    maxBytes: Number.MAX_SAFE_INTEGER,
+    onBytes: (bytes) => exchange.recordReceived(bytes.length),
+  });
+  const form = FormReader.create(req.headers, body, maxFileBytes);
+  if (form === null)
+    return exchange.reject('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
+  const results: PartResult[] = [];
+  const names = new Set<string>();
+  let responseBytes = 0;
+  try {
+    for (let part = await form.next(); part !== null; part = await form.next()) {
+      const { fileName } = part.headers;
+      const progress: FileProgress = { isAuthorized: false };
+      const result =
+        fileName === null
+          ? await skipField(exchange, part)
+          : names.has(fileName)
+            ? createPartProblem(exchange, prefix + fileName, DUPLICATE_NAME)
+            : await storeFile(exchange, store, authorizeWrite, part, prefix + fileName, progress);
+      if (fileName !== null && result !== null) auditFile(exchange, prefix + fileName, progress, result);
+      if (fileName !== null) names.add(fileName);
+      if (result !== null) results.push(result);
+      // Discard the rest of a rejected file.
+      await part.skip();
+      responseBytes += Buffer.byteLength(JSON.stringify(result));
+      if (responseBytes > MAX_RESPONSE_BYTES)
+        throw new DhtError('DHT_ERR_TOO_LARGE', `The response would exceed ${MAX_RESPONSE_BYTES} bytes.`);
+      exchange.reserveMemory(MEMORY_PER_RESPONSE_BYTE * responseBytes);
+    }
+  } catch (error) {
+    if (body.failure !== null) return exchange.metrics.recordAbort('upload');
+    if (!(error instanceof DhtError)) throw error;
+    return exchange.sendProblem(error.code, error.message, { parts: results });
+  } finally {
+    body.release();
+  }
+  if (names.size === 0)
+    return exchange.sendProblem('DHT_ERR_REQUEST_INVALID', 'The form contains no files.', { parts: results });
+  const problems = results.filter((result) => 'code' in result);
+  const [firstFailure, ...otherFailures] = problems.filter(({ name }) => name !== null);
+  if (firstFailure === undefined) return exchange.respondJson(results, problems.length === 0 ? 200 : 207);
+  const storedCount = results.length - problems.length;
+  const summary =
+    storedCount === 0
+      ? ''
+      : `Only ${storedCount} of ${storedCount + 1 + otherFailures.length} files were stored (see "parts"). First ` +
+        'error: ';
+  exchange.sendProblem(firstFailure.code, summary + firstFailure.detail, { parts: results });
+}
+
+function auditFile({ audit, requestId }: Exchange, name: string, progress: FileProgress, result: PartResult): void {
+  audit?.finishItem(
+    { ...describeName(name), action: 's3:PutObject', createdVersionId: progress.createdVersionId },
+    progress.isAuthorized,
+    'code' in result
+      ? { requestId, status: ERRORS[result.code].status, error: result.code, outcome: result.outcome }
+      : { requestId, status: 200 },
+  );
+}
+
+const createPartProblem = (
+  exchange: Exchange,
+  name: string | null,
+  fields: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
+): PartProblem => ({ name, ...toProblemJson({ outcome: 'not-applied', requestId: exchange.requestId, ...fields }) });
+
+/** Skips a non-file field and returns a problem for it. Returns null if it is empty, as an unused file input is. */
+async function skipField(exchange: Exchange, part: FormPart): Promise<PartProblem | null> {
+  await part.skip();
+  if (part.byteCount === 0) return null;
+  return createPartProblem(exchange, null, {
+    code: 'DHT_ERR_NAME_EMPTY',
+    detail:
+      `The field ${JSON.stringify(part.headers.field.slice(0, MAX_ECHOED_LENGTH))} has no file name. Only files are ` +
+      'stored.',
+  });
+}
+
+/** Stores one file and returns its result. Never rejects. */
+async function storeFile(
+  exchange: Exchange,
+  store: ObjectModel,
+  authorizeWrite: AuthorizeWrite,
+  file: FormPart,
+  fullName: string,
+  progress: FileProgress,
+): Promise<PartResult> {
+  const problem = (fields: Parameters<typeof createPartProblem>[2]): PartProblem =>
+    createPartProblem(exchange, fullName, fields);
+  const name = validateObjectName(fullName);
+  if (name.kind === 'rejected') return problem(name);
+  const { contentType, encoding } = file.headers;
+  if (!PLAIN_ENCODINGS.includes(encoding))
+    return problem({
+      code: 'DHT_ERR_REQUEST_INVALID',
+      detail: 'Content-Transfer-Encoding is not supported. Send the part unencoded.',
+    });
+  if (!CONTENT_TYPE.test(contentType))
+    return problem({ code: 'DHT_ERR_REQUEST_INVALID', detail: "The part's Content-Type has a control character." });
+  if (Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES)
+    return problem({
+      code: 'DHT_ERR_REQUEST_INVALID',
+      detail: `The part's Content-Type exceeds ${MAX_CONTENT_TYPE_BYTES} bytes.`,
+    });
+  try {
+    const authz = await authorizeWrite(name.name);
+    if (authz === null)
+      return problem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
+    progress.isAuthorized = true;
+    const outcome = await store.objects.putStream(authz, {
+      source: file,
+      expectedSize: null,
+      verify: () => null,
+      contentType,
+      meta: [],
+      condition: { kind: 'none' },
+      opId: null,
+      isAwaited: exchange.isClientWaiting,
+    });
+    if (outcome.kind === 'stored') {
+      progress.createdVersionId = outcome.versionId;
+      return outcome.receipt;
+    }
+    return problem(file.isTooLarge ? TOO_LARGE : toWriteProblem(outcome));
+  } catch (error) {
+    if (file.isTooLarge) return problem(TOO_LARGE);
+    if (error instanceof DhtError) return problem({ code: error.code, detail: error.message });
+    exchange.log.error('Failed to store a file from a form upload', {
+      requestId: exchange.requestId,
+      error: error instanceof Error ? error.stack : String(error),
+    });
+    return problem({ code: 'DHT_ERR_INTERNAL', detail: 'See the node log for details.', outcome: 'unknown' });
+  }
+}
+
+/** Duplicates can be accidental: files may come from different directories, and browsers encode a"b like a%22b. */
+const DUPLICATE_NAME = {
+  code: 'DHT_ERR_REQUEST_INVALID',
+  detail: 'Duplicate file name in the form. Rename the file, or upload it separately to overwrite the first one.',
+} as const;
+const TOO_LARGE = { code: 'DHT_ERR_TOO_LARGE', detail: 'The file exceeds the maximum object size.' } as const;
+
+function findUnsupportedHeader(headers: IncomingHttpHeaders): string | null {
+  return SINGLE_OBJECT_HEADERS.find((header) => headers[header] !== undefined) ?? null;
+}

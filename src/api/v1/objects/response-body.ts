@@ -1,0 +1,119 @@
+/**
+ * Streams object data to the response with backpressure. Writes to a slow client are kept small, so that the server's
+ * stall timeout sees progress. A disconnect cancels the reader.
+ *
+ * Invariant: the response ends normally only if exactly the declared number of bytes was sent. Otherwise the connection
+ * is closed, so that the client detects the failure.
+ */
+import type { ServerResponse } from 'node:http';
+import { elapsedMs } from '../../../common/domain/instant.ts';
+import type { BodyReader } from '../../../common/domain/object-operation.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+
+/** Small enough for a client at 2 KiB/s to read before the stall timeout expires. */
+const WRITE_BYTES = 64 * 1024;
+/** Used if the previous write drained quickly. Larger writes cause fewer wakeups on both sides. */
+const FAST_WRITE_BYTES = 256 * 1024;
+const FAST_DRAIN_MS = 50;
+/** The kernel buffers the first few MiB, so until then even a slow client appears fast. */
+const FAST_THRESHOLD_BYTES = 4 * 1024 * 1024;
+
+export class ResponseBody {
+  readonly #res: ServerResponse;
+  readonly #reader: BodyReader;
+  readonly #clock: Clock;
+  #isFinished = false;
+  #isDisconnected: boolean;
+  #onDisconnect: (() => void) | null = null;
+
+  constructor(res: ServerResponse, reader: BodyReader, clock: Clock) {
+    this.#res = res;
+    this.#clock = clock;
+    this.#reader = reader;
+    this.#isDisconnected = res.closed;
+    res.once('close', () => {
+      this.#isDisconnected = true;
+      if (!this.#isFinished) this.cancel();
+      this.#onDisconnect?.();
+    });
+  }
+
+  get isDisconnected(): boolean {
+    return this.#isDisconnected;
+  }
+
+  cancel(): void {
+    this.#isFinished = true;
+    this.#reader.cancel();
+  }
+
+  /** Resolves to the next chunk, or to null at the end or after a disconnect. Propagates reader errors. */
+  next(): Promise<Buffer | null> {
+    return this.#raceDisconnect((resolve, reject) => this.#reader.next().then(resolve, reject));
+  }
+
+  /**
+   * Sends `first` and all following chunks, and ends the response after `byteCount` bytes. Propagates reader errors.
+   *
+   * @returns False, after closing the connection, if the client disconnected or the reader's length differed.
+   */
+  async send(first: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
+    let bytesLeft = byteCount;
+    let sentBytes = 0;
+    let writeBytes = WRITE_BYTES;
+    for (let chunk = first; chunk !== null && !this.#isDisconnected; chunk = await this.next()) {
+      bytesLeft -= chunk.length;
+      if (bytesLeft < 0) break;
+      const { length } = chunk;
+      const free = this.#freeOnce(chunk);
+      for (let at = 0; at < length && !this.#isDisconnected;) {
+        const part = chunk.subarray(at, at + writeBytes);
+        at += part.length;
+        onBytes(part.length);
+        const startedAt = this.#clock.monotonicNow();
+        if (!this.#res.write(part, at === length ? free : undefined)) await this.#waitForDrain();
+        sentBytes += part.length;
+        const isFast =
+          sentBytes >= FAST_THRESHOLD_BYTES && elapsedMs(startedAt, this.#clock.monotonicNow()) < FAST_DRAIN_MS;
+        writeBytes = isFast ? FAST_WRITE_BYTES : WRITE_BYTES;
+      }
+      // The closed socket no longer uses the chunk. Free it now, or chunks accumulate until the next GC.
+      if (this.#isDisconnected) free();
+    }
+    if (bytesLeft === 0 && !this.#isDisconnected) {
+      this.#isFinished = true;
+      this.#res.end();
+      return true;
+    }
+    this.cancel();
+    this.#res.destroy();
+    return false;
+  }
+
+  /** Returns a write callback that frees the chunk on its first call without an error. */
+  #freeOnce(chunk: Buffer) {
+    let isFreed = false;
+    return (error?: Error | null): void => {
+      if (isFreed || (error !== undefined && error !== null)) return;
+      isFreed = true;
+      this.#reader.free?.(chunk);
+    };
+  }
+
+  #waitForDrain(): Promise<null> {
+    return this.#raceDisconnect((resolve) => {
+      const onDrain = (): void => resolve(null);
+      this.#res.once('drain', onDrain);
+    });
+  }
+
+  #raceDisconnect<T>(
+    start: (resolve: (value: T | null) => void, reject: (error: Error) => void) => unknown,
+  ): Promise<T | null> {
+    return new Promise((resolve, reject) => {
+      this.#onDisconnect = () => resolve(null);
+      if (this.#isDisconnected) resolve(null);
+      else start(resolve, reject);
+    });
+  }
+}

@@ -1,0 +1,119 @@
+/**
+ * Parses the headers of a PUT or DELETE: preconditions, content type, user metadata, digests and idempotency key. An
+ * unsupported precondition is rejected rather than ignored, because the client relies on it to prevent lost updates.
+ * Source: [RFC 9110] "Preconditions", "PUT".
+ */
+import { hash } from 'node:crypto';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { OpId } from '../../../common/domain/ids.ts';
+import { ID_HEX_LENGTH } from '../../../common/domain/ids.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_META_ENTRIES } from '../../../common/domain/limits.ts';
+import type { WriteCondition, WriteIdentity } from '../../../common/domain/object-operation.ts';
+import { parseKeyTimestamp } from '../../../common/domain/operation-key.ts';
+import { parseDigestHeaders, type DeclaredDigest } from './body-digest.ts';
+import { INVALID_IF_MATCH_MESSAGE, parseEntityTags } from '../../http/entity-tag.ts';
+
+export interface WriteHeaders {
+  readonly condition: WriteCondition;
+  readonly identity: WriteIdentity;
+}
+
+export interface PutHeaders extends WriteHeaders {
+  readonly contentType: string;
+  readonly meta: readonly (readonly [string, string])[];
+  readonly digests: readonly DeclaredDigest[];
+}
+
+const META_PREFIX = 'x-dht-meta-';
+const DEFAULT_CONTENT_TYPE = 'application/octet-stream';
+/** In characters. A UUID has 36. */
+const MAX_IDEMPOTENCY_KEY_LENGTH = 256;
+const FORM = /^\s*multipart\/form-data\s*(?:;|$)/i;
+const NO_CONDITION: WriteCondition = { kind: 'none' };
+const NO_META: readonly (readonly [string, string])[] = [];
+
+/** Returns the parsed headers, or an error message. Idempotency keys are scoped to `user`. */
+export function parsePutHeaders(headers: IncomingHttpHeaders, user: string | null): PutHeaders | string {
+  const write = parseWriteHeaders(headers, 'PUT', user);
+  if (typeof write === 'string') return write;
+  const encoding = headers['content-encoding'];
+  if (encoding !== undefined && encoding !== 'identity')
+    return 'Content-Encoding is not supported. Send the body exactly as it should be stored.';
+  if (headers['content-range'] !== undefined) return 'Content-Range is not supported. A PUT replaces the whole object.';
+  const contentType = headers['content-type'] ?? DEFAULT_CONTENT_TYPE;
+  const typeBytes = Buffer.byteLength(contentType);
+  if (typeBytes > MAX_CONTENT_TYPE_BYTES)
+    return `Content-Type has ${typeBytes} bytes (limit ${MAX_CONTENT_TYPE_BYTES}).`;
+  if (FORM.test(contentType))
+    return (
+      'PUT does not accept multipart/form-data. Send the raw file, as "curl -T FILE" does, or POST the form to ' +
+      '/v1/objects.'
+    );
+  const meta = parseUserMetadata(headers);
+  if (typeof meta === 'string') return meta;
+  const digests = parseDigestHeaders(headers);
+  if (typeof digests === 'string') return digests;
+  return { ...write, contentType, meta, digests };
+}
+
+export function parseWriteHeaders(
+  headers: IncomingHttpHeaders,
+  method: 'PUT' | 'DELETE',
+  user: string | null,
+): WriteHeaders | string {
+  const condition = parseWriteCondition(headers, method);
+  if (typeof condition === 'string') return condition;
+  const key = headers['idempotency-key'];
+  if (key === undefined) return { condition, identity: { opId: null } };
+  if (typeof key !== 'string' || key.length === 0 || key.length > MAX_IDEMPOTENCY_KEY_LENGTH)
+    return `Idempotency-Key must be 1 to ${MAX_IDEMPOTENCY_KEY_LENGTH} characters.`;
+  return {
+    condition,
+    identity: {
+      opId: deriveOpId(`${user ?? ''}\n${key}`),
+      // The operation ID that nodes of release 0.1 derive for the same write.
+      opIdInVersion1: deriveOpId(`${method} ${key}`),
+      firstSentMs: parseKeyTimestamp(key),
+    },
+  };
+}
+
+function deriveOpId(text: string): OpId {
+  return hash('sha256', text, 'hex').slice(0, ID_HEX_LENGTH) as OpId;
+}
+
+function parseWriteCondition(headers: IncomingHttpHeaders, method: 'PUT' | 'DELETE'): WriteCondition | string {
+  const ifMatch = headers['if-match'];
+  const ifNoneMatch = headers['if-none-match'];
+  if (headers['if-unmodified-since'] !== undefined)
+    return 'If-Unmodified-Since is not supported on writes because dates are too coarse. Use If-Match with the ETag.';
+  if (ifMatch === undefined && ifNoneMatch === undefined) return NO_CONDITION;
+  if (ifMatch !== undefined && ifNoneMatch !== undefined) return 'If-Match and If-None-Match are mutually exclusive.';
+  if (ifNoneMatch !== undefined) {
+    return method === 'PUT' && ifNoneMatch.trim() === '*'
+      ? { kind: 'absent' }
+      : 'The only If-None-Match supported on writes is "*" on PUT (create only).';
+  }
+  const tags = parseEntityTags(ifMatch ?? '');
+  if (tags === null) return INVALID_IF_MATCH_MESSAGE;
+  return tags.kind === 'any' ? { kind: 'present' } : { kind: 'version', versions: tags.versions };
+}
+
+function parseUserMetadata(headers: IncomingHttpHeaders): readonly (readonly [string, string])[] | string {
+  let meta: (readonly [string, string])[] | null = null;
+  let byteCount = 0;
+  for (const header in headers) {
+    if (!header.startsWith(META_PREFIX)) continue;
+    const name = header.slice(META_PREFIX.length);
+    const value = String(headers[header]);
+    if (name === '') return `A metadata name is required after ${META_PREFIX}.`;
+    // Reserved for internal attributes such as the owner, ACL and multipart manifest.
+    if (name.startsWith('!')) return `Invalid header ${META_PREFIX}${name}. Metadata names cannot start with "!".`;
+    byteCount += name.length + Buffer.byteLength(value);
+    (meta ??= []).push([name, value]);
+  }
+  if ((meta?.length ?? 0) > MAX_META_ENTRIES) return `At most ${MAX_META_ENTRIES} ${META_PREFIX}* headers are allowed.`;
+  if (byteCount > MAX_META_BYTES)
+    return `${META_PREFIX}* names and values total ${byteCount} bytes (limit ${MAX_META_BYTES}).`;
+  return meta ?? NO_META;
+}

@@ -1,0 +1,79 @@
+/** Routes for users and access keys. All require the admin role, whose public name is "own". */
+import type { Router } from 'express';
+import type { z } from 'zod';
+import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';
+import type { User } from '../../model/access/principal.ts';
+import type { Identities, KeyView } from '../../model/identity/identities.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { getAudit } from '../http/audit-log.ts';
+import { jsonMiddleware, validate, type JsonRequest } from '../http/json-requests.ts';
+import { requireRole } from '../http/express-app.ts';
+import type { RequestIds } from '../http/request-ids.ts';
+import { anyObject, createKeyBody, putUserBody } from '../request-schemas.ts';
+
+export interface UserRoutesDeps {
+  /** Returns null while the node is starting. */
+  readonly identities: () => Identities | null;
+  readonly access: Authenticator;
+  readonly requestIds: RequestIds;
+}
+
+export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
+  const adminOnly = requireRole('own', deps);
+  const json = jsonMiddleware(deps.requestIds, deps.identities);
+  const deleteUser = json({ schema: anyObject }, (identities, { name }) => identities.deleteUser(name));
+  const deleteKey = json({ schema: anyObject }, (identities, { name }) => identities.deleteKey(name));
+  router.get('/v1/users', adminOnly, json({ schema: anyObject }, listUsers));
+  router.put('/v1/users/:name', adminOnly, json({ schema: putUserBody }, putUser));
+  router.delete('/v1/users/:name', adminOnly, deleteUser);
+  router.get('/v1/keys', adminOnly, json({ schema: anyObject }, listKeys));
+  router.post('/v1/users/:name/keys', adminOnly, json({ schema: createKeyBody }, createKey));
+  router.delete('/v1/keys/:name', adminOnly, deleteKey);
+}
+
+/**
+ * Builds a user from a definition in the format of PUT /v1/users/NAME.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_INVALID
+ */
+export function parseUser(name: string, definition: unknown): User {
+  const { grants, mayCreateBuckets, roles } = validate(putUserBody, definition);
+  return { kind: 'user', name, grants, mayCreateBuckets, roles };
+}
+
+async function listUsers(identities: Identities): Promise<UserListJson> {
+  return { users: (await identities.listUsers()).map(toUserJson) };
+}
+
+async function putUser(
+  identities: Identities,
+  { name, body: { mode, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
+): Promise<UserJson> {
+  const user: User = { kind: 'user', name, ...permissions };
+  await identities.saveUser(user, mode ?? 'any');
+  return toUserJson(user);
+}
+
+async function listKeys(identities: Identities): Promise<KeyListJson> {
+  return { keys: (await identities.listKeys(null)).map(toKeyJson) };
+}
+
+async function createKey(
+  identities: Identities,
+  { req, name, body: { accessKey, secretKey = '', expires } }: JsonRequest<z.infer<typeof createKeyBody>>,
+): Promise<NewKeyJson> {
+  const credential = accessKey === undefined ? null : { id: accessKey, secret: secretKey };
+  const { id, secret } = await identities.createKey(name, { credential, expiresMs: expires ?? null });
+  getAudit(req)?.set({ targetAccessKeyId: id });
+  return { user: name, accessKey: id, secretKey: secret };
+}
+
+function toUserJson({ name, grants, mayCreateBuckets, roles }: User): UserJson {
+  return { name, grants, mayCreateBuckets, roles };
+}
+
+function toKeyJson({ id, user, createdMs, expiresMs, lastUsedMs }: KeyView): KeyJson {
+  const format = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
+  const created = new Date(createdMs).toISOString();
+  return { accessKey: id, user, created, expires: format(expiresMs), lastUsed: format(lastUsedMs) };
+}

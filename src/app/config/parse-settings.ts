@@ -1,0 +1,187 @@
+/**
+ * Parses flags and environment variables into NodeSettings. Flags take precedence. Unknown flags and `DHT_*` variables
+ * are errors, because a misspelled setting would otherwise silently use its default.
+ */
+import { parseArgs } from 'node:util';
+import type { NodeAddress } from '../../common/domain/node-address.ts';
+import { findPortConflict } from './port-conflict.ts';
+import { COMMAND_LINE_ENVIRONMENT, SETTINGS, settingsSchema, type NodeSettings, type Setting } from './settings.ts';
+
+export type SettingsOutcome =
+  | { readonly kind: 'settings'; readonly settings: NodeSettings }
+  | { readonly kind: 'help' }
+  | { readonly kind: 'invalid'; readonly message: string };
+
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+class InvalidSettingError extends Error {}
+
+function fail(message: string): never {
+  throw new InvalidSettingError(message);
+}
+
+/**
+ * @param args - The arguments after `dht node`.
+ * @returns The settings, a help request, or a one-line error that names the invalid setting.
+ */
+export function parseSettings(args: readonly string[], environment: Environment): SettingsOutcome {
+  try {
+    const flags = readFlags(args);
+    if (flags === 'help') return { kind: 'help' };
+    rejectUnknownVariables(environment);
+    const settings = parseValues(flags, environment);
+    checkCombinations(settings);
+    checkListeners(settings);
+    return { kind: 'settings', settings };
+  } catch (error) {
+    if (error instanceof InvalidSettingError) return { kind: 'invalid', message: error.message };
+    throw error;
+  }
+}
+
+/** Returns the text of each flag. The values of a repeated list flag are joined with commas. */
+function readFlags(args: readonly string[]): ReadonlyMap<Setting, string> | 'help' {
+  const valueFlags = SETTINGS.flatMap(({ flag, placeholder }) => (flag === null || placeholder === '' ? [] : [flag]));
+  const options = Object.fromEntries(valueFlags.map((flag) => [flag, { type: 'string' } as const]));
+  const values = new Map<Setting, string>();
+  for (const token of parseArgs({ args: [...args], strict: false, tokens: true, options }).tokens) {
+    if (token.kind === 'positional') fail(`unexpected argument "${token.value}"; see dht node --help`);
+    if (token.kind === 'option-terminator') continue;
+    if (token.name === 'help' || token.rawName === '-h') return 'help';
+    const setting =
+      SETTINGS.find(({ flag }) => flag !== null && `--${flag}` === token.rawName) ??
+      fail(`unknown setting ${token.rawName}${suggestFlag(token.name)}; see dht node --help`);
+    const text = token.value ?? (setting.placeholder === '' ? 'true' : undefined);
+    // In "--host --port 7400", parseArgs takes "--port" as the host.
+    if (text === undefined || (text.startsWith('--') && !token.inlineValue))
+      fail(`${token.rawName} requires a value: ${setting.allowed}`);
+    const previous = values.get(setting);
+    if (previous !== undefined && !setting.isList)
+      fail(`${token.rawName} is specified twice: "${previous}" and "${text}"`);
+    values.set(setting, previous === undefined ? text : `${previous},${text}`);
+  }
+  return values;
+}
+
+function suggestFlag(name: string): string {
+  const match = SETTINGS.find(({ flag }) => flag !== null && editDistance(name, flag) <= 2)?.flag;
+  return match ? ` (did you mean --${match}?)` : '';
+}
+
+function editDistance(a: string, b: string): number {
+  let row = Array.from({ length: b.length + 1 }, (_, j) => j);
+  for (let i = 1; i <= a.length; i++) {
+    const next = [i];
+    for (let j = 1; j <= b.length; j++) {
+      next.push(
+        Math.min((row[j] ?? 0) + 1, (next[j - 1] ?? 0) + 1, (row[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1)),
+      );
+    }
+    row = next;
+  }
+  return row[b.length] ?? 0;
+}
+
+function rejectUnknownVariables(environment: Environment): void {
+  const knownNames = new Set([...SETTINGS.map((setting) => setting.environment), ...COMMAND_LINE_ENVIRONMENT]);
+  for (const name of Object.keys(environment).sort()) {
+    if (name.startsWith('DHT_') && !knownNames.has(name))
+      fail(`unknown setting ${name}=${formatValue(name, environment[name])} in the environment; see dht node --help`);
+  }
+}
+
+/** Quotes a value for an error message, or redacts it if it may be a secret. */
+function formatValue(name: string, text = ''): string {
+  return /SECRET|TOKEN|PASSWORD/.test(name) ? `(${Buffer.byteLength(text)} bytes)` : `"${text}"`;
+}
+
+function parseValues(flags: ReadonlyMap<Setting, string>, environment: Environment): NodeSettings {
+  // Treat an empty variable as unset, as most tools do.
+  const input = Object.fromEntries(
+    SETTINGS.map((setting) => [setting.key, flags.get(setting) ?? (environment[setting.environment] || undefined)]),
+  );
+  const result = settingsSchema.safeParse(input);
+  if (result.success) return result.data;
+  const setting = SETTINGS.find(({ key }) => key === result.error.issues[0]?.path[0]);
+  if (setting === undefined) throw result.error;
+  const name = flags.has(setting) ? `--${setting.flag ?? ''}` : setting.environment;
+  return fail(`invalid ${name} ${formatValue(name, input[setting.key])}: expected ${setting.allowed}`);
+}
+
+/** Checks the constraints that involve more than one setting. */
+function checkCombinations(settings: NodeSettings): void {
+  const { kubernetesNamespace, kubernetesStatefulSet, kubernetesSecret, rootAccessKey, tlsCertFile, tlsKeyFile } =
+    settings;
+  const { join, bootstrapExpect } = settings;
+  if (new Set([kubernetesNamespace, kubernetesStatefulSet, kubernetesSecret].map((name) => name === null)).size > 1)
+    fail('--kubernetes-namespace, --kubernetes-stateful-set and --kubernetes-secret must be set together');
+  if (settings.leavePolicy === 'auto' && kubernetesStatefulSet === null)
+    fail('--leave-policy "auto" requires --kubernetes-stateful-set; otherwise use "never" or "always"');
+  if (settings.clusterSecret !== null && settings.clusterSecretFile !== null)
+    fail('DHT_CLUSTER_SECRET and --cluster-secret-file are mutually exclusive');
+  if (settings.kubernetesTokens && (kubernetesSecret === null || settings.gatewayTokensFile === null))
+    fail('--kubernetes-tokens requires --kubernetes-secret and --gateway-tokens-file (the mounted "tokens" entry)');
+  if ((rootAccessKey === null) !== (settings.rootSecretKey === null))
+    fail('DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY must be set together');
+  if (rootAccessKey !== null && settings.rootKeyFile !== null)
+    fail('DHT_ROOT_ACCESS_KEY and --root-key-file are mutually exclusive');
+  if (tlsCertFile !== null && tlsKeyFile === null) fail('--tls-cert-file requires --tls-key-file');
+  if (tlsKeyFile !== null && tlsCertFile === null) fail('--tls-key-file requires --tls-cert-file');
+  if (settings.noJoin && join.length > 0) fail('--no-join and --join are mutually exclusive');
+  if (bootstrapExpect > 1 && bootstrapExpect > join.length)
+    fail(`--bootstrap-expect is ${bootstrapExpect}, which exceeds the number of --join addresses (${join.length})`);
+}
+
+/** Rejects port conflicts, and non-loopback listeners that have no cluster secret. */
+function checkListeners(settings: NodeSettings): void {
+  const { listen, httpListen, adminListen } = getBindInterfaces(settings);
+  const conflict = findPortConflict([
+    { flag: '--port', host: listen, port: settings.port },
+    { flag: '--http-port', host: httpListen, port: settings.httpPort },
+    { flag: '--admin-port', host: adminListen, port: settings.adminPort },
+    { flag: '--console-port', host: httpListen, port: settings.consolePort },
+    { flag: '--probe-port', host: listen, port: settings.probePort },
+  ]);
+  if (conflict !== null) fail(conflict);
+  if ((settings.clusterSecret ?? settings.clusterSecretFile ?? settings.kubernetesSecret) !== null) return;
+  if (!settings.insecureTransport && !(isLoopback(settings.host) && isLoopback(listen))) {
+    const source = isLoopback(settings.host) ? `--listen "${listen}"` : `--host "${settings.host}"`;
+    fail(
+      `${source} is not a loopback address, so --cluster-secret-file is required. Use the same secret on all ` +
+        'nodes; generate one with: openssl rand -hex 32',
+    );
+  }
+  if (!isLoopback(adminListen))
+    fail(
+      `--admin-listen "${adminListen}" is not a loopback address, so --cluster-secret-file is required to derive ` +
+        'the admin token',
+    );
+}
+
+export const LOOPBACK = '127.0.0.1';
+/** All IPv4 and IPv6 interfaces. */
+export const ALL_INTERFACES = '::';
+
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
+}
+
+/** Returns the interface to bind for each port, applying the defaults. */
+export function getBindInterfaces(settings: NodeSettings): {
+  readonly listen: string;
+  readonly httpListen: string;
+  readonly adminListen: string;
+} {
+  const defaultInterface =
+    settings.host === 'localhost' ? LOOPBACK : isLoopback(settings.host) ? settings.host : ALL_INTERFACES;
+  return {
+    listen: settings.listen ?? defaultInterface,
+    httpListen: settings.httpListen ?? defaultInterface,
+    adminListen: settings.adminListen ?? LOOPBACK,
+  };
+}
+
+/** Returns the address that peers connect to. The node replaces port 0 with the port that it binds. */
+export function getAdvertisedAddress(settings: NodeSettings): NodeAddress {
+  return settings.advertise ?? { host: settings.host, port: settings.port };
+}

@@ -1,0 +1,42 @@
+/** Generates `dht node --help` and docs/reference/settings.md from the settings schema. */
+import { COMMAND_LINE_ENVIRONMENT, SETTINGS, type Setting } from './settings.ts';
+
+function formatFlag({ flag, placeholder }: Setting): string {
+  return flag === null ? '' : `--${flag} ${placeholder}`.trimEnd();
+}
+
+export function formatSettingsHelp(): string {
+  const entries = SETTINGS.map((setting) => {
+    const { flag, environment, help, allowed, defaultText } = setting;
+    const heading = flag === null ? environment : `${formatFlag(setting)}  (${environment})`;
+    return `  ${heading}\n      ${help}\n      Allowed: ${allowed}. Default: ${defaultText}.\n`;
+  });
+  return `Usage: dht node [SETTING...]
+
+Starts a node. Settings are read from flags and environment variables; flags take precedence.
+
+${entries.join('')}`;
+}
+
+export function formatSettingsDocument(): string {
+  const rows = SETTINGS.map((setting) => {
+    const { flag, environment, defaultText, allowed, help } = setting;
+    const cells = [flag === null ? '' : `\`${formatFlag(setting)}\``, `\`${environment}\``, defaultText, allowed, help];
+    return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
+  });
+  return `# Node settings
+
+This page is generated from the settings schema in \`src/app/config\` by \`npm run generate\`.
+
+Flags take precedence over environment variables, and an empty variable is treated as unset. An invalid or unknown
+setting, including any unknown \`DHT_*\` variable, makes the node exit with code 2 and a one-line error. In Kubernetes,
+set \`enableServiceLinks: false\`; otherwise a Service named \`dht\` injects variables such as \`DHT_PORT=tcp://...\`.
+
+| Flag | Environment variable | Default | Allowed values | Description |
+|---|---|---|---|---|
+${rows.join('\n')}
+
+The variables ${COMMAND_LINE_ENVIRONMENT.map((name) => `\`${name}\``).join(', ')} configure the [CLI](cli.md) and are
+ignored by a node.
+`;
+}

@@ -1,0 +1,40 @@
+/**
+ * Entry point of `dht`. Runs either a node or a CLI command.
+ *
+ * Exit codes of a node: 0 after a stop signal or after leaving the cluster, 1 for a startup or disk failure, 2 for an
+ * invalid setting, 70 for an internal error.
+ */
+import { EXIT } from '../cli/commands/exit-code.ts';
+import { parseSettings } from './config/parse-settings.ts';
+import { formatSettingsHelp } from './config/settings-help.ts';
+import { assertNever } from '../common/domain/assert.ts';
+import { runCommand } from './program/commands.ts';
+import { runNode } from './program/run-node.ts';
+import { ignoreUnusedSignals } from '../platform/runtime/process-signals.ts';
+import { ProcessTerminal } from '../platform/runtime/process-terminal.ts';
+
+async function main(): Promise<void> {
+  ignoreUnusedSignals();
+  const [command, ...args] = process.argv.slice(2);
+  if (command === 'node') return await runNodeCommand(args);
+  await runCommand();
+}
+
+async function runNodeCommand(args: readonly string[]): Promise<void> {
+  const outcome = parseSettings(args, process.env);
+  switch (outcome.kind) {
+    case 'help':
+      new ProcessTerminal().print(formatSettingsHelp());
+      return;
+    case 'invalid':
+      process.stderr.write(`dht node: ${outcome.message}\n`);
+      process.exitCode = EXIT.USAGE;
+      return;
+    case 'settings':
+      return await runNode(outcome.settings);
+    default:
+      return assertNever(outcome);
+  }
+}
+
+await main();

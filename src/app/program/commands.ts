@@ -1,0 +1,89 @@
+import { relative } from 'node:path';
+import { EXIT } from '../../cli/commands/exit-code.ts';
+import { SETTINGS } from '../config/settings.ts';
+import { createMetricsApp } from '../../api/admin/metrics-app.ts';
+import { encodeRawProblem } from '../../api/http/problem.ts';
+import { RequestIds } from '../../api/http/request-ids.ts';
+import { PromMeter } from '../../platform/metrics/prom-meter.ts';
+import type { MetricsServer } from '../../common/ports/metrics-server.ts';
+import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import { hideArgument } from '../../platform/runtime/hidden-argument.ts';
+import { HttpServer } from '../../platform/runtime/http-server.ts';
+import { createLogger } from '../../platform/runtime/logger.ts';
+import { NodeChildProcesses } from '../../platform/runtime/node-child-processes.ts';
+import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
+import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
+import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
+import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
+import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
+import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
+
+/** Large enough for a listing page in which every key has the maximum length. */
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
+
+export async function runCommand(): Promise<void> {
+  hideArgument('--token');
+  // Imported lazily, so that `dht node` does not load the CLI's dependencies.
+  const { runCommandLine, toCommandFailure } = await import('../../cli/commands/command-line.ts');
+  const clock = new NodeClock();
+  const random = new NodeRandom();
+  const terminal = new ProcessTerminal();
+  process.on('uncaughtException', (error) => {
+    terminal.note(`dht: ${toCommandFailure(error).message}\n`);
+    process.exit(EXIT.INTERNAL);
+  });
+  process.exitCode = await runCommandLine(
+    process.argv.slice(2),
+    {
+      terminal,
+      files: new NodeLocalFiles(),
+      input: () => process.stdin,
+      http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES }),
+      processes: new NodeChildProcesses(),
+      ports: new NodeLocalPorts(),
+      clock,
+      random,
+      metricsServer: () => createMetricsServer(clock, random),
+      adminToken: (text) => deriveAdminToken(parseClusterSecret(text)),
+    },
+    {
+      environment: process.env,
+      program: getProgramCommand(),
+      version: readProgramVersion(),
+      nodeFlags: SETTINGS.flatMap(({ flag }) => (flag === null ? [] : [flag])),
+    },
+  );
+}
+
+function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServer {
+  const meter = new PromMeter(getBuildInfo());
+  const requestIds = new RequestIds(random);
+  const log = createLogger((line) => process.stderr.write(line), { level: 'warn', format: 'json', fields: {} });
+  return {
+    meter,
+    listen: async ({ host, port }) => {
+      const app = createMetricsApp({ clock, log, metrics: meter, requestIds });
+      const server = await HttpServer.start(app, {
+        host,
+        port,
+        connectionsMax: MAX_ADMIN_CONNECTIONS,
+        progress: HTTP_PROGRESS,
+        tls: null,
+        formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
+      });
+      return { port: server.port, close: () => server.close(ADMIN_DRAIN_MS) };
+    },
+  };
+}
+
+/** Returns the Node binary and script path of this process, relative to the working directory where possible. */
+export function getProgramCommand(): readonly string[] {
+  const script = process.argv[1] ?? '';
+  const shorten = (path: string): string => {
+    const relativePath = relative(process.cwd(), path);
+    return relativePath.startsWith('..') ? path : `./${relativePath}`;
+  };
+  return [shorten(process.execPath), shorten(script)];
+}

@@ -1,0 +1,175 @@
+/** Loads a node's cluster secret, root key, gateway tokens and TLS certificate, and reloads the last two on change. */
+import type { NodeSettings } from '../config/settings.ts';
+import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { type BearerToken, parseBearerTokens } from '../../api/http/bearer-tokens.ts';
+import { Installation } from '../../platform/kubernetes/installation.ts';
+import { ANONYMOUS_ACCESS } from '../../common/ports/cluster-info.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { type ClusterSecret, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import { getErrnoCode } from '../../platform/runtime/error-code.ts';
+import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
+import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import { loadLocalSecret } from '../../platform/runtime/local-secret.ts';
+import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';
+import { SettingFiles } from '../../platform/runtime/setting-files.ts';
+import { withFileTimeout, withReadTimeout } from '../../platform/runtime/read-timeout.ts';
+import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+
+const MAX_SECRET_FILE_BYTES = 4096;
+
+const MAX_TOKENS_FILE_BYTES = 1024 * 1024;
+
+const MAX_PEM_FILE_BYTES = 256 * 1024;
+
+const FILE_TIMEOUT_MS = 10_000;
+
+/** Current gateway tokens. Null if no token is required; empty until the tokens have been loaded. */
+export interface GatewayTokens {
+  current: readonly BearerToken[] | null;
+}
+
+export function createSettingFiles(
+  { clusterSecretFile, gatewayTokensFile, rootKeyFile, usersFile, tlsCertFile, tlsKeyFile }: NodeSettings,
+  clock: NodeClock,
+): SettingFiles {
+  return new SettingFiles(withReadTimeout(new NodeLocalFiles(), clock, FILE_TIMEOUT_MS), [
+    { flag: '--cluster-secret-file', file: clusterSecretFile, isSecret: true },
+    { flag: '--gateway-tokens-file', file: gatewayTokensFile, isSecret: true },
+    { flag: '--root-key-file', file: rootKeyFile, isSecret: true },
+    { flag: '--users-file', file: usersFile, isSecret: true },
+    { flag: '--tls-cert-file', file: tlsCertFile, isSecret: false },
+    { flag: '--tls-key-file', file: tlsKeyFile, isSecret: true },
+  ]);
+}
+
+/**
+ * Loads the cluster secret from the first available source: the environment, a file, the Kubernetes Secret, or the data
+ * directory.
+ *
+ * @returns Null if the node runs without a secret.
+ */
+export async function loadClusterSecret(
+  settings: NodeSettings,
+  {
+    files,
+    clock,
+    random,
+    log,
+  }: { readonly files: SettingFiles; readonly clock: NodeClock; readonly random: NodeRandom; readonly log: Log },
+  installation: Installation | null,
+): Promise<ClusterSecret | null> {
+  if (settings.clusterSecret !== null) return parseClusterSecret(settings.clusterSecret);
+  const { clusterSecretFile, dataDir, join, noJoin } = settings;
+  if (clusterSecretFile !== null) {
+    const read =
+      installation === null
+        ? files.read(clusterSecretFile, MAX_SECRET_FILE_BYTES)
+        : readIfPresent(files, clusterSecretFile, MAX_SECRET_FILE_BYTES);
+    const bytes = await read;
+    if (bytes !== null) return parseClusterSecret(bytes.toString('utf8'));
+  }
+  if (installation !== null) return parseClusterSecret(await installation.ensureSecret());
+  if (settings.insecureTransport) return null;
+  const localSecret = loadLocalSecret(
+    { files: new NodeLocalFiles(), random, log },
+    { dataDir, isJoining: noJoin || join.length > 0 },
+  );
+  const text = await withFileTimeout(localSecret, clock, FILE_TIMEOUT_MS, `Cannot access ${dataDir}`);
+  return text === null ? null : parseClusterSecret(text);
+}
+
+/** Returns null if the file is missing or empty, as a mounted Secret is until the first node populates it. */
+async function readIfPresent(
+  files: Pick<NodeLocalFiles, 'read'>,
+  path: string,
+  bytesMax: number,
+): Promise<Buffer | null> {
+  try {
+    const bytes = await files.read(path, bytesMax);
+    return bytes.length === 0 ? null : bytes;
+  } catch (error) {
+    if (error instanceof DhtError && getErrnoCode(error.cause) === 'ENOENT') return null;
+    throw error;
+  }
+}
+
+/**
+ * Loads the gateway tokens from their file and reloads them whenever it changes.
+ *
+ * @returns False if the tokens come from the Kubernetes Secret and are not mounted yet.
+ */
+export async function watchTokensFile(
+  { gatewayTokensFile, kubernetesTokens }: NodeSettings,
+  deps: FileReloaderDeps,
+  tokens: GatewayTokens,
+): Promise<boolean> {
+  if (gatewayTokensFile === null) return true;
+  if (kubernetesTokens && (await readIfPresent(deps.files, gatewayTokensFile, MAX_TOKENS_FILE_BYTES)) === null)
+    return false;
+  await watchFiles(deps, {
+    description: 'gateway tokens',
+    paths: [gatewayTokensFile],
+    bytesMax: MAX_TOKENS_FILE_BYTES,
+    apply: ([bytes]) => {
+      const text = bytes?.toString('utf8') ?? '';
+      tokens.current = kubernetesTokens && text.trim() === ANONYMOUS_ACCESS ? null : parseBearerTokens(text);
+    },
+  });
+  return true;
+}
+
+/** Uses the tokens from the Kubernetes API until they appear in the mounted file, which lags by about a minute. */
+export async function watchInstallationTokens(
+  installation: Installation,
+  settings: NodeSettings,
+  deps: FileReloaderDeps,
+  tokens: GatewayTokens,
+): Promise<void> {
+  let latestTokens: Buffer = Buffer.from(await installation.ensureTokens(true));
+  const read = async (path: string, bytesMax: number): Promise<Buffer> =>
+    (latestTokens = (await readIfPresent(deps.files, path, bytesMax)) ?? latestTokens);
+  await watchTokensFile(settings, { ...deps, files: { read } }, tokens);
+}
+
+/** Returns the initial TLS certificate, or null for plain HTTP. Renewed certificates are passed to `renew`. */
+export async function watchGatewayTls(
+  { tlsCertFile, tlsKeyFile }: NodeSettings,
+  deps: FileReloaderDeps,
+  renew: (identity: TlsIdentity) => void,
+): Promise<TlsIdentity | null> {
+  if (tlsCertFile === null || tlsKeyFile === null) return null;
+  let initial: TlsIdentity | null = null;
+  await watchFiles(deps, {
+    description: 'gateway certificate',
+    paths: [tlsCertFile, tlsKeyFile],
+    bytesMax: MAX_PEM_FILE_BYTES,
+    apply: ([cert, key]) => {
+      const identity = { cert: cert ?? Buffer.alloc(0), key: key ?? Buffer.alloc(0) };
+      if (initial === null) initial = identity;
+      else renew(identity);
+    },
+  });
+  return initial;
+}
+
+/**
+ * Returns the settings with the root key loaded from --root-key-file, if that is set.
+ *
+ * @throws DhtError DHT_ERR_SETTING_INVALID if the file is unreadable or malformed.
+ */
+export async function loadRootKey(settings: NodeSettings, files: SettingFiles): Promise<NodeSettings> {
+  if (settings.rootKeyFile === null) return settings;
+  const text = (await files.read(settings.rootKeyFile, MAX_SECRET_FILE_BYTES)).toString('utf8').trim();
+  const separator = text.indexOf(':');
+  const rootAccessKey = ACCESS_KEY.schema.safeParse(text.slice(0, Math.max(separator, 0))).data;
+  const rootSecretKey = SECRET_KEY.schema.safeParse(text.slice(separator + 1)).data;
+  if (rootAccessKey === undefined || rootSecretKey === undefined)
+    throw new DhtError(
+      'DHT_ERR_SETTING_INVALID',
+      `--root-key-file must contain ACCESS_KEY:SECRET_KEY (access key: ${ACCESS_KEY.allowed}; ` +
+        `secret key: ${SECRET_KEY.allowed})`,
+    );
+  return { ...settings, rootAccessKey, rootSecretKey };
+}

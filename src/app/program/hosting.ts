@@ -1,0 +1,100 @@
+/**
+ * Builds the commands that add or remove a node in this deployment: local processes, separate machines, or a Kubernetes
+ * StatefulSet (which recreates pods unless it is scaled down).
+ */
+import { resolve } from 'node:path';
+import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
+import { isLoopback } from '../config/parse-settings.ts';
+import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
+import { formatAddress, parseAddress } from '../../common/domain/node-address.ts';
+import type { Hosting, NextNode } from '../../api/admin/membership-changes.ts';
+import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
+
+const PLACEHOLDER_HOST = 'new-node';
+
+/**
+ * @param program - The command line that invokes this program.
+ * @param port - Returns this node's bound peer port.
+ */
+export function createHosting(settings: NodeSettings, program: readonly string[], port: () => number): Hosting {
+  const { kubernetesStatefulSet, kubernetesNamespace } = settings;
+  if (kubernetesStatefulSet !== null)
+    return createKubernetesHosting(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
+  return {
+    describeNextNode: (host, members) => planNextProcess(settings, { program, port: port(), host, members }),
+    describeRemoval: () => null,
+  };
+}
+
+function planNextProcess(
+  settings: NodeSettings,
+  {
+    program,
+    port,
+    host,
+    members,
+  }: {
+    readonly program: readonly string[];
+    readonly port: number;
+    readonly host: string;
+    readonly members: readonly string[];
+  },
+): NextNode {
+  const { keyBits, insecureTransport, clusterSecretFile } = settings;
+  const isElsewhere = !isLoopback(settings.host);
+  const newHost = isElsewhere ? host || PLACEHOLDER_HOST : settings.host;
+  const usedPorts = members.flatMap((name) => {
+    const address = parseAddress(name);
+    return address?.host === newHost ? [address.port] : [];
+  });
+  const address = { host: newHost, port: usedPorts.length === 0 ? DEFAULT_SETTINGS.port : Math.max(...usedPorts) + 1 };
+  const secret = isElsewhere ? 'secret' : clusterSecretFile === null ? null : resolve(clusterSecretFile);
+  const flags = [
+    ['--host', newHost],
+    ...(address.port === DEFAULT_SETTINGS.port ? [] : [['--port', String(address.port)]]),
+    // The default ports are already in use on this machine.
+    ...(isElsewhere
+      ? []
+      : [
+          ['--http-port', '0'],
+          ['--admin-port', '0'],
+          ['--data-dir', resolve(settings.dataDir)],
+        ]),
+    ...(insecureTransport ? [['--insecure-transport']] : secret === null ? [] : [['--cluster-secret-file', secret]]),
+    ...(keyBits === DEFAULT_SETTINGS.keyBits ? [] : [['--key-bits', String(keyBits)]]),
+    ['--join', formatAddress({ host: settings.host, port })],
+  ];
+  return {
+    name: formatAddress(address),
+    command: formatShellCommand([...(isElsewhere ? ['npx', 'dht'] : program), 'node', ...flags.flat()]),
+    isElsewhere,
+  };
+}
+
+function createKubernetesHosting(statefulSet: string, namespace: string, port: number): Hosting {
+  const findHighestOrdinal = (members: readonly string[]): number =>
+    Math.max(-1, ...members.map((name) => parseOrdinal(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
+  const formatScaleCommand = (count: number): string =>
+    `helm upgrade ${statefulSet} ./charts/dht --namespace ${namespace} --reset-then-reuse-values ` +
+    `--set replicaCount=${count}`;
+  return {
+    describeNextNode: (_, members) => {
+      const ordinal = findHighestOrdinal(members) + 1;
+      return {
+        name: `${statefulSet}-${ordinal}:${port}`,
+        command: formatScaleCommand(ordinal + 1),
+        isElsewhere: false,
+      };
+    },
+    describeRemoval: (member, members) => {
+      const last = findHighestOrdinal(members);
+      if (parseOrdinal(parseAddress(member)?.host ?? '', statefulSet) === last)
+        return { command: formatScaleCommand(last) };
+      return {
+        refusal:
+          `Kubernetes would recreate this pod. Only the pod with the highest ordinal, ${statefulSet}-${last}, ` +
+          'can be removed.',
+      };
+    },
+  };
+}

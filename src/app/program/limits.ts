@@ -1,0 +1,54 @@
+/** Connection limits and inactivity timeouts for each listening port. */
+import { DEFAULT_HTTP_CONNECTIONS, DEFAULT_HTTPS_CONNECTIONS, type NodeSettings } from '../config/settings.ts';
+import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
+import type { Log } from '../../common/ports/log.ts';
+import {
+  type ConnectionLimits,
+  fitConnectionLimits,
+  getOpenFileLimit,
+} from '../../platform/runtime/connection-limits.ts';
+import type { ProgressOptions } from '../../platform/runtime/progress-watchdog.ts';
+
+/** Grace period for in-flight admin, console and probe requests at shutdown. */
+export const ADMIN_DRAIN_MS = 0;
+
+/** Enough for probes, a metrics scraper and a few operators. */
+export const MAX_ADMIN_CONNECTIONS = 256;
+
+/** A browser opens up to six connections per host. */
+const MAX_CONSOLE_CONNECTIONS = 256;
+
+/** Probe connections close after one response. */
+const MAX_PROBE_CONNECTIONS = 32;
+
+/** Concurrent TLS handshakes on the peer port. An unauthenticated client can make each hold 250 KiB. */
+const MAX_HANDSHAKES = 256;
+
+/** Thresholds for disconnecting stalled clients. A download may stall for 30 s, like a transfer between peers. */
+export const HTTP_PROGRESS: ProgressOptions = { intervalMs: 10_000, sentBytesMin: 10 * 1024, stalledChecksMax: 3 };
+
+/** Returns the connection limit of each port, before the open file limit is applied. */
+export function getConfiguredConnectionLimits({ httpConnectionsMax, tlsCertFile }: NodeSettings): ConnectionLimits {
+  return {
+    gateway: httpConnectionsMax ?? (tlsCertFile === null ? DEFAULT_HTTP_CONNECTIONS : DEFAULT_HTTPS_CONNECTIONS),
+    admin: MAX_ADMIN_CONNECTIONS,
+    console: MAX_CONSOLE_CONNECTIONS,
+    probes: MAX_PROBE_CONNECTIONS,
+    peers: NODE_TUNING.peer.acceptedConnectionsMax,
+    handshakes: MAX_HANDSHAKES,
+  };
+}
+
+/** Returns the connection limit of each port, lowered to fit the open file limit. */
+export function getEffectiveConnectionLimits(settings: NodeSettings, log: Log): ConnectionLimits {
+  const filesMax = getOpenFileLimit();
+  const configured = getConfiguredConnectionLimits(settings);
+  const allowed = fitConnectionLimits(filesMax, configured);
+  if (allowed.gateway < configured.gateway)
+    log.warn('The open file limit allows fewer client connections than --http-connections-max', {
+      openFilesMax: filesMax,
+      wanted: configured.gateway,
+      allowed: allowed.gateway,
+    });
+  return allowed;
+}

@@ -1,0 +1,42 @@
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+
+/** Time after startup by which the other members should have responded. */
+const STARTUP_GRACE_MS = 5_000;
+const MAX_LISTED_MEMBERS = 10;
+
+interface RingNode {
+  view(): { readonly nodeId: string };
+  ring(): {
+    readonly members: readonly { readonly nodeId: string; readonly name: string; readonly liveness: string }[];
+  };
+}
+
+/**
+ * Warns once if the node cannot reach a majority of its cluster shortly after startup. The usual cause is starting a
+ * single node on the data directory of a multi-node cluster.
+ */
+export function warnIfMembersMissing(
+  node: RingNode,
+  { clock, log }: { readonly clock: Clock; readonly log: Log },
+  dataDirectory: string,
+): void {
+  clock.after(STARTUP_GRACE_MS, () => {
+    const { members } = node.ring();
+    const { nodeId } = node.view();
+    const unreachable = members.filter((member) => member.nodeId !== nodeId && member.liveness !== 'alive');
+    if (unreachable.length * 2 < members.length || unreachable.length === 0) return;
+    const names = unreachable
+      .map(({ name }) => name)
+      .sort()
+      .slice(0, MAX_LISTED_MEMBERS);
+    const overflowSuffix = unreachable.length > names.length ? ` and ${unreachable.length - names.length} more` : '';
+    const summary =
+      unreachable.length === members.length - 1 ? 'only this one is running' : `${unreachable.length} are unreachable`;
+    log.warn('Other cluster members are unreachable', {
+      detail:
+        `the data in ${dataDirectory} belongs to a cluster of ${members.length} nodes, of which ${summary}. ` +
+        `Start the others: ${names.join(', ')}${overflowSuffix}. To create a new cluster, use a different --data-dir`,
+    });
+  });
+}

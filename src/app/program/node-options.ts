@@ -1,0 +1,39 @@
+import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
+import { resolve } from 'node:path';
+import type { NodeSettings } from '../config/settings.ts';
+import { getAdvertisedAddress } from '../config/parse-settings.ts';
+import { formatAddress } from '../../common/domain/node-address.ts';
+import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
+import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
+import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
+
+/** Converts user-facing settings to the options of a DhtNode. */
+export function toNodeOptions(
+  settings: NodeSettings,
+  listenHost: string,
+  transport: 'tls-psk' | 'plaintext',
+  acceptedConnectionsMax: number,
+): NodeOptions {
+  const { host, port, replicas, keyBits, tokens, candidates } = settings;
+  return {
+    address: { host, port },
+    advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),
+    listenHost,
+    dataDirectory: resolve(settings.dataDir),
+    join: settings.join.map(formatAddress),
+    bootstrapExpect: settings.bootstrapExpect,
+    isAutoJoinDisabled: settings.noJoin,
+    ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
+    zone: settings.zone,
+    weight: 1,
+    outAfterMs: settings.outAfter === 0 ? null : settings.outAfter * 1000,
+    metricsPerPeer: settings.metricsPerPeer,
+    transport,
+    versions: { min: PROTOCOL_VERSIONS.min, max: settings.protocolMax },
+    tuning: {
+      ...NODE_TUNING,
+      store: { ...NODE_TUNING.store, indexBytesMax: getIndexMemoryBudget(settings.indexMemory) },
+      peer: { ...NODE_TUNING.peer, acceptedConnectionsMax },
+    },
+  };
+}

@@ -1,0 +1,50 @@
+/** Sets up logging and process-level error handling, then runs the node. */
+import { EXIT } from '../../cli/commands/exit-code.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
+import { formatAddress } from '../../common/domain/node-address.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { createLogger } from '../../platform/runtime/logger.ts';
+import { createLogSink } from '../../platform/runtime/log-output.ts';
+import { onHangUp } from '../../platform/runtime/process-signals.ts';
+import { serve } from './serve.ts';
+
+export async function runNode(settings: NodeSettings): Promise<void> {
+  const isText = settings.logFormat === 'text' || (settings.logFormat === 'auto' && process.stderr.isTTY);
+  const write = createLogSink((count) => {
+    log.warn('Log lines were dropped because the output was full or too slow', { count });
+  });
+  const log: Log = createLogger(write, {
+    level: settings.logLevel,
+    format: isText ? 'text' : 'json',
+    fields: { node: formatAddress(settings) },
+  });
+  const exitOnError = (error: unknown): void => {
+    log.error('Internal error', { error: error instanceof Error ? error.stack : String(error) });
+    exitProcess(EXIT.INTERNAL);
+  };
+  // A full volume or a closed log reader must not terminate the node.
+  process.stderr.on('error', () => undefined);
+  process.on('uncaughtException', exitOnError);
+  process.on('unhandledRejection', exitOnError);
+  onHangUp(() => {
+    log.info('SIGHUP ignored', {
+      detail: 'token and certificate files are reloaded automatically; other changes require a restart',
+    });
+  });
+  try {
+    await serve(settings, log);
+  } catch (error) {
+    // Expected startup failures: a port or directory in use, another node's data directory, an unreadable secret.
+    if (!(error instanceof DhtError) && !(error instanceof Error && 'code' in error)) throw error;
+    log.error('Node failed to start', {
+      code: String(error.code),
+      detail: error.message,
+      // The message for an invalid setting already includes the fix.
+      ...(error instanceof DhtError &&
+        error.code !== 'DHT_ERR_SETTING_INVALID' && { advice: ERRORS[error.code].remedy }),
+    });
+    exitProcess(error.code === 'DHT_ERR_SETTING_INVALID' ? EXIT.USAGE : EXIT.ERROR);
+  }
+}

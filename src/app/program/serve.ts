@@ -1,0 +1,294 @@
+/** Runs a node from startup to exit: loads credentials, opens the ports, starts the node and shuts it down. */
+import { EXIT } from '../../cli/commands/exit-code.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { ALL_RULES } from '../../common/domain/rules.ts';
+import type { Installation } from '../../platform/kubernetes/installation.ts';
+import { PromMeter } from '../../platform/metrics/prom-meter.ts';
+import { DhtNode } from '../../node/lifecycle/dht-node.ts';
+import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
+import { exitProcess } from '../../platform/runtime/exit-process.ts';
+import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
+import { countLookups, NameResolver } from '../../platform/runtime/name-resolver.ts';
+import { NodeClock } from '../../platform/runtime/node-clock.ts';
+import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { NodeNetwork } from '../../platform/runtime/node-network.ts';
+import { NodeRandom } from '../../platform/runtime/node-random.ts';
+import { onStopSignal } from '../../platform/runtime/process-signals.ts';
+import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
+import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import {
+  type GatewayTokens,
+  loadClusterSecret,
+  watchGatewayTls,
+  createSettingFiles,
+  watchTokensFile,
+  watchInstallationTokens,
+  loadRootKey,
+} from './credentials.ts';
+import { loadInstallation, monitorInstallation } from './installation.ts';
+import { getEffectiveConnectionLimits } from './limits.ts';
+import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
+import { warnIfMembersMissing } from './missing-members.ts';
+import { toNodeOptions } from './node-options.ts';
+import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
+import { openAudit, type Audit } from './audit.ts';
+import { isAuthDisabled, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
+import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
+import { createInitialUsers, parseInitialUsers, type InitialUser } from './initial-users.ts';
+import { GracefulShutdown } from './graceful-shutdown.ts';
+import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
+
+const READY_POLL_MS = 50;
+/** Delay before retrying the creation of initial users and buckets. */
+const RETRY_MS = 2_000;
+/** Interval between checks of whether authentication has been enabled for the cluster. */
+const AUTH_POLL_MS = 30_000;
+/** Sampling interval for event loop delay, which the node uses to assess its own health. */
+const HEALTH_SAMPLE_MS = 200;
+const MAX_USERS_FILE_BYTES = 1024 * 1024;
+
+const INITIAL_STATE = { node: null, waitReason: null, blockedReason: null, drainReason: null, operatorToken: null };
+
+export async function serve(parsedSettings: NodeSettings, log: Log): Promise<void> {
+  const version = readProgramVersion();
+  const clock = new NodeClock();
+  const random = new NodeRandom();
+  const meter = new PromMeter(getBuildInfo());
+  registerLoopDelayMetrics(meter);
+  const connections = getEffectiveConnectionLimits(parsedSettings, log);
+  const files = createSettingFiles(parsedSettings, clock);
+  void files.checkPermissions(log);
+  const settings = await loadRootKey(parsedSettings, files);
+  const initialUsers = await loadUsersFile(settings, files);
+  const tokens: GatewayTokens = { current: settings.gatewayTokensFile === null ? null : [] };
+  const areTokensLoaded = await watchTokensFile(settings, { clock, files, log }, tokens);
+  let renewTls: (identity: TlsIdentity) => void = () => undefined;
+  const tls = await watchGatewayTls(settings, { clock, files, log }, (identity) => {
+    renewTls(identity);
+  });
+  const state: ServerState = { ...INITIAL_STATE, tokens };
+  let secret: ClusterSecret | null = null;
+  const audit = openAudit(settings, clock, log);
+  const services = createGatewayServices(settings, {
+    audit: audit?.log ?? null,
+    tokens: () => tokens.current ?? [],
+    node: () => state.node,
+    clusterSecret: () => secret,
+    clock,
+    random,
+    log,
+  });
+  const servers = await openServers(
+    settings,
+    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null },
+    state,
+  );
+  const { gateway, ports } = servers;
+  renewTls = (identity) => {
+    gateway.renewTls(identity);
+    servers.console.renewTls(identity);
+  };
+
+  // Until the node has started there is nothing to drain, so exit immediately.
+  let onSignal: (signal: string) => void = () => exitProcess(EXIT.OK);
+  onStopSignal((signal) => {
+    onSignal(signal);
+  });
+
+  const installation = await loadInstallation(settings, { clock, random, log, meter });
+  state.waitReason = 'waiting for the cluster secret';
+  secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
+  if (!areTokensLoaded && installation !== null)
+    await watchInstallationTokens(installation, settings, { clock, files, log }, tokens);
+  state.waitReason = null;
+  if (secret !== null) state.operatorToken = deriveAdminToken(secret);
+  const bootstrapExpect = (await installation?.readBootstrapCount()) ?? settings.bootstrapExpect;
+  warnIfInsecure(settings, log, {
+    allowsAnonymous: isAuthDisabled(settings, tokens, services.authRequirement),
+    hasTls: tls !== null,
+  });
+
+  const node = await startNode(
+    { ...settings, bootstrapExpect },
+    { clock, random, log, meter, connections, installation, secret },
+    (detail) => {
+      state.blockedReason = detail;
+    },
+  );
+  node.setPorts(ports);
+  state.node = node;
+  const { host, port, nodeId } = node.view();
+  log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
+  monitorStartup(settings, node, { clock, log });
+  if (installation !== null) monitorInstallation(installation, node, clock, log);
+  // Generate tokens even though they are unused, so that removing the other credentials later does not leave the
+  // gateway unauthenticated.
+  if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
+
+  startBackgroundWork(settings, node, { services, initialUsers, hasSecret: secret !== null }, { clock, log });
+  const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
+  onSignal = (signal) => {
+    state.drainReason = 'draining: the node received a stop signal';
+    shutdown.begin(signal);
+  };
+  await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
+}
+
+async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly InitialUser[]> {
+  if (usersFile === null) return [];
+  return parseInitialUsers((await files.read(usersFile, MAX_USERS_FILE_BYTES)).toString('utf8'));
+}
+
+/** Starts background work, and creates the configured users and buckets once the node is ready. */
+function startBackgroundWork(
+  { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
+  node: DhtNode,
+  {
+    services,
+    initialUsers,
+    hasSecret,
+  }: { readonly services: GatewayServices; readonly initialUsers: readonly InitialUser[]; readonly hasSecret: boolean },
+  { clock, log }: { readonly clock: NodeClock; readonly log: Log },
+): void {
+  const { store, keyring, identities, authRequirement } = services;
+  const provision = async (): Promise<void> => {
+    await keyring.rewrap();
+    if (rootAccessKey !== null)
+      await authRequirement.enable(rootAccessKey, async (previousId) => {
+        // The root key is shared in encrypted form, which other nodes can decrypt only with a cluster secret.
+        if (hasSecret) await identities.shareRootKey(previousId);
+      });
+    await createInitialUsers(identities, initialUsers);
+    for (const name of buckets)
+      if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
+  };
+  const provisionWhenReady = (): void => {
+    if (!node.readiness().isOk) return void clock.after(READY_POLL_MS, provisionWhenReady);
+    provision().catch((error: unknown) => {
+      log.warn('Cannot create initial users and buckets yet; retrying', { detail: String(error) });
+      clock.after(RETRY_MS, provisionWhenReady);
+    });
+  };
+  // Another node may enable authentication later by starting with a root key.
+  const pollAuthMode = (): void => {
+    clock.after(AUTH_POLL_MS, () => {
+      authRequirement
+        .refresh()
+        .catch(() => undefined)
+        .finally(pollAuthMode);
+    });
+  };
+  if (rootAccessKey === null && gatewayTokensFile === null && !anonymous) pollAuthMode();
+  store.start();
+  void node.ended.then(() => store.stop());
+  provisionWhenReady();
+}
+
+interface ExitDeps {
+  readonly installation: Installation | null;
+  readonly shutdown: GracefulShutdown;
+  readonly servers: Servers;
+  readonly audit: Audit | null;
+  readonly log: Log;
+}
+
+/** Waits for the node to stop, closes the servers and exits the process. */
+async function exitWhenStopped(
+  node: DhtNode,
+  { installation, shutdown, servers, audit, log }: ExitDeps,
+): Promise<void> {
+  const termination = await node.ended;
+  installation?.stop();
+  // Skip the graceful stop after a disk failure, because the disk may never respond.
+  if (termination.kind !== 'failed') await shutdown.stop();
+  await servers.close();
+  await audit?.flush();
+  logExitReason(termination, log);
+  exitProcess(termination.kind === 'stopped' || termination.kind === 'left' ? EXIT.OK : EXIT.ERROR);
+}
+
+interface StartDeps {
+  readonly clock: NodeClock;
+  readonly random: NodeRandom;
+  readonly log: Log;
+  readonly meter: PromMeter;
+  readonly connections: ConnectionLimits;
+  readonly installation: Installation | null;
+  readonly secret: ClusterSecret | null;
+}
+
+function startNode(
+  settings: NodeSettings,
+  { clock, random, log, meter, connections, installation, secret }: StartDeps,
+  onStartupBlocked: (detail: string | null) => void,
+): Promise<DhtNode> {
+  const transportSecret = settings.insecureTransport ? null : secret;
+  const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
+  const { handshakes: handshakesMax, peers: acceptedConnectionsMax } = connections;
+  const deps = {
+    clock,
+    random,
+    network: new NodeNetwork({ secret: transportSecret, onLookup: countLookups(meter), handshakesMax }),
+    disk: new NodeDisk(),
+    log,
+    meter,
+    loopDelayMs: () => loopDelay.take().p99Ms,
+    rules: ALL_RULES,
+    authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
+  };
+  const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
+  const options = toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax);
+  return withPortHint('--port', DhtNode.start(deps, options, onStartupBlocked));
+}
+
+/** Logs when the node becomes ready, and warns about common reasons why it does not. */
+function monitorStartup(
+  settings: NodeSettings,
+  node: DhtNode,
+  { clock, log }: { readonly clock: NodeClock; readonly log: Log },
+): void {
+  logWhenReady(node, clock, log);
+  warnIfMembersMissing(node, { clock, log }, settings.dataDir);
+  warnIfHostsUnresolved(settings, { clock, log, resolve: (host) => new NameResolver().resolve(host) });
+}
+
+function warnIfInsecure(
+  settings: NodeSettings,
+  log: Log,
+  { allowsAnonymous, hasTls }: { readonly allowsAnonymous: boolean; readonly hasTls: boolean },
+): void {
+  if (settings.insecureTransport)
+    log.warn('Traffic between nodes is neither encrypted nor authenticated', { reason: '--insecure-transport' });
+  if (isLoopback(getBindInterfaces(settings).httpListen)) return;
+  if (allowsAnonymous) log.warn('Gateway allows anonymous reads and writes', { reason: 'authentication is disabled' });
+  else if (!hasTls) log.warn('Gateway tokens are sent unencrypted', { reason: '--tls-cert-file is not set' });
+}
+
+function logWhenReady(node: DhtNode, clock: NodeClock, log: Log): void {
+  const { isOk, reason } = node.readiness();
+  if (isOk) log.info('Ready', { reason });
+  else clock.after(READY_POLL_MS, () => logWhenReady(node, clock, log));
+}
+
+function logExitReason(termination: NodeTermination, log: Log): void {
+  switch (termination.kind) {
+    case 'stopped':
+      return log.info('Node stopped');
+    case 'left':
+      return log.info('Node left the cluster');
+    case 'identity-lost':
+      return log.error('Node identity lost; restart to rejoin as a new node', {
+        detail: termination.detail,
+      });
+    case 'failed':
+      return log.error('Node failed', { code: termination.code, detail: termination.detail });
+    default:
+      return assertNever(termination);
+  }
+}

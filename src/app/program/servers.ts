@@ -1,0 +1,292 @@
+/** Opens the HTTP ports. They listen before the node starts, so that clients and probes get a "not ready" response. */
+import type { NodeSettings } from '../config/settings.ts';
+import { getAdvertisedAddress, getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
+import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
+import { createAdminApp } from '../../api/admin/admin-app.ts';
+import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';
+import { createProbesApp } from '../../api/admin/probes-app.ts';
+import { createConsoleApp } from '../../api/console/console-app.ts';
+import { SignInLinks } from '../../api/console/sign-in-links.ts';
+import { createGatewayApp } from '../../api/gateway-app.ts';
+import { createHostBucketResolver } from '../../api/s3/host-bucket.ts';
+import { Authenticator } from '../../api/http/authenticator.ts';
+import { ADMIN_TOKEN_NAME } from '../../api/http/bearer-tokens.ts';
+import type { AuditLog } from '../../api/http/audit-log.ts';
+import { isConsoleRequest } from '../../api/http/console-request.ts';
+import type { AuthRequirement } from '../../model/identity/auth-requirement.ts';
+import { encodeRawProblem } from '../../api/http/problem.ts';
+import { applyForwardedHeaders } from '../../api/http/remote-client.ts';
+import { RequestIds } from '../../api/http/request-ids.ts';
+import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
+import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
+import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
+import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { capConcurrentRequests, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
+import { readConsolePage } from '../../platform/runtime/console-page.ts';
+import { getErrnoCode } from '../../platform/runtime/error-code.ts';
+import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
+import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import type { GatewayTokens } from './credentials.ts';
+import { getProgramCommand } from './commands.ts';
+import { createHosting } from './hosting.ts';
+import type { GatewayServices } from './gateway-services.ts';
+import { ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
+
+/** Mutable process state that the HTTP apps read. */
+export interface ServerState {
+  /** Null until the node has started. */
+  node: DhtNode | null;
+  /** The prerequisite that the process is waiting for before it starts the node, if any. */
+  waitReason: string | null;
+  /** Why the node's startup is blocked, if it is. */
+  blockedReason: string | null;
+  /** Why the node is draining, if it is. */
+  drainReason: string | null;
+  readonly tokens: GatewayTokens;
+  operatorToken: string | null;
+}
+
+type App = Parameters<typeof HttpServer.start>[0];
+type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tls'>;
+
+/** Used if it is free and no console port is configured. */
+const PREFERRED_CONSOLE_PORT = 9080;
+
+/** Whether this node serves requests without credentials. */
+export function isAuthDisabled(
+  { rootAccessKey, anonymous }: NodeSettings,
+  tokens: GatewayTokens,
+  { isRequired }: Pick<AuthRequirement, 'isRequired'>,
+): boolean {
+  return tokens.current === null && rootAccessKey === null && (anonymous || isRequired !== true);
+}
+
+export interface ServersDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly meter: PromMeter;
+  readonly connections: ConnectionLimits;
+  readonly version: string;
+  /** Null for plain HTTP. */
+  readonly tls: TlsIdentity | null;
+  readonly services: GatewayServices;
+  /** Null if auditing is off. */
+  readonly audit: AuditLog | null;
+}
+
+export interface Servers {
+  readonly gateway: HttpServer;
+  readonly ports: {
+    readonly httpPort: number;
+    readonly adminPort: number;
+    readonly consolePort: number;
+    readonly probePort?: number;
+  };
+  readonly console: HttpServer;
+  /** Closes every server except the gateway, which is drained separately. */
+  readonly close: () => Promise<void>;
+}
+
+/** Dependencies shared by the apps of all ports. */
+interface AppContext extends ServersDeps {
+  readonly settings: NodeSettings;
+  readonly state: ServerState;
+  readonly requestIds: RequestIds;
+  readonly throttle: SignInThrottle;
+  readonly hostBucket: ReturnType<typeof createHostBucketResolver>;
+  /** The client-facing servers that have started so far. */
+  readonly servers: HttpServer[];
+}
+
+export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServerState): Promise<Servers> {
+  const { connections, tls } = deps;
+  const { listen, httpListen, adminListen } = getBindInterfaces(settings);
+  const context = createContext(settings, deps, state);
+  const apps = createApps(context, () => gateway.port);
+
+  const gateway: HttpServer = await withPortHint(
+    '--http-port',
+    startClientServer(context, apps.gateway, {
+      host: httpListen,
+      port: settings.httpPort,
+      connectionsMax: connections.gateway,
+      tls,
+    }),
+  );
+  const admin = await withPortHint(
+    '--admin-port',
+    startClientServer(context, apps.admin, {
+      host: adminListen,
+      port: settings.adminPort,
+      connectionsMax: connections.admin,
+      tls: null,
+    }),
+  );
+  const startConsole = (port: number): Promise<HttpServer> =>
+    startClientServer(context, apps.console, { host: httpListen, port, connectionsMax: connections.console, tls });
+  const consoleServer = await withPortHint(
+    '--console-port',
+    settings.consolePort === 0
+      ? startConsole(PREFERRED_CONSOLE_PORT).catch(() => startConsole(0))
+      : startConsole(settings.consolePort),
+  );
+  const startProbes = (port: number): Promise<HttpServer> =>
+    startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
+  const probes =
+    settings.probePort === null ? null : await withPortHint('--probe-port', startProbes(settings.probePort));
+
+  const ports = { httpPort: gateway.port, adminPort: admin.port, consolePort: consoleServer.port };
+  return {
+    gateway,
+    console: consoleServer,
+    ports: probes === null ? ports : { ...ports, probePort: probes.port },
+    close: async () => {
+      for (const server of [consoleServer, admin, probes]) await server?.close(ADMIN_DRAIN_MS);
+    },
+  };
+}
+
+function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerState): AppContext {
+  const parseHostBucket = createHostBucketResolver(settings.s3Domain);
+  return {
+    ...deps,
+    settings,
+    state,
+    requestIds: new RequestIds(deps.random),
+    throttle: new SignInThrottle(deps.clock, deps.meter),
+    // The console sends path-style requests, even if its own host name is under the S3 domain.
+    hostBucket: (req) => (isConsoleRequest(req) ? '' : parseHostBucket(req)),
+    servers: [],
+  };
+}
+
+function createAuthenticator({
+  settings,
+  state,
+  services,
+  clock,
+  log,
+  audit,
+  hostBucket,
+  throttle,
+  servers,
+}: AppContext): Authenticator {
+  const { authRequirement } = services;
+  const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, authRequirement);
+  return new Authenticator(log, {
+    hosts: { own: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
+    isOpen: allowsAnonymous,
+    resolveAuthMode: () =>
+      authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous()
+        ? authRequirement.refresh()
+        : null,
+    gatewayTokens: () => state.tokens.current ?? [],
+    key: (id) => services.accessKey(id),
+    wallNow: () => clock.wallNow(),
+    hostBucket,
+    throttle,
+    operatorToken: () => state.operatorToken,
+    isAdminExposed: !isLoopback(getBindInterfaces(settings).adminListen),
+    audit,
+    onUser: ({ socket }, user) => {
+      for (const server of servers) server.assignToUser(socket, user);
+    },
+  });
+}
+
+function createApps(
+  context: AppContext,
+  httpPort: () => number,
+): Record<'gateway' | 'admin' | 'console' | 'probes', App> {
+  const { settings, state, clock, random, log, meter, requestIds, version } = context;
+  const health: HealthDeps = {
+    clock,
+    node: () => state.node,
+    waitReason: () => state.waitReason,
+    startupDelayReason: () => state.blockedReason,
+    drainReason: () => state.drainReason,
+  };
+  const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
+  const gateway = createGateway(context, common.access);
+  const signInLinks = new SignInLinks({ clock, random: random.fork('sign-in links') });
+  const findAdminKeyId = (): string | null =>
+    settings.rootAccessKey ??
+    (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
+  const hosting = createHosting(settings, getProgramCommand(), () => state.node?.view().port ?? settings.port);
+  const admin = createAdminApp(
+    { ...health, ...common, metrics: meter, hosting, signInLinks, adminKeyId: findAdminKeyId },
+    { version },
+  );
+  const { documents } = context.services.store;
+  const consoleApp = createConsoleApp(
+    { ...common, random: random.fork('console sessions'), documents, gateway, admin, signInLinks },
+    {
+      page: readConsolePage(),
+      publicUrl: settings.publicUrl,
+      httpPort,
+      isTls: context.tls !== null,
+      region: settings.s3Region,
+      s3Domain: settings.s3Domain,
+      isExposed: !isLoopback(getBindInterfaces(settings).httpListen),
+    },
+  );
+  return { gateway, admin, console: consoleApp, probes: createProbesApp(createHealthChecks(health)) };
+}
+
+function createGateway(context: AppContext, access: Authenticator): App {
+  const { settings, state, services, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
+  const service = { ...services, throttle };
+  return createGatewayApp(
+    {
+      clock,
+      log,
+      meter,
+      requestIds,
+      access,
+      hostBucket,
+      service: () => (state.node === null ? null : service),
+      identities: () => (state.node === null ? null : services.identities),
+      // The console forwards requests to this app, so the socket may belong to either server.
+      getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
+    },
+    {
+      requestsMax: capConcurrentRequests(context.connections.gateway, settings.httpRequestsMax),
+      uploadsMax: NODE_TUNING.operations.fanOutsMax,
+      objectBytesMax: MAX_OBJECT_BYTES,
+      version: context.version,
+    },
+  );
+}
+
+/** Starts a server that honors the forwarding headers of trusted proxies. */
+async function startClientServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
+  const proxiedApp: App = (req, res) => {
+    const client = applyForwardedHeaders(req, context.settings.trustedProxies);
+    if (client !== null) for (const server of context.servers) server.assignToAddress(req.socket, client.address);
+    app(req, res);
+  };
+  const server = await startServer(context, proxiedApp, listener);
+  context.servers.push(server);
+  return server;
+}
+
+function startServer({ requestIds }: AppContext, app: App, listener: Listener): Promise<HttpServer> {
+  return HttpServer.start(app, {
+    ...listener,
+    progress: HTTP_PROGRESS,
+    formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
+  });
+}
+
+/** Adds the name of the port's flag to an EADDRINUSE error. */
+export async function withPortHint<T>(flag: string, start: Promise<T>): Promise<T> {
+  return start.catch((error: unknown) => {
+    if (error instanceof Error && getErrnoCode(error) === 'EADDRINUSE')
+      error.message += `; use ${flag} to choose another port`;
+    throw error;
+  });
+}

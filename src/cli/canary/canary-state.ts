@@ -1,0 +1,128 @@
+/**
+ * The canary's persistent state: one "slot" per test object, and cumulative violation counts. It is stored in the
+ * cluster under test and saved before every write, so after a restart the last write is treated as having an unknown
+ * outcome.
+ *
+ * The JSON field names are part of the stored format.
+ */
+import { z } from 'zod';
+import { INITIAL_EXPECTATION, type Expectation } from './expectation.ts';
+
+/** Cumulative counts of consistency and durability violations. */
+export interface Findings {
+  readonly lost: number;
+  readonly stale: number;
+  readonly corrupt: number;
+  readonly resurrected: number;
+  readonly unexpected: number;
+}
+
+export interface KnownVersion {
+  /** The S3 version ID. */
+  readonly id: string;
+  /** The version number in its body; ABSENT for a delete marker. */
+  readonly version: number;
+}
+
+/** The S3 versions of one key. Always empty if the canary uses the /v1 API. */
+export interface VersionHistory {
+  /** Versions that must exist, oldest first. */
+  readonly live: readonly KnownVersion[];
+  /** The ID of the last permanently deleted version, which must stay deleted. */
+  readonly deleted: string | null;
+}
+
+export interface SlotState {
+  readonly history: VersionHistory;
+  /** Key suffix. Incremented when too many writes to the current key have unknown outcomes. */
+  readonly generation: number;
+  readonly expectation: Expectation;
+}
+
+export interface CanaryState {
+  readonly seed: string;
+  /** Random ID of the process that saved this state. */
+  readonly run: string;
+  readonly findings: Findings;
+  /**
+   * The objects written through the /v1 API. Each API has its own objects, so that switching APIs reports no false
+   * loss.
+   */
+  readonly slots: readonly SlotState[];
+  readonly s3: { readonly bucket: string; readonly slots: readonly SlotState[] } | null;
+}
+
+export const NO_FINDINGS: Findings = { lost: 0, stale: 0, corrupt: 0, resurrected: 0, unexpected: 0 };
+export const NO_VERSIONS: VersionHistory = { live: [], deleted: null };
+export const NEW_SLOT: SlotState = { generation: 0, expectation: INITIAL_EXPECTATION, history: NO_VERSIONS };
+
+const FORMAT = 1;
+
+export function getStateKey(prefix: string): string {
+  return `${prefix}state`;
+}
+
+/** Returns the slot of a key of the form PREFIX INDEX[.GENERATION]; null for any other key. */
+export function parseSlotIndex(key: string, prefix: string): number | null {
+  const index = key.startsWith(prefix) ? /^(\d+)(?:\.\d+)?$/.exec(key.slice(prefix.length))?.[1] : undefined;
+  return index === undefined ? null : Number(index);
+}
+
+export function serializeState({ seed, run, findings, slots, s3 }: CanaryState): string {
+  return JSON.stringify({
+    format: FORMAT,
+    seed,
+    run,
+    findings,
+    slots: slots.map(encodeSlot),
+    ...(s3 !== null && { s3: { bucket: s3.bucket, slots: s3.slots.map(encodeSlot) } }),
+  });
+}
+
+function encodeSlot({ generation, expectation: { confirmed, next, pending }, history }: SlotState): readonly unknown[] {
+  const register = [generation, confirmed, next, pending.map(({ result, replaces }) => [result, replaces])];
+  const { live, deleted } = history;
+  return live.length === 0 && deleted === null ? register : [...register, live.map((v) => [v.id, v.version]), deleted];
+}
+
+const count = z.int().nonnegative();
+
+/** The inverse of `encodeSlot`. Pending anomalies are not stored, so their confirmation restarts. */
+const slotSchema = z
+  .tuple([
+    count,
+    count.nullable(),
+    count,
+    z.array(z.tuple([count, count])),
+    z.array(z.tuple([z.string(), count])).optional(),
+    z.string().nullable().optional(),
+  ])
+  .transform(([generation, confirmed, next, pending, live = [], deleted = null]): SlotState => ({
+    generation,
+    expectation: {
+      confirmed,
+      next,
+      pending: pending.map(([result, replaces]) => ({ result, replaces })),
+      anomaly: null,
+    },
+    history: { live: live.map(([id, version]) => ({ id, version })), deleted },
+  }));
+
+const stateSchema = z.object({
+  format: z.literal(FORMAT),
+  seed: z.string().regex(/^[0-9a-f]{1,64}$/),
+  run: z.string(),
+  findings: z.object({ lost: count, stale: count, corrupt: count, resurrected: count, unexpected: count }),
+  slots: z.array(slotSchema),
+  s3: z.object({ bucket: z.string(), slots: z.array(slotSchema) }).optional(),
+});
+
+/** Returns null if the text is not a valid state in the current format. */
+export function parseState(text: string): CanaryState | null {
+  try {
+    const { seed, run, findings, slots, s3 = null } = stateSchema.parse(JSON.parse(text));
+    return { seed, run, findings, slots, s3 };
+  } catch {
+    return null;
+  }
+}

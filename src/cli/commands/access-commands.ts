@@ -1,0 +1,187 @@
+/** `dht user` and `dht key`: manage users, grants and access keys. `rights` is the API's field name for permissions. */
+import type { Command } from 'commander';
+import { keyListSchema, newKeySchema, userListSchema, type GrantJson } from '../../common/domain/api-types.ts';
+import { fetchBucketNames } from './bucket-command.ts';
+import type { CommandContext } from './command-context.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { NodeClient } from './node-client.ts';
+import { collectValues } from './option-parsers.ts';
+import { printNotice, printResult } from './output.ts';
+
+const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
+/** Maps role names to their API values, which the CLI also accepts as deprecated aliases. */
+const API_ROLES = new Map([
+  ['viewer', 'see'],
+  ['operator', 'run'],
+  ['admin', 'own'],
+]);
+const MAX_KEY_FILE_BYTES = 4096;
+
+interface NewKeyFlags {
+  readonly expires?: string;
+  readonly keyFile?: string;
+}
+
+const toUserPath = (name: string): string => `/v1/users/${encodeURIComponent(name)}`;
+
+export function registerUserCommands(program: Command, context: CommandContext): void {
+  const list = (): Promise<void> => listUsers(context);
+  // Options are declared on the parent command so that they are accepted before and after the subcommand.
+  const user = program
+    .command('user')
+    .description('manage users and their permissions')
+    .option('--create-buckets', 'with add, allow the user to create buckets; the creator owns the bucket')
+    .option(
+      '--role <role>',
+      'with add, viewer, operator or admin (deprecated aliases: see, run, own); repeatable',
+      collectValues,
+    )
+    .action(list);
+  user.command('list').description('list users with their roles and grants').action(list);
+  user
+    .command('add <name>')
+    .description('create a user and its first access key')
+    .action(async (name: string) => {
+      const flags = user.opts<{ createBuckets?: boolean; role?: readonly string[] }>();
+      await new NodeClient(context).callGateway('PUT', toUserPath(name), {
+        mode: 'create',
+        mayCreateBuckets: flags.createBuckets ?? false,
+        roles: (flags.role ?? []).map((role) => API_ROLES.get(role) ?? role),
+      });
+      await addKey(context, name, {});
+    });
+  user
+    .command('grant <name> <resource> <permissions>')
+    .description(`set permissions (${PERMISSIONS.join(',')}) on BUCKET, BUCKET/PREFIX or "*"`)
+    .action((name: string, target: string, permissions: string) =>
+      grantPermissions(context, name, target, permissions.split(',')),
+    );
+  user
+    .command('revoke <name> <resource>')
+    .description('remove the grant on BUCKET, BUCKET/PREFIX or "*"')
+    .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, target, null));
+  user
+    .command('remove <name>')
+    .description('delete a user and its access keys')
+    .action(async (name: string) => {
+      await new NodeClient(context).callGateway('DELETE', toUserPath(name));
+    });
+}
+
+export function registerKeyCommands(program: Command, context: CommandContext): void {
+  const key = program
+    .command('key')
+    .description('manage access keys')
+    .option('--expires <time>', 'with add, the expiration time, such as 2027-01-31T00:00:00Z')
+    .option('--key-file <file>', 'with add, import an existing key from a file containing ACCESS_KEY:SECRET_KEY')
+    .action(() => listKeys(context, undefined));
+  key
+    .command('list [user]')
+    .description('list access keys and when they were last used')
+    .action((user: string | undefined) => listKeys(context, user));
+  key
+    .command('add <user>')
+    .description('create or import an access key')
+    .action((user: string) => addKey(context, user, key.opts<NewKeyFlags>()));
+  key
+    .command('remove <access-key>')
+    .description('revoke an access key; takes effect on all nodes within seconds')
+    .action(async (accessKey: string) => {
+      await new NodeClient(context).callGateway('DELETE', `/v1/keys/${encodeURIComponent(accessKey)}`);
+    });
+}
+
+async function listUsers(context: CommandContext): Promise<void> {
+  const { users } = await new NodeClient(context).callGatewayJson(userListSchema, 'GET', '/v1/users');
+  const lines = users.map(({ name, grants, mayCreateBuckets, roles }) => {
+    const permissions = [
+      ...roles.map((role) => `role ${[...API_ROLES].find(([, value]) => value === role)?.[0] ?? role}`),
+      ...(mayCreateBuckets ? ['can create buckets'] : []),
+      ...grants.map(({ resource, rights }) => `${resource || '*'}: ${rights.join(',')}`),
+    ];
+    return `${name}  ${permissions.join('; ') || 'no permissions'}`;
+  });
+  printResult(context, users, lines);
+}
+
+async function grantPermissions(
+  context: CommandContext,
+  user: string,
+  target: string,
+  permissions: string[],
+): Promise<void> {
+  const invalid = permissions.find((permission) => !PERMISSIONS.includes(permission));
+  if (invalid !== undefined)
+    throw createUsageError(`invalid permission "${invalid}"; expected ${PERMISSIONS.join(', ')}`);
+  const client = new NodeClient(context);
+  await replaceGrant(client, user, target, permissions);
+  const [bucket = ''] = toResource(target).split('/', 1);
+  if (bucket === '') return;
+  if (!(await fetchBucketNames(client)).includes(bucket))
+    printNotice(
+      context.deps.terminal,
+      `bucket ${bucket} does not exist; the grant applies once it is created. ` +
+        `To undo: dht user revoke ${user} ${target}`,
+    );
+  else if (permissions.includes('backup') && !(await isVersioned(client, bucket)))
+    printNotice(context.deps.terminal, `backup is read-only until you enable versioning on bucket ${bucket}`);
+}
+
+/** Sets the user's permissions on `target`, or removes the grant if `permissions` is null. */
+async function replaceGrant(
+  client: NodeClient,
+  userName: string,
+  target: string,
+  permissions: GrantJson['rights'] | null,
+): Promise<void> {
+  const { users } = await client.callGatewayJson(userListSchema, 'GET', '/v1/users');
+  const user = users.find(({ name }) => name === userName);
+  if (user === undefined) throw new CommandFailure(EXIT.ABSENT, `user ${userName} does not exist`);
+  const resource = toResource(target);
+  const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
+  if (permissions !== null) grants.push({ resource, rights: permissions });
+  else if (grants.length === user.grants.length)
+    throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
+  await client.callGateway('PUT', toUserPath(userName), { ...user, grants });
+}
+
+/** Converts BUCKET, BUCKET/PREFIX or "*" to the path prefix that a grant stores. */
+function toResource(target: string): string {
+  if (target === '*') return '';
+  return target.includes('/') ? target : `${target}/`;
+}
+
+async function isVersioned(client: NodeClient, bucket: string): Promise<boolean> {
+  const { body } = await client.callGateway('GET', `/${bucket}?versioning`);
+  return body.includes('<Status>Enabled</Status>');
+}
+
+async function listKeys(context: CommandContext, owner: string | undefined): Promise<void> {
+  const response = await new NodeClient(context).callGatewayJson(keyListSchema, 'GET', '/v1/keys');
+  const keys = response.keys.filter(({ user }) => owner === undefined || user === owner);
+  const lines = keys.map(({ accessKey, user, expires, lastUsed }) => {
+    const usage = lastUsed === null ? 'never used' : `last used ${lastUsed}`;
+    return `${accessKey}  ${user}  ${usage}${expires === null ? '' : `, expires ${expires}`}`;
+  });
+  printResult(context, keys, lines);
+}
+
+async function addKey(context: CommandContext, user: string, { expires, keyFile }: NewKeyFlags): Promise<void> {
+  const imported = keyFile === undefined ? null : await readKeyFile(context, keyFile);
+  const path = `${toUserPath(user)}/keys`;
+  const key = await new NodeClient(context).callGatewayJson(newKeySchema, 'POST', path, { ...imported, expires });
+  // An imported secret is already in use, and this output often ends up in a deployment log.
+  const secretLines = imported === null ? [`secret key  ${key.secretKey}`, 'The secret is not shown again.'] : [];
+  printResult(context, key, [`access key  ${key.accessKey}`, ...secretLines]);
+}
+
+/** Keys are imported from a file because command-line arguments are visible to other local users. */
+async function readKeyFile({ deps }: CommandContext, file: string): Promise<{ accessKey: string; secretKey: string }> {
+  const bytes = await deps.files.read(file, MAX_KEY_FILE_BYTES).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.USAGE, `cannot read --key-file: ${getErrorMessage(error)}`);
+  });
+  const [, accessKey, secretKey] = /^\s*([^\s:]+):(\S+)\s*$/.exec(bytes.toString('utf8')) ?? [];
+  if (accessKey === undefined || secretKey === undefined)
+    throw createUsageError('--key-file must contain ACCESS_KEY:SECRET_KEY');
+  return { accessKey, secretKey };
+}

@@ -1,0 +1,54 @@
+import type { ChildProcesses } from '../../common/ports/child-processes.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { HttpClient } from '../../common/ports/http-client.ts';
+import type { LocalFiles } from '../../common/ports/local-files.ts';
+import type { LocalPorts } from '../../common/ports/local-ports.ts';
+import type { MetricsServer } from '../../common/ports/metrics-server.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type { Terminal } from '../../common/ports/terminal.ts';
+
+export interface CommandDeps {
+  readonly terminal: Terminal;
+  readonly files: LocalFiles;
+  /** Opens stdin. */
+  readonly input: () => AsyncIterable<Uint8Array>;
+  readonly http: HttpClient;
+  readonly processes: ChildProcesses;
+  readonly ports: LocalPorts;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly metricsServer: () => MetricsServer;
+  /** Derives the admin token from the cluster secret. */
+  readonly adminToken: (clusterSecret: string) => string;
+}
+
+export interface CommandOptions {
+  readonly environment: Readonly<Record<string, string | undefined>>;
+  /** The executable and arguments that invoke `dht`. `dht dev` uses them to spawn nodes and to print examples. */
+  readonly program: readonly string[];
+  readonly version: string;
+  /** The flags of `dht node` without the leading dashes, for shell completion. */
+  readonly nodeFlags: readonly string[];
+}
+
+/** Flags that all commands accept. */
+export type GlobalFlags = Readonly<{
+  json?: boolean;
+  url?: readonly string[];
+  adminUrl?: string;
+  token?: string;
+  tokenFile?: string;
+  clusterSecretFile?: string;
+}>;
+
+export interface CommandContext {
+  readonly deps: CommandDeps;
+  readonly options: CommandOptions;
+  readonly flags: GlobalFlags;
+}
+
+export function sleep(clock: Clock, delayMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    clock.after(delayMs, resolve);
+  });
+}

@@ -1,0 +1,133 @@
+/** Entry point of all `dht` commands except `dht node`. Parses arguments and maps errors to exit codes. */
+import { Command, CommanderError } from 'commander';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { registerKeyCommands, registerUserCommands } from './access-commands.ts';
+import { registerBucketCommands } from './bucket-command.ts';
+import { registerCanaryCommand } from './canary-command.ts';
+import { registerClusterCommands } from './cluster-commands.ts';
+import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
+import { registerCompletionCommand } from './completion-command.ts';
+import { registerDevCommand } from './dev-command.ts';
+import { CommandFailure, createUsageError, EXIT, type ExitCode } from './exit-code.ts';
+import { registerGetCommand } from './get-command.ts';
+import { registerLsCommand } from './ls-command.ts';
+import { collectValues } from './option-parsers.ts';
+import { escapeControlCharacters, printResult } from './output.ts';
+import { registerPutCommand } from './put-command.ts';
+import { registerRmCommand } from './rm-command.ts';
+
+const EXIT_CODE_HELP = `
+Exit codes:
+  0  success                     4   not found
+  1  error                       5   unavailable; nothing was changed
+  2  invalid usage               6   a write may or may not have been applied
+  3  conflict                    70  internal error`;
+
+/** Runs `dht ARGV...` and returns the exit code. */
+export async function runCommandLine(
+  argv: readonly string[],
+  deps: CommandDeps,
+  options: CommandOptions,
+): Promise<ExitCode> {
+  const program = createProgram(deps, options);
+  if (argv.length === 0) {
+    program.outputHelp();
+    return EXIT.USAGE;
+  }
+  try {
+    await program.parseAsync(expandCommandAliases(program, argv), { from: 'user' });
+    return EXIT.OK;
+  } catch (error) {
+    // Commander also throws after printing the requested help.
+    if (error instanceof CommanderError && error.exitCode === 0) return EXIT.OK;
+    const { message, code, exitCode, failures } = toCommandFailure(error);
+    deps.terminal.note(`dht: ${escapeControlCharacters(message)}\n`);
+    const details = { message, code, exitCode, ...(failures.length > 0 && { failures }) };
+    if (argv.includes('--json')) deps.terminal.print(`${JSON.stringify({ error: details })}\n`);
+    return exitCode;
+  }
+}
+
+/**
+ * Treats `--version` and `--help` in the command position as commands. `--version` is not a global option, because
+ * `dht get KEY --version 3` must fail instead of printing the program version.
+ */
+function expandCommandAliases(program: Command, argv: readonly string[]): readonly string[] {
+  let index = 0;
+  for (;;) {
+    const argument = argv[index] ?? '';
+    if (argument === '--version') return argv.with(index, 'version');
+    if (argument === '--help' || argument === '-h') return argv.with(index, 'help');
+    const option = program.options.find(({ long }) => long === argument.split('=', 1)[0]);
+    if (option === undefined) return argv;
+    index += option.required && !argument.includes('=') ? 2 : 1;
+  }
+}
+
+export function createProgram(deps: CommandDeps, options: CommandOptions): Command {
+  const program = new Command('dht')
+    .description('An S3-compatible, strongly consistent object store.')
+    .option('--json', 'print results and errors as JSON')
+    .option('--url <url>', 'gateway URL (env: DHT_URL, default: http://localhost:8080)', collectValues)
+    .option('--admin-url <url>', 'admin URL (env: DHT_ADMIN_URL, default: http://localhost:9464)')
+    .option('--token-file <file>', 'file with a token or ACCESS_KEY:SECRET_KEY (env: DHT_TOKEN_FILE)')
+    .option('--token <token>', 'the token itself; visible to other local users, so prefer DHT_TOKEN')
+    .option('--cluster-secret-file <file>', 'used to derive the admin token (env: DHT_CLUSTER_SECRET_FILE)')
+    .addHelpText('after', EXIT_CODE_HELP)
+    .exitOverride()
+    .configureHelp({ showGlobalOptions: true })
+    .configureOutput({
+      writeOut: (text) => printHelp(text),
+      writeErr: () => undefined,
+      getOutHelpWidth: () => deps.terminal.columns,
+    });
+  const printHelp = (text: string): void => {
+    // Commander would print the general help for `dht UNKNOWN --help` and succeed.
+    const [name = 'help'] = program.args;
+    if (name !== 'help' && !name.startsWith('-') && !program.commands.some((command) => command.name() === name))
+      throw createUsageError(`unknown command '${name}'`);
+    deps.terminal.print(text);
+  };
+  // Commander fills in this object during parsing, before any action runs.
+  const context: CommandContext = { deps, options, flags: program.opts<GlobalFlags>() };
+
+  // main.ts handles `dht node`. This entry provides its help and rejects global flags before it.
+  program
+    .commandsGroup('Nodes:')
+    .command('node [settings...]')
+    .description('start a node; "dht node --help" lists its settings')
+    .allowUnknownOption()
+    .action(() => {
+      throw createUsageError('"node" must be the first argument: dht node [settings...]');
+    });
+  registerDevCommand(program, context);
+  program.commandsGroup('Objects:');
+  for (const register of [registerPutCommand, registerGetCommand, registerLsCommand, registerRmCommand])
+    register(program, context);
+  program.commandsGroup('Buckets, users and access keys:');
+  for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands])
+    register(program, context);
+  registerClusterCommands(program.commandsGroup('Cluster:'), context);
+  registerCanaryCommand(program, context);
+  registerCompletionCommand(program.commandsGroup('Other:'), context);
+  program
+    .command('version')
+    .description('print the version')
+    .action(() => printResult(context, { version: options.version }, [`dht ${options.version}`]));
+  return program.helpCommand('help [command]', 'display help for a command');
+}
+
+export function toCommandFailure(error: unknown): CommandFailure {
+  if (error instanceof CommandFailure) return error;
+  if (error instanceof CommanderError) {
+    if (error.code === 'commander.help') return createUsageError('missing or unknown command');
+    // The value of a misspelled option, such as `--tokn=VALUE`, may be a secret.
+    const message = error.message.replace(/^(error: unknown option '[^=]*)=.*'/s, "$1'");
+    return createUsageError(message.replace(/^error: /, '').replaceAll('\n', ' '));
+  }
+  // Thrown for an invalid cluster secret.
+  if (error instanceof DhtError) return new CommandFailure(EXIT.USAGE, error.message, error.code);
+  if (error instanceof Error && 'syscall' in error) return new CommandFailure(EXIT.ERROR, error.message);
+  const [, stackFrame = ''] = /\n +at (.*)/.exec(error instanceof Error ? (error.stack ?? '') : '') ?? [];
+  return new CommandFailure(EXIT.INTERNAL, `internal error, please report it: ${String(error)} ${stackFrame}`);
+}

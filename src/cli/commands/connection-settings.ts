@@ -1,0 +1,96 @@
+/**
+ * Resolves endpoints and credentials from flags, environment variables and files. Surrounding whitespace is ignored,
+ * because values from Kubernetes Secrets often end with a newline.
+ */
+import type { CommandContext } from './command-context.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+
+const DEFAULT_GATEWAY_URL = 'http://localhost:8080';
+const DEFAULT_ADMIN_URL = 'http://localhost:9464';
+/** Large enough for the gateway's token file, which lists all users. */
+const MAX_FILE_BYTES = 1024 * 1024;
+/** Matches TOKEN, ACCESS_KEY:SECRET_KEY, or the first NAME:TOKEN line of a token file. */
+const TOKEN_PATTERN = /^(?:([A-Za-z0-9._-]+):[ \t]*)?([\x21-\x39\x3b-\x7e]+)[ \t\r]*(\n|$)/;
+
+interface Setting {
+  readonly value: string;
+  /** The flag, variable or file name, for error messages. */
+  readonly source: string;
+}
+
+export function resolveGatewayUrl(context: CommandContext): string {
+  const url = fromFlag('--url', context.flags.url?.at(-1)) ?? fromEnvironment(context, 'DHT_URL');
+  return url === null ? DEFAULT_GATEWAY_URL : parseBaseUrl(url);
+}
+
+/** Returns every `--url` value, or else the comma-separated entries of DHT_URL. */
+export function resolveGatewayUrls({ flags, options }: CommandContext): readonly string[] {
+  const source = flags.url === undefined ? 'DHT_URL' : '--url';
+  const urls = flags.url ?? (options.environment['DHT_URL'] ?? '').split(',').filter((url) => url.trim() !== '');
+  return urls.length === 0 ? [DEFAULT_GATEWAY_URL] : urls.map((value) => parseBaseUrl({ value, source }));
+}
+
+export function resolveAdminUrl(context: CommandContext): string {
+  const url = fromFlag('--admin-url', context.flags.adminUrl) ?? fromEnvironment(context, 'DHT_ADMIN_URL');
+  return url === null ? DEFAULT_ADMIN_URL : parseBaseUrl(url);
+}
+
+/** Returns the bearer token for the gateway, or null for anonymous requests. */
+export async function resolveGatewayToken(context: CommandContext): Promise<string | null> {
+  const token =
+    fromFlag('--token', context.flags.token) ??
+    (await readSettingFile(context, fromFlag('--token-file', context.flags.tokenFile))) ??
+    fromEnvironment(context, 'DHT_TOKEN') ??
+    (await readSettingFile(context, fromEnvironment(context, 'DHT_TOKEN_FILE'))) ??
+    findRootKey(context);
+  const text = token?.value.trim() ?? '';
+  if (token === null || text === '') return null;
+  const [, name, value, terminator] = TOKEN_PATTERN.exec(text) ?? [];
+  // Never print the value: even a malformed token may contain a secret.
+  if (value === undefined || (name === undefined && terminator !== ''))
+    throw createUsageError(
+      `invalid token in ${token.source}; expected TOKEN, ACCESS_KEY:SECRET_KEY or NAME:TOKEN lines`,
+    );
+  return name === undefined ? value : `${name}:${value}`;
+}
+
+export async function resolveClusterSecret(context: CommandContext): Promise<string | null> {
+  const file =
+    fromFlag('--cluster-secret-file', context.flags.clusterSecretFile) ??
+    fromEnvironment(context, 'DHT_CLUSTER_SECRET_FILE');
+  return ((await readSettingFile(context, file)) ?? fromEnvironment(context, 'DHT_CLUSTER_SECRET'))?.value ?? null;
+}
+
+/** Reads the root key from the same variables as `dht node`. */
+function findRootKey(context: CommandContext): Setting | null {
+  const id = fromEnvironment(context, 'DHT_ROOT_ACCESS_KEY');
+  const secret = fromEnvironment(context, 'DHT_ROOT_SECRET_KEY');
+  return id === null || secret === null ? null : { value: `${id.value}:${secret.value}`, source: secret.source };
+}
+
+function fromFlag(source: string, value: string | undefined): Setting | null {
+  return value === undefined ? null : { value, source };
+}
+
+function fromEnvironment({ options }: CommandContext, name: string): Setting | null {
+  const value = options.environment[name]?.trim() ?? '';
+  return value === '' ? null : { value, source: name };
+}
+
+async function readSettingFile({ deps }: CommandContext, file: Setting | null): Promise<Setting | null> {
+  if (file === null) return null;
+  const bytes = await deps.files.read(file.value, MAX_FILE_BYTES).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.USAGE, `cannot read ${file.source}: ${getErrorMessage(error)}`);
+  });
+  const value = bytes.toString('utf8');
+  if (value.trim() === '')
+    throw new CommandFailure(EXIT.USAGE, `${file.source} refers to an empty file: ${file.value}`);
+  return { value, source: file.value };
+}
+
+function parseBaseUrl({ value, source }: Setting): string {
+  const url = value.trim();
+  if (!/^https?:\/\/[^/?#\s@]+\/?$/.test(url) || !URL.canParse(url))
+    throw createUsageError(`invalid ${source} "${url}"; expected http://HOST:PORT or https://HOST:PORT`);
+  return url.replace(/\/$/, '');
+}

@@ -1,0 +1,170 @@
+/**
+ * `dht dev`: runs a local cluster with one process per node and a generated cluster secret.
+ *
+ * All nodes get the same seed list and bootstrap the cluster together. If the data directory holds an earlier cluster,
+ * all of its nodes are restarted, even if fewer were requested, because some data would otherwise be unavailable.
+ *
+ * A node that exits is deliberately not restarted, so that failover and repair can be observed.
+ */
+import type { Command } from 'commander';
+import type { BusyPort } from '../../common/ports/local-ports.ts';
+import type { CommandContext } from './command-context.ts';
+import {
+  findExtraMembers,
+  findPreviousPorts,
+  getSecretPath,
+  MAX_DEV_NODES,
+  planNodes,
+  type DevContext,
+  type DevFlags,
+  type DevNode,
+} from './dev-plan.ts';
+import { DevProcesses, formatShellCommand } from './dev-processes.ts';
+import { fetchSignInLink, READY_TIMEOUT_MS, waitUntilReady } from './dev-readiness.ts';
+import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
+import { createIntegerParser, MAX_PORT } from './option-parsers.ts';
+import { formatTable, printNotice } from './output.ts';
+
+const SECRET_BYTES = 32;
+const MAX_REPORTED_PORTS = 5;
+const PORT_FLAGS = '--port, --http-port, --admin-port and --console-port';
+
+export function registerDevCommand(program: Command, context: CommandContext): void {
+  const parsePort = createIntegerParser(1, MAX_PORT);
+  program
+    .command('dev')
+    .description('start a local cluster')
+    .usage('[options] [-- settings...]')
+    .argument('[settings...]', 'additional "dht node" settings for every node')
+    .option('--nodes <count>', 'number of nodes', createIntegerParser(1, MAX_DEV_NODES), 5)
+    .option('--port <port>', 'first peer port', parsePort, 7400)
+    .option('--http-port <port>', 'first gateway port', parsePort, 8080)
+    .option('--admin-port <port>', 'first admin port', parsePort, 9464)
+    .option('--console-port <port>', 'first console port', parsePort, 9080)
+    .option('--data-dir <directory>', 'directory for data, logs and the cluster secret', './data')
+    .action((nodeArgs: string[], flags: DevFlags) => {
+      if (nodeArgs[0]?.startsWith('--') === false)
+        throw createUsageError(`unexpected argument "${nodeArgs[0]}"; put node settings after "--"`);
+      return runDevCluster({ ...context, dev: flags, nodeArgs });
+    });
+}
+
+async function runDevCluster(context: DevContext): Promise<void> {
+  const { deps, dev } = context;
+  const nodes = [...planNodes(context, dev.nodes)];
+  await prepareCluster(context, nodes);
+  const processes = new DevProcesses(context);
+  deps.terminal.onStop(() => processes.stop());
+  processes.start(nodes);
+  let absent: readonly string[] = [];
+  const startExtraMembers = async (members: readonly string[]): Promise<void> => {
+    const extra = await findExtraMembers(context, nodes, members);
+    ({ absent } = extra);
+    if (extra.startable.length === 0 || processes.isInterrupted) return;
+    printNotice(
+      deps.terminal,
+      `the cluster in ${dev.dataDir} has ${members.length} nodes; also starting ` +
+        `${extra.startable.map(({ name }) => name).join(', ')}. Use a different --data-dir for a new cluster.`,
+    );
+    nodes.push(...extra.startable);
+    processes.start(extra.startable);
+  };
+  const isReady = await waitUntilReady(context, nodes, startExtraMembers, () => processes.isInterrupted);
+  if (isReady) {
+    processes.reportExits();
+    await printReadyMessage(context, nodes, processes, absent);
+  }
+  const wasStopRequested = processes.isStopping;
+  if (!isReady) processes.stop();
+  await processes.waitForExit();
+  if (wasStopRequested || (isReady && processes.isStopping)) return;
+  const { firstExit } = processes;
+  if (isReady) throw new CommandFailure(EXIT.ERROR, `all nodes have exited; first, ${firstExit ?? ''}`);
+  const reason = firstExit ?? `not ready after ${READY_TIMEOUT_MS / 1000} s; see ${dev.dataDir}/logs`;
+  const hint = absent.length === 0 ? '' : `. ${formatAbsentMembers(absent, dev.dataDir)}`;
+  throw new CommandFailure(EXIT.ERROR, `the cluster failed to start: ${reason}${hint}`);
+}
+
+async function prepareCluster(context: DevContext, nodes: readonly DevNode[]): Promise<void> {
+  const { deps, dev } = context;
+  // Without this check, the nodes of another cluster could pass the readiness probes.
+  const busyPorts = await deps.ports.busy(nodes.flatMap(({ ports }) => ports));
+  if (busyPorts.length > 0) throw new CommandFailure(EXIT.ERROR, formatBusyPorts(busyPorts));
+  await deps.files.makeDirectory(`${dev.dataDir}/logs`);
+  await deps.files.createSecret(getSecretPath(context), `${deps.random.hex(SECRET_BYTES)}\n`);
+  const previousPorts = await findPreviousPorts(context);
+  if (previousPorts.length > 0 && !nodes.some(({ ports: [port = 0] }) => previousPorts.includes(port)))
+    printNotice(
+      deps.terminal,
+      `starting a new, empty cluster. ${dev.dataDir} also contains a cluster of ${previousPorts.length} nodes; ` +
+        `use --port ${previousPorts[0] ?? 0} to start that one.`,
+    );
+}
+
+function formatAbsentMembers(absent: readonly string[], dataDir: string): string {
+  return (
+    `These members of the cluster in ${dataDir} are not running: ${absent.join(', ')}. ` +
+    `Start them with the original ${PORT_FLAGS}, or use a different --data-dir for a new cluster.`
+  );
+}
+
+function formatBusyPorts(busyPorts: readonly BusyPort[]): string {
+  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, holder }) => {
+    if (code === 'EACCES') return `${port} (requires root)`;
+    return holder === null ? `${port}` : `${port} (${holder.program}, PID ${holder.pid})`;
+  });
+  const overflow = busyPorts.length > MAX_REPORTED_PORTS ? ` and ${busyPorts.length - MAX_REPORTED_PORTS} more` : '';
+  const pids = new Set(busyPorts.flatMap(({ holder }) => (holder === null ? [] : [holder.pid])));
+  const killHint = pids.size === 0 ? '' : ` or "kill ${[...pids].join(' ')}"`;
+  return (
+    `ports are in use: ${descriptions.join(', ')}${overflow}. If a cluster is already running, stop it with ` +
+    `Ctrl-C${killHint}. To run a second cluster, set ${PORT_FLAGS}.`
+  );
+}
+
+async function printReadyMessage(
+  context: DevContext,
+  nodes: readonly DevNode[],
+  processes: DevProcesses,
+  absent: readonly string[],
+): Promise<void> {
+  const { deps, dev } = context;
+  const rows = nodes.map((node) => {
+    const { name, gateway, admin } = node;
+    return { name, gateway, admin, console: node.console, pid: processes.getPid(node) };
+  });
+  if (context.flags.json) return deps.terminal.print(`${JSON.stringify({ nodes: rows, absent })}\n`);
+  const [first] = nodes;
+  if (first === undefined) return;
+  const link = await fetchSignInLink(context, first);
+  const requiresAuth = link !== first.console;
+  const signInHint =
+    link === null
+      ? 'Sign in with your access key.'
+      : 'This sign-in link works once and expires in 10 minutes. After that, use your access key.';
+  const headline =
+    absent.length === 0
+      ? `A cluster of ${nodes.length} nodes is ready.`
+      : `${nodes.length} of ${nodes.length + absent.length} nodes are ready, so some objects may be unavailable.\n` +
+        formatAbsentMembers(absent, dev.dataDir);
+  const table = formatTable([
+    ['  NODE', 'GATEWAY', 'ADMIN', 'PID'],
+    ...rows.map(({ name, gateway, admin, pid }) => [`  ${name}`, gateway, admin, String(pid ?? '')]),
+  ]);
+  const dht = formatShellCommand(context.options.program);
+  deps.terminal.print(`${headline} Open the console:
+
+  ${link ?? first.console}
+${requiresAuth ? `\n${signInHint}\n` : ''}
+Or upload a file through one node and download it through another:
+${requiresAuth ? '\n  export DHT_TOKEN=ACCESS_KEY:SECRET_KEY' : ''}
+  ${dht} bucket add demo --url ${first.gateway}
+  echo 'Hello, world' > hello.txt
+  ${dht} put hello.txt --name demo/hello.txt --url ${first.gateway}
+  ${dht} get demo/hello.txt -o - --url ${nodes.at(-1)?.gateway ?? ''}
+
+${table.join('\n')}
+
+Kill any node (kill -9 PID) to test failover. Ctrl-C stops all nodes. Data and logs are in ${dev.dataDir}.
+`);
+}

@@ -1,0 +1,106 @@
+import type { FileTarget, OpenFile, PartFile } from '../../common/ports/local-files.ts';
+import type { DownloadSink } from './download.ts';
+import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+
+/** Smaller partial files are deleted on failure, because downloading them again is cheap. */
+const MIN_RESUMABLE_BYTES = 1024 * 1024;
+
+/** Writes to a partial file that replaces the target on success. A later command can resume a partial file. */
+export class FileSink implements DownloadSink {
+  readonly #target: FileTarget;
+  #partial: PartFile | null = null;
+  #size = 0;
+
+  constructor(target: FileTarget) {
+    this.#target = target;
+  }
+
+  resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null> {
+    return wrapSaveErrors(async () => {
+      const tag = await this.#target.findPartialTag();
+      if (tag === null) return null;
+      this.#partial = await this.#target.begin(tag);
+      this.#size = this.#partial.size;
+      const file = await this.#partial.openExisting();
+      const next = () => file.next().catch(throwSaveError);
+      return { etag: `"${tag}"`, file: { size: file.size, next, close: () => file.close().catch(throwSaveError) } };
+    });
+  }
+
+  begin(etag: string): Promise<void> {
+    return wrapSaveErrors(async () => {
+      await this.#partial?.abandon('drop');
+      this.#partial = null;
+      const tag = /^"([^"]*)"$/.exec(etag)?.[1] ?? '';
+      let partial = await this.#target.begin(tag);
+      if (partial.size > 0) {
+        await partial.abandon('drop');
+        partial = await this.#target.begin(tag);
+      }
+      this.#partial = partial;
+      this.#size = 0;
+    });
+  }
+
+  async append(bytes: Buffer): Promise<void> {
+    await this.#partial?.append(bytes).catch(throwSaveError);
+    this.#size += bytes.length;
+  }
+
+  async finish(): Promise<void> {
+    const partial = this.#partial;
+    this.#partial = null;
+    await partial?.finish().catch(throwSaveError);
+  }
+
+  async abort(partialData: 'keep' | 'drop'): Promise<void> {
+    const partial = this.#partial;
+    this.#partial = null;
+    await partial?.abandon(this.#size < MIN_RESUMABLE_BYTES ? 'drop' : partialData).catch(() => undefined);
+  }
+}
+
+/** Writes to a pipe or device. It cannot rewind, so restarting the download fails once any bytes were written. */
+export class StreamSink implements DownloadSink {
+  readonly #write: (bytes: Buffer) => Promise<void>;
+  #hasWritten = false;
+
+  constructor(write: (bytes: Buffer) => Promise<void>) {
+    this.#write = write;
+  }
+
+  resume(): Promise<null> {
+    return Promise.resolve(null);
+  }
+
+  begin(): Promise<void> {
+    return this.#hasWritten
+      ? Promise.reject(new CommandFailure(EXIT.CONFLICT, 'the object was overwritten during the download'))
+      : Promise.resolve();
+  }
+
+  append(bytes: Buffer): Promise<void> {
+    this.#hasWritten = true;
+    return wrapSaveErrors(() => this.#write(bytes));
+  }
+
+  finish(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  abort(): Promise<void> {
+    return Promise.resolve();
+  }
+}
+
+export function throwSaveError(error: unknown): never {
+  throw new CommandFailure(EXIT.ERROR, `cannot save the download: ${getErrorMessage(error)}`);
+}
+
+async function wrapSaveErrors<T>(operation: () => Promise<T>): Promise<T> {
+  try {
+    return await operation();
+  } catch (error) {
+    return throwSaveError(error);
+  }
+}

@@ -1,0 +1,294 @@
+import type { z } from 'zod';
+import { listPageSchema, receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
+import { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
+import { hasDotSegment } from '../../common/domain/url-path.ts';
+import {
+  NoResponseError,
+  type HttpDownload,
+  type HttpRequest,
+  type HttpResponse,
+} from '../../common/ports/http-client.ts';
+import { FileChangedError, type OpenFile } from '../../common/ports/local-files.ts';
+import type { CommandContext } from './command-context.ts';
+import {
+  resolveAdminUrl,
+  resolveClusterSecret,
+  resolveGatewayToken,
+  resolveGatewayUrl,
+} from './connection-settings.ts';
+import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+import { parseJsonResponse, toStatusError } from './node-response.ts';
+import { printNotice } from './output.ts';
+import { readWithRetries, writeWithRetries } from './retries.ts';
+
+/** Longer than the server's deadline for any operation (30 s). */
+const IDLE_TIMEOUT_MS = 45_000;
+/** Replicas sync a large body to disk before the node responds. */
+const UPLOAD_IDLE_TIMEOUT_MS = 120_000;
+const SLOW_RESPONSE_WARNING_MS = 5_000;
+const MAX_ERROR_BODY_BYTES = 64 * 1024;
+
+const putResultSchema = receiptSchema.pick({
+  name: true,
+  size: true,
+  sha256: true,
+  owner: true,
+  replicationFactor: true,
+  durableCopies: true,
+});
+export type PutResultJson = z.infer<typeof putResultSchema>;
+
+type Headers = HttpRequest['headers'];
+type Method = HttpRequest['method'];
+
+export interface FileUpload {
+  readonly contentType: string;
+  /** Called once per attempt. */
+  readonly open: () => Promise<OpenFile>;
+  /** Reports progress. The count is negative after a failed attempt. */
+  readonly onBytes: (bytes: number) => void;
+}
+
+/** Client for a node's gateway and admin APIs. All methods throw CommandFailure. */
+export class NodeClient {
+  readonly #context: CommandContext;
+  readonly #keys: IdempotencyKeyGenerator;
+  #token: Promise<string | null> | null = null;
+  #hasWarnedSlow = false;
+
+  constructor(context: CommandContext) {
+    this.#context = context;
+    this.#keys = new IdempotencyKeyGenerator(context.deps);
+  }
+
+  get #gatewayUrl(): string {
+    return resolveGatewayUrl(this.#context);
+  }
+
+  async put(name: string, upload: FileUpload): Promise<PutResultJson> {
+    const url = this.#toObjectUrl(name);
+    let lastFailure: CommandFailure | null = null;
+    // If the source cannot be reopened for a retry, report the failure that caused the retry.
+    const open = (): Promise<OpenFile> =>
+      upload.open().catch((error: unknown) => {
+        // The retry loop reports an unknown outcome itself.
+        if (lastFailure === null || lastFailure.exitCode === EXIT.UNKNOWN) throw error;
+        const { exitCode, message, code } = lastFailure;
+        throw new CommandFailure(exitCode, `${message}; ${getErrorMessage(error)}`, code);
+      });
+    const response = await this.#write((headers) =>
+      this.#upload(url, headers, { ...upload, open }).catch((error: unknown) => {
+        if (error instanceof CommandFailure) lastFailure = error;
+        throw error;
+      }),
+    );
+    return parseJsonResponse(putResultSchema, response, this.#gatewayUrl);
+  }
+
+  /** Starts a download. Does not retry. */
+  async get(name: string, headers: Headers): Promise<HttpDownload> {
+    const request = createRequest('GET', this.#toObjectUrl(name), { ...(await this.#getUserAuth()), ...headers });
+    return await this.#execute(request, () => this.#context.deps.http.download(request));
+  }
+
+  /** Deletes an object and returns whether it existed. */
+  async remove(name: string): Promise<boolean> {
+    const url = this.#toObjectUrl(name);
+    let response: HttpResponse;
+    try {
+      response = await this.#write((headers) => this.#send('DELETE', url, { ...headers, 'if-match': '*' }));
+    } catch (error) {
+      if (!(error instanceof CommandFailure && error.code === 'DHT_ERR_PRECONDITION_FAILED')) throw error;
+      // The object does not exist. If an earlier attempt had an unknown outcome, assume that it deleted the object.
+      return error.exitCode === EXIT.UNKNOWN;
+    }
+    // Some web servers return 200 for any request.
+    if (response.status !== 204) throw toStatusError(response, this.#gatewayUrl, true);
+    return true;
+  }
+
+  async *list(prefix: string, delimiter = ''): AsyncGenerator<ListPageJson> {
+    for (let cursor: string | undefined = ''; cursor !== undefined;) {
+      const query = Object.entries({ prefix, delimiter, cursor })
+        .filter(([, value]) => value !== '')
+        .map(([key, value]) => `${key}=${encodeURIComponent(value.toWellFormed())}`)
+        .join('&');
+      const url = `${this.#gatewayUrl}/v1/objects${query === '' ? '' : `?${query}`}`;
+      const response = await this.#read(url, await this.#getUserAuth());
+      const page: ListPageJson = parseJsonResponse(listPageSchema, response, this.#gatewayUrl);
+      yield page;
+      cursor = page.cursor;
+    }
+  }
+
+  /** Sends a bucket, user or key management request with an optional JSON body. Does not retry. */
+  async callGateway(method: Method, path: string, body?: object): Promise<HttpResponse> {
+    return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth(), body);
+  }
+
+  async callGatewayJson<T>(schema: z.ZodType<T>, method: Method, path: string, body?: object): Promise<T> {
+    return parseJsonResponse(schema, await this.callGateway(method, path, body), this.#gatewayUrl);
+  }
+
+  /** Sends a GET to the admin port. The privileged admin token is sent only if the user's token is rejected. */
+  async getAdmin<T>(schema: z.ZodType<T>, path: string): Promise<T> {
+    const origin = resolveAdminUrl(this.#context);
+    const response = await this.#read(origin + path, await this.#getUserAuth()).catch(async (error: unknown) => {
+      const isUnauthorized = error instanceof CommandFailure && error.code === 'DHT_ERR_UNAUTHORIZED';
+      const adminAuth = isUnauthorized ? await this.#getAdminAuth() : null;
+      if (adminAuth === null) throw error;
+      return await this.#read(origin + path, adminAuth);
+    });
+    return parseJsonResponse(schema, response, origin);
+  }
+
+  async postAdmin<T>(schema: z.ZodType<T>, path: string, body: object): Promise<T> {
+    const origin = resolveAdminUrl(this.#context);
+    const auth = (await this.#getAdminAuth()) ?? (await this.#getUserAuth());
+    const response = await this.#send('POST', origin + path, { 'content-type': 'application/json', ...auth }, body);
+    return parseJsonResponse(schema, response, origin);
+  }
+
+  async #getUserAuth(): Promise<Headers> {
+    const token = await (this.#token ??= resolveGatewayToken(this.#context));
+    return token === null ? {} : { authorization: `Bearer ${token}` };
+  }
+
+  /** Returns null if no cluster secret is configured. */
+  async #getAdminAuth(): Promise<Headers | null> {
+    const secret = await resolveClusterSecret(this.#context);
+    return secret === null ? null : { authorization: `Bearer ${this.#context.deps.adminToken(secret)}` };
+  }
+
+  #toObjectUrl(name: string): string {
+    // The node rejects these too, but a proxy may resolve the dots first. `rm -r` would then delete another object.
+    if (hasDotSegment(name))
+      throw new CommandFailure(EXIT.USAGE, 'keys with a "." or ".." segment require an S3 client or the console');
+    return `${this.#gatewayUrl}/v1/objects/${encodeObjectPath(name)}`;
+  }
+
+  #read(url: string, headers: Headers): Promise<HttpResponse> {
+    return readWithRetries(this.#context.deps.clock, () => this.#send('GET', url, headers));
+  }
+
+  async #write(send: (headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
+    const auth = await this.#getUserAuth();
+    return await writeWithRetries({ clock: this.#context.deps.clock, keys: this.#keys }, (key) =>
+      send(key === null ? auth : { ...auth, 'idempotency-key': key }),
+    );
+  }
+
+  async #upload(url: string, headers: Headers, { contentType, open, onBytes }: FileUpload): Promise<HttpResponse> {
+    const file = await open();
+    let sentBytes = 0;
+    let isFullySent = file.size === 0;
+    let readError: CommandFailure | null = null;
+    const readChunk = async (onActivity: () => void): Promise<Buffer | null> => {
+      try {
+        const chunk = await file.next();
+        onActivity();
+        sentBytes += chunk?.length ?? 0;
+        isFullySent = chunk === null || sentBytes === file.size;
+        onBytes(chunk?.length ?? 0);
+        return chunk;
+      } catch (error) {
+        readError = new CommandFailure(EXIT.ERROR, getErrorMessage(error), null, error instanceof FileChangedError);
+        throw readError;
+      }
+    };
+    const request = {
+      method: 'PUT',
+      url,
+      headers: { ...headers, 'content-type': contentType },
+      size: file.size,
+      idleTimeoutMs: UPLOAD_IDLE_TIMEOUT_MS,
+    } as const;
+    try {
+      return await this.#execute(
+        request,
+        (onActivity) => this.#context.deps.http.upload({ ...request, source: { next: () => readChunk(onActivity) } }),
+        () => isFullySent,
+      );
+    } catch (error) {
+      onBytes(-sentBytes);
+      throw readError ?? error;
+    } finally {
+      // The file is read-only, so a failed close loses nothing.
+      await file.close().catch(() => undefined);
+    }
+  }
+
+  #send(method: Method, url: string, headers: Headers, body?: object): Promise<HttpResponse> {
+    const request = createRequest(method, url, headers, body);
+    return this.#execute(request, () => this.#context.deps.http.send(request));
+  }
+
+  /**
+   * Sends one request and returns its 2xx response.
+   *
+   * @param send - Calls `onActivity` whenever it sends data, which postpones the slow-response warning.
+   * @param isFullySent - A write whose body was not sent completely cannot have been applied.
+   */
+  async #execute<T extends HttpResponse | HttpDownload>(
+    { method, url }: Pick<HttpRequest, 'method' | 'url'>,
+    send: (onActivity: () => void) => Promise<T>,
+    isFullySent = () => true,
+  ): Promise<T> {
+    const { origin } = new URL(url);
+    const isWrite = method !== 'GET';
+    const startTimer = () => this.#context.deps.clock.after(SLOW_RESPONSE_WARNING_MS, () => this.#warnSlow(origin));
+    let timer = startTimer();
+    let isPending = true;
+    let response: T;
+    try {
+      response = await send(() => {
+        timer.cancel();
+        if (isPending) timer = startTimer();
+      });
+    } catch (error) {
+      const isWriteSent = isWrite && (!(error instanceof NoResponseError) || error.mayHaveArrived);
+      const isUnknown = isWriteSent && isFullySent();
+      const message = `${getErrorMessage(error)}${isUnknown ? '; the write may or may not have been applied' : ''}`;
+      throw new CommandFailure(isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE, message, null, isWriteSent);
+    } finally {
+      isPending = false;
+      timer.cancel();
+    }
+    const { status, headers, body } = response;
+    if (status >= 200 && status < 300) return response;
+    throw toStatusError({ status, headers, body: await readErrorBody(body) }, origin, isWrite && isFullySent());
+  }
+
+  #warnSlow(origin: string): void {
+    if (this.#hasWarnedSlow) return;
+    this.#hasWarnedSlow = true;
+    printNotice(
+      this.#context.deps.terminal,
+      `still waiting for ${origin} after ${SLOW_RESPONSE_WARNING_MS / 1000} s; "dht status" shows cluster health`,
+    );
+  }
+}
+
+function createRequest(method: Method, url: string, headers: Headers, json?: object): HttpRequest {
+  const body = json === undefined ? null : Buffer.from(JSON.stringify(json));
+  return { method, url, headers, body, idleTimeoutMs: IDLE_TIMEOUT_MS };
+}
+
+/** Buffers an error body. The result is truncated if the body is too long or the connection fails. */
+async function readErrorBody(body: Buffer | HttpDownload['body']): Promise<Buffer> {
+  if (Buffer.isBuffer(body)) return body;
+  const chunks: Buffer[] = [];
+  for (let size = 0; size < MAX_ERROR_BODY_BYTES;) {
+    const chunk = await body.next().catch(() => null);
+    if (chunk === null) break;
+    chunks.push(chunk);
+    size += chunk.length;
+  }
+  body.cancel();
+  return Buffer.concat(chunks);
+}
+
+/** Percent-encodes an object key, except for its slashes. */
+export function encodeObjectPath(name: string): string {
+  return encodeURIComponent(name.toWellFormed()).replaceAll('%2F', '/');
+}

@@ -1,0 +1,258 @@
+/**
+ * Computes the next layout from the decided layout and one node's local view. The result is only a proposal for
+ * instance epoch + 1. A wrong view can cost time but never data, because quorums and catch-up do not depend on it.
+ *
+ * ```
+ *            changes are pending and every moving range has live majorities
+ *   stable ------------------------------------------------------------> moving
+ *      ^                                                                  |  |
+ *      |   a majority of each new replica set has caught up, and          |  |
+ *      |   every joining node has persisted the transitional layout       |  |
+ *      +------------------------------------------- complete -------------+  |
+ *      +------------------------------------------- abort -------------------+
+ *          after abortAfterMs: a joining node is down, or a moving range has no live majority
+ * ```
+ * A `moving` layout is transitional: each range has an `old` (source) and a `new` (target) replica set.
+ *
+ * A rebalance batches all pending changes. If the batch is not feasible, it applies the first change that is feasible
+ * alone. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
+ * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
+ * The effective replication factor is the configured one, capped at the number of members.
+ * Source: protocol L3, L4, L5, L6, L11.
+ */
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember, MemberState } from '../../common/domain/layout.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
+import { getAllReplicaSets, type ReplicaSets } from '../ring/placement.ts';
+import { allocateTokens } from '../ring/token-allocation.ts';
+import { isRecoveryLayout } from './lineage.ts';
+import { compareByNodeId, type JoiningNode } from './initial-layout.ts';
+import { computeNextRanges } from './layout-ranges.ts';
+import { chooseVoters } from './voter-selection.ts';
+
+export interface LayoutPlanInput {
+  /** Pending join requests in arrival order. Existing members are ignored. */
+  readonly joins: readonly JoiningNode[];
+  /** Pending leave requests. Non-members are ignored. */
+  readonly leaves: ReadonlySet<NodeId>;
+  /** Members due for automatic removal (automatic-removal.ts). Non-members are ignored. */
+  readonly removals: ReadonlySet<NodeId>;
+  /** Nodes that are currently up, including non-members and this node. */
+  readonly live: ReadonlySet<NodeId>;
+  /** The highest epoch that each node has reported as persisted, including this node. */
+  readonly seen: ReadonlyMap<NodeId, Epoch>;
+  /** For each node, including this one, the end tokens of the ranges that it has finished streaming in this epoch. */
+  readonly caughtUp: ReadonlyMap<NodeId, ReadonlySet<Position>>;
+  /** Time since this node adopted the current layout. */
+  readonly layoutAgeMs: number;
+  /** How long a majority of every new replica set has been caught up, or 0 if that is not yet the case. */
+  readonly caughtUpForMs: number;
+}
+
+export interface NextLayoutOptions {
+  /**
+   * Age at which a blocked rebalance is aborted. A higher value tolerates longer downtime of a joining node; a lower
+   * value makes joins fail under churn.
+   */
+  readonly abortAfterMs: number;
+  /**
+   * How long a rebalance that could complete waits for the remaining live replicas to catch up, so that the previous
+   * replicas can be cleaned up promptly.
+   */
+  readonly catchUpWaitMs: number;
+}
+
+/**
+ * `waiting`: in some new replica set, no majority has finished streaming. `quorum`: in every new set, a majority has
+ * finished. `complete`: in addition, all live members of those sets have finished.
+ */
+export type RebalanceProgress = 'waiting' | 'quorum' | 'complete';
+
+/** Returns the value to propose for instance layout.epoch + 1, or null if there is nothing to propose. */
+export function planNextLayout(
+  layout: Layout,
+  input: LayoutPlanInput,
+  options: NextLayoutOptions,
+  rules: Rules = ALL_RULES,
+): Layout | null {
+  return layout.phase === 'stable'
+    ? planRebalanceStart(layout, input)
+    : planRebalanceEnd(layout, input, options, rules);
+}
+
+/** Returns the catch-up progress of a transitional layout. */
+export function getRebalanceProgress(
+  layout: Layout,
+  input: Pick<LayoutPlanInput, 'live' | 'caughtUp'>,
+): RebalanceProgress {
+  const hasCaughtUp = (nodeId: NodeId, end: Position): boolean => input.caughtUp.get(nodeId)?.has(end) === true;
+  const movingRanges = getMovingRanges(layout);
+  if (!movingRanges.every((sets) => isMajority(sets.new, (nodeId) => hasCaughtUp(nodeId, sets.end)))) return 'waiting';
+  const isComplete = movingRanges.every((sets) =>
+    sets.new.every((nodeId) => hasCaughtUp(nodeId, sets.end) || !input.live.has(nodeId)),
+  );
+  return isComplete ? 'complete' : 'quorum';
+}
+
+/** Whether more than half of the nodes satisfy the condition. */
+export function isMajority(nodeIds: readonly NodeId[], condition: (nodeId: NodeId) => boolean): boolean {
+  return nodeIds.filter(condition).length > nodeIds.length / 2;
+}
+
+// ----------------------------------------------------------------------------------------------- stable -> moving
+
+interface Changes {
+  readonly joins: readonly JoiningNode[];
+  readonly leaves: readonly NodeId[];
+  readonly removals: readonly NodeId[];
+}
+
+function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | null {
+  const { live } = input;
+  const isMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
+  const joins = input.joins.filter(
+    (joiningNode, i) =>
+      !isMember(joiningNode.nodeId) &&
+      live.has(joiningNode.nodeId) &&
+      input.joins.findIndex((other) => other.name === joiningNode.name && live.has(other.nodeId)) === i,
+  );
+  const leaves = layout.members.map((member) => member.nodeId).filter((nodeId) => input.leaves.has(nodeId));
+  const removals = layout.members
+    .map((member) => member.nodeId)
+    .filter((nodeId) => input.removals.has(nodeId) && !input.leaves.has(nodeId));
+  const candidates: Changes[] = [{ joins, leaves, removals }];
+  if (joins.length + leaves.length + removals.length > 1) {
+    for (const joiningNode of joins) candidates.push({ joins: [joiningNode], leaves: [], removals: [] });
+    for (const nodeId of leaves) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
+    for (const nodeId of removals) candidates.push({ joins: [], leaves: [], removals: [nodeId] });
+  }
+  for (const changes of candidates) {
+    if (changes.joins.length + changes.leaves.length + changes.removals.length === 0) continue;
+    const moving = buildTransitionalLayout(layout, changes, input.seen);
+    if (moving !== null && getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
+  }
+  return null;
+}
+
+function buildTransitionalLayout(layout: Layout, changes: Changes, seen: LayoutPlanInput['seen']): Layout | null {
+  const joining: LayoutMember[] = [];
+  let remaining = layout.members.filter(
+    ({ nodeId }) => !changes.leaves.includes(nodeId) && !changes.removals.includes(nodeId),
+  );
+  for (const joiningNode of changes.joins) {
+    const replacedMember = layout.members.find((member) => member.name === joiningNode.name);
+    remaining = remaining.filter((member) => member !== replacedMember);
+    const tokens = replacedMember?.tokens ?? allocateTokensCached(joiningNode, [...remaining, ...joining], layout);
+    joining.push({ ...joiningNode, tokens, state: 'joining' });
+  }
+  const after = [...remaining, ...joining];
+  if (after.length === 0) return null;
+  const isReplaced = ({ name }: LayoutMember): boolean => joining.some((member) => member.name === name);
+  const departing = layout.members
+    .filter((member) => !remaining.includes(member))
+    .map((member) =>
+      withState(member, changes.removals.includes(member.nodeId) && !isReplaced(member) ? 'lost' : 'leaving'),
+    );
+  return {
+    ...layout,
+    epoch: layout.epoch + 1,
+    phase: 'moving',
+    members: [...after, ...departing].sort(compareByNodeId),
+    ranges: computeNextRanges(layout, { before: layout.members, after }, seen),
+  };
+}
+
+/** Caches token allocations per layout, because the leader re-evaluates pending joins several times per second. */
+const tokenCache = new WeakMap<Layout, Map<string, readonly Position[]>>();
+const MAX_CACHED_ALLOCATIONS = 100;
+
+function allocateTokensCached(
+  joiningNode: JoiningNode,
+  current: readonly LayoutMember[],
+  layout: Layout,
+): readonly Position[] {
+  const cache = tokenCache.get(layout) ?? new Map<string, readonly Position[]>();
+  tokenCache.set(layout, cache);
+  const key = JSON.stringify([joiningNode, current.map(({ nodeId }) => nodeId)]);
+  const cached = cache.get(key);
+  if (cached !== undefined) return cached;
+  if (cache.size >= MAX_CACHED_ALLOCATIONS) cache.clear();
+  const tokens = allocateTokens(joiningNode, current, layout);
+  cache.set(key, tokens);
+  return tokens;
+}
+
+// ----------------------------------------------------------------------------------------------- moving -> stable
+
+function planRebalanceEnd(
+  layout: Layout,
+  input: LayoutPlanInput,
+  options: NextLayoutOptions,
+  rules: Rules,
+): Layout | null {
+  const progress = getRebalanceProgress(layout, input);
+  // A joining node that has not persisted the transitional layout may be gone (its request arrived late). Do not
+  // promote a dead node to a member.
+  const hasJoined = layout.members.every(
+    (member) => member.state !== 'joining' || (input.seen.get(member.nodeId) ?? 0) >= layout.epoch,
+  );
+  if (
+    hasJoined &&
+    (progress === 'complete' || (progress === 'quorum' && input.caughtUpForMs >= options.catchUpWaitMs))
+  ) {
+    const after = layout.members.filter((member) => member.state !== 'leaving' && member.state !== 'lost');
+    const voters = chooseVoters(
+      layout,
+      after.map((member) => member.nodeId),
+      input.live,
+      input.seen,
+    );
+    if (voters !== null) return buildStableLayout(layout, after, voters, input.seen);
+  }
+  // A recovery cannot be aborted, because the layout before it has no quorum.
+  if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout) || !isBlocked(layout, input.live, rules))
+    return null;
+  const before = layout.members.filter((member) => member.state !== 'joining');
+  return buildStableLayout(layout, before, layout.voters, input.seen);
+}
+
+function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
+  return (
+    layout.members.some((member) => member.state === 'joining' && !live.has(member.nodeId)) ||
+    (rules.abortsWithoutMajority && getMovingRanges(layout).some((sets) => !hasLiveMajorities(sets, live)))
+  );
+}
+
+function buildStableLayout(
+  layout: Layout,
+  owners: readonly LayoutMember[],
+  voters: readonly NodeId[],
+  seen: LayoutPlanInput['seen'],
+): Layout {
+  const members = owners.map((member) => withState(member, 'member'));
+  return {
+    ...layout,
+    epoch: layout.epoch + 1,
+    phase: 'stable',
+    members,
+    voters,
+    ranges: computeNextRanges(layout, { before: members, after: members }, seen),
+  };
+}
+
+// --------------------------------------------------------------------------------------------------------- shared
+
+function getMovingRanges(layout: Layout): ReplicaSets[] {
+  return getAllReplicaSets(layout).filter((sets) => sets.isMoving);
+}
+
+/** Whether both the old and the new replica set have a live majority. */
+export function hasLiveMajorities(sets: ReplicaSets, live: ReadonlySet<NodeId>): boolean {
+  const isLive = (nodeId: NodeId): boolean => live.has(nodeId);
+  return isMajority(sets.old, isLive) && isMajority(sets.new, isLive);
+}
+
+function withState(member: LayoutMember, state: MemberState): LayoutMember {
+  return { ...member, state };
+}

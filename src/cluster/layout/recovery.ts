@@ -1,0 +1,189 @@
+/**
+ * Forced recovery: builds a layout from the surviving members after the voters or a token range have permanently lost
+ * their majority. It is the only layout change that bypasses voting, so an operator must request it and accept the data
+ * loss, and it is rejected while a normal change is possible.
+ *
+ * The result is a transitional layout, in which each range is streamed from a source replica set (`old`) to a target
+ * set (`new`) that consists of survivors. The source set is the previous replica set, unless that has no majority left:
+ *
+ * - If some replicas survive, a record may exist on only one of them, so all must be read. The k survivors are padded
+ *   with k - 1 lost members, so that a majority can respond only if every survivor does.
+ * - If none survives, the source set is all surviving members. They keep any data for the range from earlier layouts,
+ *   which they would normally discard, because nothing else is left.
+ *
+ * No surviving data is dropped, and the quorum rules need no special case. A recovery is never aborted. The epoch jumps
+ * by a random amount so that independently recovered clusters do not share epochs, and `recoveries` distinguishes them
+ * permanently (lineage.ts). A lost member that returns waits for its removal to finish, then rejoins.
+ * Source: protocol L12; similar to quorum-loss recovery in etcd and Consul.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/layout.ts';
+import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
+import { getAllReplicaSets, findMember, type ReplicaSets } from '../ring/placement.ts';
+import { ringSize } from '../../common/domain/ring-position.ts';
+import { isRecoveryLayout } from './lineage.ts';
+import { computeRecoveryRanges } from './layout-ranges.ts';
+import { isMajority } from './next-layout.ts';
+import { getVoterCount } from './voter-selection.ts';
+
+/** The impact of permanently losing a set of members. */
+export interface RecoveryAssessment {
+  /** False if the voters and every range still have a majority. */
+  readonly isNeeded: boolean;
+  readonly hasVoterQuorum: boolean;
+  /** Fraction of the ring with no surviving replica. Its objects are lost. */
+  readonly lostShare: number;
+  /** Fraction of the ring with surviving replicas but no majority. Its latest writes may be lost. */
+  readonly atRiskShare: number;
+  /** A minimal set of down members whose restart, with their disks, would make recovery unnecessary. */
+  readonly membersToRestart: readonly NodeId[];
+}
+
+export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): RecoveryAssessment {
+  const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
+  const shares = { lost: 0, atRisk: 0 };
+  for (const sets of getAllReplicaSets(layout)) {
+    if (isMajority(sets.old, isSurvivor)) continue;
+    shares[sets.all.some(isSurvivor) ? 'atRisk' : 'lost'] += getRingFraction(sets, layout);
+  }
+  const hasVoterQuorum = isMajority(layout.voters, isSurvivor);
+  return {
+    isNeeded: needsRecovery(layout, lostIds),
+    hasVoterQuorum,
+    lostShare: shares.lost,
+    atRiskShare: shares.atRisk,
+    membersToRestart: findMembersToRestart(layout, lostIds),
+  };
+}
+
+/** Whether the nodes that are in `live` but not in `except` form a quorum for at least one token range. */
+export function hasQuorumWithout(layout: Layout, live: ReadonlySet<NodeId>, except: ReadonlySet<NodeId>): boolean {
+  const isAvailable = (nodeId: NodeId): boolean => live.has(nodeId) && !except.has(nodeId);
+  return getAllReplicaSets(layout).some(
+    (sets) => isMajority(sets.old, isAvailable) && isMajority(sets.new, isAvailable),
+  );
+}
+
+/** Builds the recovery layout that removes the `lostIds` members. */
+export function buildRecoveryLayout(
+  layout: Layout,
+  lostIds: ReadonlySet<NodeId>,
+  record: RecoveryRecord,
+  { recoveryReadsSurvivors }: Pick<Rules, 'recoveryReadsSurvivors'> = ALL_RULES,
+): Layout {
+  const survivors = layout.members
+    .filter((member) => !lostIds.has(member.nodeId))
+    .map((member) => ({ ...member, state: 'member' as const }));
+  const lost = layout.members
+    .filter((member) => lostIds.has(member.nodeId))
+    .map((member) => ({ ...member, state: 'lost' as const }));
+  const getOldSet = (sets: ReplicaSets): { readonly old: readonly NodeId[]; readonly skipsDiscard: boolean } => {
+    // A majority of the pre-rebalance replica set holds every acknowledged write, even during a rebalance.
+    if (isMajority(sets.old, (nodeId) => !lostIds.has(nodeId))) return { old: sets.old, skipsDiscard: false };
+    const remaining = sets.all.filter((nodeId) => !lostIds.has(nodeId));
+    if (remaining.length > 0)
+      return {
+        old: padWithLostMembers(
+          remaining,
+          sets.all.filter((nodeId) => lostIds.has(nodeId)),
+        ),
+        skipsDiscard: false,
+      };
+    return {
+      old: padWithLostMembers(
+        survivors.map((member) => member.nodeId),
+        lost.map((member) => member.nodeId),
+      ),
+      skipsDiscard: true,
+    };
+  };
+  const ranges: LayoutRange[] = computeRecoveryRanges(layout, survivors, record.epoch, getOldSet);
+  return {
+    ...layout,
+    epoch: record.epoch,
+    phase: 'moving',
+    members: [...survivors, ...lost].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1)),
+    voters: survivors
+      .map((member) => member.nodeId)
+      .sort()
+      .slice(0, getVoterCount(survivors.length)),
+    ranges: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
+    recoveries: [...layout.recoveries, record],
+  };
+}
+
+/** Pads `remaining` with lost members so that a majority of the result requires all of `remaining`. */
+function padWithLostMembers(remaining: readonly NodeId[], others: readonly NodeId[]): readonly NodeId[] {
+  return [...remaining, ...others.slice(0, remaining.length - 1)];
+}
+
+function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
+  return (
+    !isMajority(layout.voters, (nodeId) => !lostIds.has(nodeId)) ||
+    !getAllReplicaSets(layout).every((sets) => hasMajorities(sets, lostIds, isRecoveryLayout(layout)))
+  );
+}
+
+/**
+ * @param mustComplete - True for a recovery layout. Its rebalance cannot be aborted, so the target replica set needs a
+ *   majority as well.
+ */
+function hasMajorities(sets: ReplicaSets, lostIds: ReadonlySet<NodeId>, mustComplete: boolean): boolean {
+  const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
+  return isMajority(sets.old, isSurvivor) && (!mustComplete || isMajority(sets.new, isSurvivor));
+}
+
+function getRingFraction(sets: ReplicaSets, layout: Layout): number {
+  const size = ringSize(layout.keyBits);
+  return ((sets.end - sets.from + size) % size || size) / size;
+}
+
+/**
+ * Greedily picks the member whose restart restores the most quorums until all are restored, then drops redundant picks.
+ */
+function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): readonly NodeId[] {
+  const countLostQuorums = (missing: ReadonlySet<NodeId>): number =>
+    getAllReplicaSets(layout).filter((sets) => !hasMajorities(sets, missing, isRecoveryLayout(layout))).length +
+    (isMajority(layout.voters, (id) => !missing.has(id)) ? 0 : 1);
+  const without = (set: ReadonlySet<NodeId>, nodeId: NodeId): ReadonlySet<NodeId> =>
+    new Set([...set].filter((other) => other !== nodeId));
+  let missing: ReadonlySet<NodeId> = lostIds;
+  const restarted: NodeId[] = [];
+  while (needsRecovery(layout, missing) && missing.size > 0) {
+    const [best] = [...missing]
+      .map((nodeId) => ({ nodeId, lostQuorums: countLostQuorums(without(missing, nodeId)) }))
+      .sort((a, b) => a.lostQuorums - b.lostQuorums || (a.nodeId < b.nodeId ? -1 : 1));
+    if (best === undefined) break;
+    restarted.push(best.nodeId);
+    missing = without(missing, best.nodeId);
+  }
+  return restarted.filter((nodeId, i) => {
+    const withoutRestart = new Set([...missing, nodeId]);
+    if (i === restarted.length - 1 || needsRecovery(layout, withoutRestart)) return true;
+    missing = withoutRestart;
+    return false;
+  });
+}
+
+/** Describes the data loss that a recovery would cause, and the lossless alternative. */
+export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId>): string {
+  const { hasVoterQuorum, lostShare, atRiskShare, membersToRestart } = assessRecovery(layout, lostIds);
+  const getName = (nodeId: NodeId): string => findMember(layout, nodeId)?.name ?? nodeId;
+  const formatPercent = (share: number): string => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
+  const sentences = [`Members to remove permanently: ${[...lostIds].map(getName).sort().join(', ')}.`];
+  if (lostShare > 0)
+    sentences.push(`No replica survives for ${formatPercent(lostShare)} of the key space; those objects are lost.`);
+  if (atRiskShare > 0)
+    sentences.push(
+      `Only a minority of replicas survives for ${formatPercent(atRiskShare)} of the key space; recent ` +
+        'acknowledged writes and deletes there may be lost, and older versions may reappear.',
+    );
+  if (lostShare + atRiskShare === 0)
+    sentences.push('No object is lost: every token range has a majority of its replicas.');
+  if (!hasVoterQuorum) sentences.push('The voters have no majority, so the latest layout change may be lost.');
+  sentences.push(
+    `To avoid data loss, start ${membersToRestart.map(getName).sort().join(' and ')} with ` +
+      `${membersToRestart.length === 1 ? 'its disk' : 'their disks'} instead.`,
+  );
+  return sentences.join(' ');
+}

@@ -1,0 +1,24 @@
+/**
+ * Incarnation numbers order gossip about a node: boot * 2^20 + refutations.
+ *
+ * The boot counter is persisted and increases on every start, so a new process supersedes all gossip about the previous
+ * one. The low 20 bits count refutations and need not be persisted. A safe integer holds 2^33 boots.
+ * Source: [SWIM] "Suspicion Mechanism: Reducing the Frequency of False Positives".
+ */
+const REFUTATIONS_PER_BOOT = 2 ** 20;
+
+/**
+ * A random starting offset distinguishes two processes started from clones of one disk. Only a node can raise its own
+ * incarnation, so gossip with a higher one reveals a duplicate.
+ */
+const RANDOM_RANGE = 2 ** 16;
+
+/** Returns the first incarnation of a boot. `randomFraction` is in [0, 1). */
+export function createInitialIncarnation(boot: number, randomFraction: number): number {
+  return boot * REFUTATIONS_PER_BOOT + Math.floor(randomFraction * RANDOM_RANGE);
+}
+
+/** Extracts the boot counter from an incarnation. */
+export function getIncarnationBoot(incarnation: number): number {
+  return Math.floor(incarnation / REFUTATIONS_PER_BOOT);
+}

@@ -1,0 +1,69 @@
+/**
+ * Lifeguard local health score.
+ *
+ * A node with a stalled event loop (garbage collection, CPU throttling, a paused container) processes acks late and
+ * would suspect healthy peers. Late timers therefore raise `awareness` (0 to 8), which scales the probe timeouts, and
+ * suppress new suspicions for one period. Being falsely suspected also raises the score. Each period without a stall
+ * lowers it by one.
+ *
+ * Rejected: raising the score on missed acks, because a dead neighbor would degrade a healthy node's score.
+ * Source: [Lifeguard] "Local Health Multiplier"; [memberlist] `awareness.go`.
+ */
+import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+
+export const MAX_AWARENESS = 8;
+
+export interface LocalHealthOptions {
+  /** Ping period. A local stall of more than half a period invalidates the pings in flight. */
+  readonly periodMs: number;
+}
+
+export class LocalHealth {
+  readonly #options: LocalHealthOptions;
+  #awareness = 0;
+  #healthySince: MonotonicMs | null = null;
+  #suppressedUntil: MonotonicMs | null = null;
+
+  constructor(options: LocalHealthOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Records timer or event-loop lag. Call on every tick.
+   *
+   * @returns True if the lag invalidates the pings in flight.
+   */
+  recordLag(lagMs: number, now: MonotonicMs): boolean {
+    if (lagMs > this.#options.periodMs / 2) {
+      this.#awareness = Math.min(MAX_AWARENESS, this.#awareness + Math.ceil(lagMs / this.#options.periodMs));
+      this.#healthySince = now;
+      this.#suppressedUntil = plusMs(now, this.#options.periodMs);
+      return true;
+    }
+    this.#healthySince ??= now;
+    if (elapsedMs(this.#healthySince, now) >= this.#options.periodMs) {
+      this.#awareness = Math.max(0, this.#awareness - 1);
+      this.#healthySince = now;
+    }
+    return false;
+  }
+
+  /** Records that a peer falsely suspected this node, which suggests that it is responding slowly. */
+  recordFalseSuspicion(): void {
+    this.#awareness = Math.min(MAX_AWARENESS, this.#awareness + 1);
+  }
+
+  get awareness(): number {
+    return this.#awareness;
+  }
+
+  /** Timeout multiplier, from 1 to 8. */
+  get timeoutFactor(): number {
+    return Math.min(MAX_AWARENESS, 1 + this.#awareness);
+  }
+
+  /** False for one period after a local stall. */
+  canSuspect(now: MonotonicMs): boolean {
+    return this.#suppressedUntil === null || now >= this.#suppressedUntil;
+  }
+}

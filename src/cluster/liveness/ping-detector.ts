@@ -1,0 +1,169 @@
+/**
+ * Direct failure detection for the neighbors that this node pings.
+ *
+ * Each monitored node is pinged once per period. After two consecutive misses, other nodes probe it indirectly. After
+ * three, this node treats it as unreachable. If an indirect probe succeeds, only the link is faulty and nothing is
+ * gossiped. Otherwise the monitored node becomes a suspect.
+ *
+ * ```
+ *   up --miss--> 1 miss --miss--> 2 misses, probe --miss--> unconfirmed --probes fail----> unresponsive
+ *    ^                                                           |-------probe succeeds--> indirectly-reachable
+ *    +----------------------- ack, from any state ---------------+
+ * ```
+ * This class does no I/O: the caller sends pings and reports the results. Pings in flight during a local stall are
+ * ignored. Cost: O(1) per event and O(monitored nodes) per tick, typically three.
+ * Source: [SWIM] "SWIM Failure Detector".
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+
+export interface PingDetectorOptions {
+  readonly periodMs: number;
+  /** Consecutive misses after which a node is unreachable. */
+  readonly missesMax: number;
+  /** Consecutive misses before indirect probing, which repeats every `missesMax` further misses. */
+  readonly probeAfterMisses: number;
+}
+
+/**
+ * `up`: fewer than `missesMax` misses. `indirectly-reachable`: direct pings fail but an indirect probe succeeded.
+ * `unconfirmed`: indirect probes are pending. `unresponsive`: direct pings and indirect probes both failed.
+ */
+export type PingStatus = 'up' | 'indirectly-reachable' | 'unconfirmed' | 'unresponsive';
+
+/** Timers can fire slightly early. A ping due within this margin is sent now instead of on the next tick. */
+const TIMER_SLACK_MS = 5;
+
+interface TargetState {
+  lastPingAt: MonotonicMs | null;
+  isPingInFlight: boolean;
+  misses: number;
+  /** The latest indirect probe round. Results of older rounds are ignored. */
+  probeRound: number;
+  probe: 'none' | 'pending' | 'acked' | 'failed';
+}
+
+export class PingDetector {
+  readonly #options: PingDetectorOptions;
+  readonly #targets = new Map<NodeId, TargetState>();
+  /** Time of the last local stall. Misses of earlier pings are ignored. */
+  #validFrom: MonotonicMs | null = null;
+
+  constructor(options: PingDetectorOptions) {
+    this.#options = options;
+  }
+
+  /** Replaces the set of monitored nodes, keeping the state of those that remain. */
+  watch(targets: readonly NodeId[]): void {
+    const targetIds = new Set(targets);
+    for (const id of this.#targets.keys()) if (!targetIds.has(id)) this.#targets.delete(id);
+    for (const id of targets) {
+      if (!this.#targets.has(id)) {
+        this.#targets.set(id, { lastPingAt: null, isPingInFlight: false, misses: 0, probeRound: 0, probe: 'none' });
+      }
+    }
+  }
+
+  /**
+   * Returns the nodes to ping now and marks them as pinged. When one ping is due, every node that is at least halfway
+   * through its period is pinged too, so that an idle process wakes up less often.
+   */
+  takeDue(now: MonotonicMs): readonly NodeId[] {
+    const sinceMs = ({ lastPingAt }: TargetState): number =>
+      lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now);
+    const idle = [...this.#targets].filter(([, target]) => !target.isPingInFlight);
+    const { periodMs } = this.#options;
+    if (!idle.some(([, target]) => sinceMs(target) >= periodMs - TIMER_SLACK_MS)) return [];
+    const due = idle.filter(([, target]) => sinceMs(target) >= periodMs / 2);
+    for (const [, target] of due) {
+      target.lastPingAt = now;
+      target.isPingInFlight = true;
+    }
+    return due.map(([id]) => id);
+  }
+
+  /** Milliseconds until the next ping is due. */
+  nextDueMs(now: MonotonicMs): number {
+    const { periodMs } = this.#options;
+    let dueMs = periodMs;
+    for (const { lastPingAt } of this.#targets.values())
+      dueMs = Math.min(dueMs, lastPingAt === null ? 0 : periodMs - elapsedMs(lastPingAt, now));
+    return Math.max(0, dueMs);
+  }
+
+  recordAck(id: NodeId): void {
+    const target = this.#targets.get(id);
+    if (target === undefined) return;
+    target.isPingInFlight = false;
+    target.misses = 0;
+    target.probe = 'none';
+  }
+
+  /** Records a missed ping. Returns the number of the indirect probe round to start, or null. */
+  recordMiss(id: NodeId, sentAt: MonotonicMs): number | null {
+    const target = this.#targets.get(id);
+    if (target === undefined || target.lastPingAt !== sentAt) return null;
+    target.isPingInFlight = false;
+    if (this.#validFrom !== null && sentAt < this.#validFrom) return null;
+    target.misses += 1;
+    const extraMisses = target.misses - this.#options.probeAfterMisses;
+    if (extraMisses < 0 || extraMisses % this.#options.missesMax !== 0) return null;
+    target.probeRound += 1;
+    if (target.probe !== 'acked') target.probe = 'pending';
+    return target.probeRound;
+  }
+
+  /** Records the result of an indirect probe round. */
+  recordProbeResult(id: NodeId, round: number, isReachable: boolean): void {
+    const target = this.#targets.get(id);
+    if (target === undefined || target.probeRound !== round || target.misses === 0) return;
+    target.probe = isReachable ? 'acked' : 'failed';
+  }
+
+  /** Resets a node that restarted. Earlier misses and pings in flight refer to its previous process. */
+  recordRestart(id: NodeId): void {
+    const target = this.#targets.get(id);
+    if (target !== undefined)
+      this.#targets.set(id, { ...target, lastPingAt: null, isPingInFlight: false, misses: 0, probe: 'none' });
+  }
+
+  /**
+   * Discards indirect probe failures after the node refutes a suspicion. It stays locally unreachable until it acks a
+   * ping, and is suspected again only if new probes fail.
+   */
+  recordRefutation(id: NodeId): void {
+    const target = this.#targets.get(id);
+    if (target === undefined || target.probe === 'none' || target.probe === 'acked') return;
+    target.probe = 'none';
+    target.probeRound += 1;
+  }
+
+  /** Invalidates the pings in flight after a local stall. */
+  recordStall(now: MonotonicMs): void {
+    this.#validFrom = now;
+  }
+
+  getStatus(id: NodeId): PingStatus {
+    const target = this.#targets.get(id);
+    if (target === undefined || target.misses < this.#options.missesMax) return 'up';
+    switch (target.probe) {
+      case 'acked':
+        return 'indirectly-reachable';
+      case 'failed':
+        return 'unresponsive';
+      case 'none':
+      case 'pending':
+        return 'unconfirmed';
+    }
+  }
+
+  /** Returns the number of consecutive misses, or 0 for an unmonitored node. */
+  getMissCount(id: NodeId): number {
+    return this.#targets.get(id)?.misses ?? 0;
+  }
+
+  /** The monitored nodes, in the order they were added. */
+  get watched(): readonly NodeId[] {
+    return [...this.#targets.keys()];
+  }
+}

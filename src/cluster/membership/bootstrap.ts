@@ -1,0 +1,200 @@
+/**
+ * Ensures that a set of empty nodes bootstraps exactly one cluster, under any order of starts, disk wipes and
+ * partitions.
+ *
+ * Only the first node in the initial node list, the bootstrap node, may create the cluster. Every other initial node
+ * requests the bootstrap node's ID and durably promises to follow the ID in the latest reply. The bootstrap node
+ * proceeds when, within one round of queries, all the others are empty and have promised to follow it. The initial
+ * layout contains all initial nodes, so the first write is fully replicated. A node that has promised accepts its first
+ * layout only from the bootstrap node or from the cluster that it created.
+ *
+ * If the installation records its cluster ID (in a Kubernetes Secret), bootstrap also needs authorization. This stops
+ * wiped nodes from creating a second cluster.
+ *
+ * Rejected: bootstrapping with a majority of the initial nodes. One wiped disk plus one partitioned node can form a
+ * second majority of empty nodes.
+ * Source: protocol#bootstrap, I2.
+ */
+import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { isSameAddress } from '../../common/domain/node-address.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import { createInitialLayout, type JoiningNode } from '../layout/initial-layout.ts';
+import type { WhoAreYouReply } from '../../rpc/protocol/message.ts';
+import type { Exchange } from './exchange.ts';
+import type { MembershipOptions } from './membership-options.ts';
+
+export interface BootstrapDeps {
+  readonly exchange: Exchange;
+  readonly options: MembershipOptions;
+}
+
+export class Bootstrap {
+  readonly #deps: BootstrapDeps;
+  #promisedNodeId: NodeId | null;
+  #initialNames: readonly string[] = [];
+  /** Replies from empty nodes in the current round, by queried address. */
+  readonly #emptyReplies = new Map<string, WhoAreYouReply>();
+  #missingNodes: readonly string[] = [];
+  #isAuthorized: boolean;
+  #denialReason: string | null = null;
+
+  constructor(deps: BootstrapDeps, promised: NodeId | null) {
+    this.#deps = deps;
+    this.#promisedNodeId = promised;
+    this.#isAuthorized = !deps.options.needsBootstrapAuthorization;
+  }
+
+  /** Whether bootstrap is authorized. Authorization is never revoked. */
+  get isAuthorized(): boolean {
+    return this.#isAuthorized;
+  }
+
+  /** Why the last authorization request was denied, or null. */
+  get denialReason(): string | null {
+    return this.#denialReason;
+  }
+
+  authorize(): void {
+    this.#isAuthorized = true;
+    this.#denialReason = null;
+  }
+
+  deny(detail: string): void {
+    this.#denialReason = detail;
+  }
+
+  /** Enables bootstrap if this node is in the initial list. */
+  begin(initialNames: readonly string[]): void {
+    this.#initialNames = initialNames.some((name) => this.isSelf(name)) ? initialNames : [];
+    this.#missingNodes = this.#initialNames.filter((name) => !this.isSelf(name));
+  }
+
+  get promisedNodeId(): NodeId | null {
+    return this.#promisedNodeId;
+  }
+
+  /** The initial nodes that bootstrap is still waiting for. Empty if this node is not an initial node. */
+  get missingNodes(): readonly string[] {
+    return this.#missingNodes;
+  }
+
+  get isBootstrapNode(): boolean {
+    const [first] = this.#initialNames;
+    return first !== undefined && this.isSelf(first);
+  }
+
+  isSelf(address: string): boolean {
+    const { self } = this.#deps.options;
+    return isSameAddress(address, self.name) || isSameAddress(address, self.advertise);
+  }
+
+  /** Whether this node may accept its first layout from the given cluster or sender. */
+  canAcceptLayout(clusterId: ClusterId | null, from: NodeId | null): boolean {
+    return (
+      this.#promisedNodeId === null || this.#promisedNodeId === from || clusterId === (this.#promisedNodeId as string)
+    );
+  }
+
+  /**
+   * The node that this node promised to follow. If that node joined an existing cluster instead of creating one, this
+   * node must fetch its first layout from it.
+   */
+  get bootstrapNode(): PeerTarget | null {
+    const [first] = this.#initialNames;
+    return this.#promisedNodeId === null || first === undefined
+      ? null
+      : { advertise: first, nodeId: this.#promisedNodeId };
+  }
+
+  beginRound(): void {
+    this.#emptyReplies.clear();
+  }
+
+  /** Records an empty node's reply in the current round. */
+  recordEmptyReply(address: string, reply: WhoAreYouReply): void {
+    if (!this.#initialNames.includes(address)) return;
+    this.#emptyReplies.set(address, reply);
+    const { nodeId } = reply.from;
+    if (address !== this.#initialNames[0] || nodeId === this.#promisedNodeId) return;
+    this.#promisedNodeId = nodeId;
+    this.#deps.exchange.write(
+      (tag) => ({ kind: 'save-bootstrap-node', tag, bootstrapNode: nodeId }),
+      () => undefined,
+    );
+    // `founder` is the public log field name for the bootstrap node.
+    this.#log('Promised to follow the bootstrap node', { founder: nodeId });
+  }
+
+  /** Call after a round that found no cluster. Returns the initial layout if this node should bootstrap now. */
+  tryCreateLayout(): Layout | null {
+    if (this.#initialNames.length === 0) return null;
+    const { self } = this.#deps.options;
+    const hasPromised = this.isBootstrapNode
+      ? (reply: WhoAreYouReply): boolean => reply.promisedBootstrapNode === self.nodeId
+      : () => true;
+    const others = this.#initialNames.filter((name) => !this.isSelf(name));
+    const missingNodes = others.filter((name) => {
+      const reply = this.#emptyReplies.get(name);
+      return reply === undefined || !hasPromised(reply);
+    });
+    if (missingNodes.join() !== this.#missingNodes.join() && missingNodes.length > 0)
+      this.#log('Bootstrap is waiting for initial nodes', { missing: missingNodes.join(', ') });
+    this.#missingNodes = missingNodes;
+    if (
+      !this.isBootstrapNode ||
+      missingNodes.length > 0 ||
+      (this.#promisedNodeId !== null && this.#promisedNodeId !== self.nodeId)
+    )
+      return null;
+    const members = others.map((name) => this.#emptyReplies.get(name)).filter((reply) => reply !== undefined);
+    if (new Set([self.nodeId, ...members.map((reply) => reply.from.nodeId)]).size !== others.length + 1) return null;
+    const mismatched = members.find((reply) => reply.keyBits !== this.#deps.options.ring.keyBits);
+    if (mismatched !== undefined) {
+      this.#log('Initial node has a different M (key bits)', {
+        member: mismatched.from.name,
+        keyBits: mismatched.keyBits,
+      });
+      return null;
+    }
+    return this.createLayout(
+      members.map(({ from, zone, weight }) => ({
+        nodeId: from.nodeId,
+        name: from.name,
+        advertise: from.advertise,
+        zone,
+        weight,
+      })),
+    );
+  }
+
+  /** Builds the initial layout for this node and `others`. */
+  createLayout(others: readonly JoiningNode[]): Layout {
+    const { self, zone, weight, ring } = this.#deps.options;
+    const clusterId = self.nodeId as string as ClusterId;
+    return createInitialLayout({ ...ring, clusterId, members: [{ ...self, zone, weight }, ...others] });
+  }
+
+  serve(id: number, layout: Layout | null, now: MonotonicMs): void {
+    const { exchange, options } = this.#deps;
+    const { self, zone, weight, ring } = options;
+    const reply: WhoAreYouReply = {
+      kind: 'who-are-you-reply',
+      from: self,
+      state: layout === null ? 'empty' : 'member',
+      clusterId: layout?.clusterId ?? null,
+      promisedBootstrapNode: layout === null ? this.#promisedNodeId : null,
+      zone,
+      weight,
+      keyBits: ring.keyBits,
+    };
+    exchange.afterWrites(() => {
+      exchange.emit({ kind: 'reply', id, reply });
+    }, now);
+  }
+
+  #log(message: string, fields: Readonly<Record<string, string | number>>): void {
+    this.#deps.exchange.emit({ kind: 'log', level: 'info', message, fields });
+  }
+}

@@ -1,0 +1,339 @@
+/**
+ * Runs the membership state machine: feeds it ticks, messages and results one at a time, executes its effects in order,
+ * and exposes the current cluster view.
+ *
+ * While a newer layout is being persisted, the layout barrier blocks replica requests. The store has already discarded
+ * the data that the newer layout invalidates, so the node can serve neither epoch until the write is durable (R14).
+ */
+import { assertNever, must } from '../../../common/domain/assert.ts';
+import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
+import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../../common/domain/instant.ts';
+import type { Layout } from '../../../common/domain/layout.ts';
+import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
+import type { Rules } from '../../../common/domain/rules.ts';
+import type { PeerIdentity } from '../../../common/domain/peer-identity.ts';
+import type { Membership } from '../membership.ts';
+import type { MembershipEffect } from '../membership-effect.ts';
+import type { MembershipEvent, MembershipRequest } from '../membership-event.ts';
+import type { MembershipMetrics } from '../membership-metrics.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { Clock, Timer } from '../../../common/ports/clock.ts';
+import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import type { FaultReply, PeerReply, RequestKind } from '../../../rpc/protocol/message.ts';
+import type { ClusterView, ViewSource } from '../../ring/cluster-view.ts';
+import type { NodeStateStore } from '../../../storage/register-store.ts';
+
+export interface RingMemberEvents {
+  /** A newer layout is durable and current. */
+  onLayout: (layout: Layout) => void;
+  /** The layout or the set of reachable nodes changed. */
+  onView: () => void;
+  onJoinAttempted: MembershipMetrics['recordJoinAttempt'];
+  onJoined: () => void;
+  onJoinFailed: (code: ErrorCode, detail: string) => void;
+  onLeft: () => void;
+  /** The log lost acknowledged state (R16), or another process has the same identity. */
+  onIdentityLost: (detail: string) => void;
+  onRecovered: (layout: Layout) => void;
+  onRecoveryRejected: (detail: string) => void;
+  onDiskFailed: (error: unknown) => void;
+}
+
+export interface MembershipDriverDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly caller: PeerCaller;
+  readonly state: NodeStateStore;
+  readonly membership: Membership;
+  readonly rules: Rules;
+  /** The fsynced log position to report to peers. Stays at the recovered position until the boot is confirmed (R16). */
+  readonly position: () => number;
+  /**
+   * Whether the local store has never held a record. Only then may the node abandon its single-node cluster to join
+   * another.
+   */
+  readonly isEmpty: () => boolean;
+  readonly recordPeerPosition: (peer: NodeId, boot: number, position: number) => void;
+  /** Called before bootstrapping a cluster. Null if no authorization is required. */
+  readonly authorizeBootstrap: (() => Promise<BootstrapAuthorization>) | null;
+  readonly events: RingMemberEvents;
+}
+
+export interface MembershipDriverOptions {
+  readonly tickMs: number;
+  /** Maximum peer requests in flight. Further requests are rejected. */
+  readonly requestsMax: number;
+}
+
+const MAX_EVENTS_PER_DISPATCH = 10_000;
+
+export class MembershipDriver implements ViewSource {
+  readonly #deps: MembershipDriverDeps;
+  readonly #options: MembershipDriverOptions;
+  readonly #replies = new Map<number, (reply: PeerReply) => void>();
+  readonly #queue: MembershipEvent[] = [];
+  #isStepping = false;
+  #isAuthorizing = false;
+  #nextRequestId = 1;
+  #timer: Timer | null = null;
+  #tickAt: MonotonicMs | null = null;
+  #wasIdle = false;
+  #isStopped = false;
+  #layout: Layout | null;
+  #view: ClusterView | null = null;
+  /** Layout adoptions that are not yet durable. */
+  #pendingAdoptions = 0;
+  /** Replica requests are blocked until peers confirm that this node lost no log entries in its restart (R16). */
+  #isConfirmed: boolean;
+  #barrier: { readonly promise: Promise<void>; readonly open: () => void } | null = null;
+
+  constructor(deps: MembershipDriverDeps, options: MembershipDriverOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#layout = deps.state.layout();
+    this.#isConfirmed = this.#layout === null;
+    this.#updateBarrier();
+  }
+
+  // ------------------------------------------------------------------------------------------------- ViewSource
+
+  current(): ClusterView | null {
+    return this.#deps.membership.clusterView();
+  }
+
+  layoutBarrier(): Promise<void> | null {
+    return this.#barrier?.promise ?? null;
+  }
+
+  async adopt(layout: Layout): Promise<void> {
+    this.dispatch({ kind: 'layout-seen', layout });
+    while (this.#pendingAdoptions > 0 && this.#barrier !== null && this.#isConfirmed) await this.#barrier.promise;
+  }
+
+  // ----------------------------------------------------------------------------------------------------- running
+
+  start(): void {
+    this.#tick();
+  }
+
+  /** Call once a majority has confirmed the recovered log position, or if there is nothing to confirm. */
+  confirm(): void {
+    this.#isConfirmed = true;
+    this.#updateBarrier();
+  }
+
+  /** Stops processing events and fails all pending requests. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    for (const reply of this.#replies.values()) reply(buildNotReadyFault('the node is stopping'));
+    this.#replies.clear();
+    this.#pendingAdoptions = 0;
+    this.#isConfirmed = true;
+    this.#updateBarrier();
+  }
+
+  /** Handles a membership request. Resolves with the state machine's reply. */
+  handle(from: PeerIdentity, request: MembershipRequest, epoch: Epoch): Promise<PeerReply> {
+    if (this.#isStopped || this.#replies.size >= this.#options.requestsMax)
+      return Promise.resolve(buildNotReadyFault('the node is not accepting membership requests'));
+    const id = this.#nextRequestId++;
+    return new Promise((resolve) => {
+      this.#replies.set(id, resolve);
+      this.dispatch({ kind: 'request', id, from, epoch, request });
+    });
+  }
+
+  /**
+   * Records the layout epoch that a peer reported in a frame or handshake. The transport has already rejected peers of
+   * other clusters.
+   */
+  onPeerSeen(peer: PeerIdentity, epoch: Epoch): void {
+    this.dispatch({
+      kind: 'peer-seen',
+      peer,
+      clusterId: epoch === 0 ? null : (this.#layout?.clusterId ?? null),
+      epoch,
+    });
+  }
+
+  dispatch(event: MembershipEvent): void {
+    if (this.#isStopped) return;
+    this.#queue.push(event);
+    if (this.#isStepping) return;
+    this.#isStepping = true;
+    try {
+      for (let handled = 0; handled < MAX_EVENTS_PER_DISPATCH; handled++) {
+        const next = this.#queue.shift();
+        if (next === undefined) break;
+        for (const effect of this.#deps.membership.step(next, this.#deps.clock.monotonicNow()))
+          this.#applyEffect(effect);
+      }
+    } finally {
+      this.#isStepping = false;
+    }
+    this.#wakeUp();
+    this.#publishView();
+  }
+
+  #tick(): void {
+    const lateMs = this.#tickAt === null ? 0 : elapsedMs(this.#tickAt, this.#deps.clock.monotonicNow());
+    this.#wasIdle = false;
+    this.dispatch({ kind: 'tick', position: this.#deps.position(), lateMs });
+    this.#scheduleTick();
+  }
+
+  /**
+   * Moves the next tick earlier when the state machine stops being idle. An overdue tick is not rescheduled, so that
+   * its delay is still measured.
+   */
+  #wakeUp(): void {
+    const { clock, membership } = this.#deps;
+    if (!this.#wasIdle || membership.isIdle || this.#tickAt === null) return;
+    if (!isAtOrAfter(clock.monotonicNow(), this.#tickAt)) this.#scheduleTick();
+  }
+
+  #scheduleTick(): void {
+    if (this.#isStopped) return;
+    const { clock, membership } = this.#deps;
+    const now = clock.monotonicNow();
+    const delayMs = membership.nextTickMs(now);
+    this.#wasIdle = membership.isIdle;
+    this.#tickAt = plusMs(now, delayMs);
+    this.#timer?.cancel();
+    this.#timer = clock.after(delayMs, () => {
+      this.#tick();
+    });
+  }
+
+  #publishView(): void {
+    const view = this.current();
+    if (view === this.#view) return;
+    this.#view = view;
+    const layout = view?.layout ?? null;
+    if (layout !== null && layout !== this.#layout) {
+      this.#layout = layout;
+      this.#deps.events.onLayout(layout);
+    }
+    this.#deps.events.onView();
+  }
+
+  #applyEffect(effect: MembershipEffect): void {
+    const deps = this.#deps;
+    switch (effect.kind) {
+      case 'send':
+        void this.#send(effect);
+        return;
+      case 'reply':
+        this.#replies.get(effect.id)?.(effect.reply);
+        this.#replies.delete(effect.id);
+        return;
+      case 'adopt':
+        this.#adopt(effect);
+        return;
+      case 'save-slot':
+        this.#persist(effect.tag, deps.state.saveSlot(effect.slot), false);
+        return;
+      case 'save-bootstrap-node':
+        this.#persist(effect.tag, deps.state.savePromisedBootstrapNode(effect.bootstrapNode), false);
+        return;
+      case 'abandon':
+        if (deps.isEmpty()) this.#persist(effect.tag, deps.state.abandonLayout(effect.clusterId), false);
+        else this.#queue.push({ kind: 'abandon-rejected', tag: effect.tag });
+        return;
+      case 'record-peer-position':
+        deps.recordPeerPosition(effect.peer, effect.boot, effect.position);
+        return;
+      case 'authorize-bootstrap':
+        void this.#requestBootstrapAuthorization();
+        return;
+      case 'joined':
+        deps.events.onJoined();
+        return;
+      case 'join-failed':
+        deps.events.onJoinFailed(effect.code, effect.detail);
+        return;
+      case 'left':
+        deps.events.onLeft();
+        return;
+      case 'duplicate-identity':
+        deps.events.onIdentityLost(effect.detail);
+        return;
+      case 'recovered':
+        deps.events.onRecovered(effect.layout);
+        return;
+      case 'recovery-rejected':
+        deps.events.onRecoveryRejected(effect.detail);
+        return;
+      case 'log':
+        deps.log[effect.level](effect.message, effect.fields);
+        return;
+      default:
+        assertNever(effect);
+    }
+  }
+
+  #adopt({ tag, layout, discards }: Extract<MembershipEffect, { kind: 'adopt' }>): void {
+    const { clock, rules, state } = this.#deps;
+    const shouldDiscard = rules.discardsStaleRanges && rules.discardWithLayout;
+    this.#pendingAdoptions += 1;
+    this.#updateBarrier();
+    this.#persist(tag, state.adoptLayout(layout, shouldDiscard ? discards : []), true);
+    if (!rules.discardWithLayout)
+      clock.after(this.#options.tickMs, () => {
+        if (state.layout() === layout) void state.adoptLayout(layout, discards);
+      });
+  }
+
+  async #send({ tag, target, request, timeoutMs }: Extract<MembershipEffect, { kind: 'send' }>): Promise<void> {
+    const outcome = await this.#deps.caller.call<RequestKind>(target, request, timeoutMs);
+    if (outcome.kind === 'reply') this.dispatch({ kind: 'reply', tag, from: outcome.from, reply: outcome.reply });
+    else this.dispatch({ kind: 'no-reply', tag, failure: outcome.kind, detail: outcome.detail });
+  }
+
+  async #requestBootstrapAuthorization(): Promise<void> {
+    const { authorizeBootstrap } = this.#deps;
+    if (authorizeBootstrap === null || this.#isAuthorizing) return;
+    this.#isAuthorizing = true;
+    const authorization = await authorizeBootstrap();
+    this.#isAuthorizing = false;
+    this.dispatch(
+      authorization.kind === 'authorized'
+        ? { kind: 'bootstrap-authorized' }
+        : { kind: 'bootstrap-denied', detail: authorization.detail },
+    );
+  }
+
+  #persist(tag: number, write: Promise<void>, isAdoption: boolean): void {
+    write.then(
+      () => {
+        if (isAdoption) this.#pendingAdoptions -= 1;
+        this.dispatch({ kind: 'persisted', tag });
+        this.#updateBarrier();
+      },
+      (error: unknown) => {
+        this.#deps.events.onDiskFailed(error);
+      },
+    );
+  }
+
+  #updateBarrier(): void {
+    const isClosed = !this.#isConfirmed || this.#pendingAdoptions > 0;
+    if (isClosed && this.#barrier === null) {
+      let open: (() => void) | null = null;
+      const promise = new Promise<void>((resolve) => {
+        open = resolve;
+      });
+      this.#barrier = { promise, open: must<() => void>(open, 'barrier resolver') };
+    } else if (!isClosed && this.#barrier !== null) {
+      const { open } = this.#barrier;
+      this.#barrier = null;
+      open();
+    }
+  }
+}
+
+function buildNotReadyFault(detail: string): FaultReply {
+  return { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail };
+}

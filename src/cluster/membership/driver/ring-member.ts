@@ -1,0 +1,188 @@
+/**
+ * Entry point of the membership subsystem. Wires together the state machine, its driver, peer position tracking, boot
+ * confirmation and metrics, and routes membership requests.
+ */
+import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
+import { elapsedMs } from '../../../common/domain/instant.ts';
+import type { PeerIdentity } from '../../../common/domain/peer-identity.ts';
+import type { Rules } from '../../../common/domain/rules.ts';
+import type { MembershipRequest } from '../membership-event.ts';
+import type { MembershipOptions, MembershipTimes } from '../membership-options.ts';
+import { Membership } from '../membership.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { BootstrapAuthorization } from '../../../common/ports/cluster-info.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import type { Meter } from '../../../common/ports/meter.ts';
+import type { Random } from '../../../common/ports/random.ts';
+import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
+import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
+import { BootConfirmation } from './boot-confirmation.ts';
+import { registerFailureDetectorMetrics } from './failure-detector-metrics.ts';
+import { MembershipDriver, type RingMemberEvents } from './membership-driver.ts';
+import { PeerPositions } from './peer-positions.ts';
+
+export interface RingMemberDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly random: Random;
+  readonly meter: Meter;
+  readonly rules: Rules;
+  readonly store: RegisterStore & NodeStateStore;
+  readonly caller: PeerCaller;
+  /** Called with this node's ID before it bootstraps a cluster. Null if no authorization is required. */
+  readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
+  readonly events: RingMemberEvents;
+}
+
+export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'weight' | 'ring'> {
+  readonly outAfterMs: number | null;
+  readonly metricsPerPeer: boolean;
+  readonly tuning: {
+    readonly tickMs: number;
+    readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
+    readonly peerRequestsMax: number;
+    readonly peerPositionSaveIntervalMs: number;
+    readonly confirmRetryMs: number;
+    readonly transferTimeoutMs: number;
+  };
+}
+
+export type RingMemberRequest = MembershipRequest | RequestOf<'position-check'>;
+
+export class RingMember {
+  readonly #store: NodeStateStore;
+  readonly #positions: PeerPositions;
+  readonly membership: Membership;
+  readonly driver: MembershipDriver;
+  readonly confirmation: BootConfirmation;
+
+  constructor(deps: RingMemberDeps, options: RingMemberOptions, names: Pick<PeerIdentity, 'name' | 'advertise'>) {
+    const { clock, store, rules } = deps;
+    this.#store = store;
+    this.#positions = new PeerPositions(
+      { clock, state: store },
+      { saveIntervalMs: options.tuning.peerPositionSaveIntervalMs },
+    );
+    this.membership = this.#buildMembership(deps, options, names);
+    this.driver = this.#buildDriver(deps, options);
+    this.confirmation = this.#buildConfirmation(deps, options);
+    if (!rules.amnesiaCheck) this.driver.confirm();
+  }
+
+  #buildMembership(
+    { clock, random, meter, rules, store, authorizeBootstrap, events }: RingMemberDeps,
+    { zone, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
+    names: Pick<PeerIdentity, 'name' | 'advertise'>,
+  ): Membership {
+    const detector = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
+      awareness: this.membership.awareness,
+      gossipQueueLength: this.membership.gossipQueueLength,
+      suspicions: this.membership.suspicions,
+      toWallTime: (lastContactAt) => clock.wallNow() - elapsedMs(lastContactAt, clock.monotonicNow()),
+    }));
+    return new Membership(
+      {
+        random: random.fork('membership'),
+        now: clock.monotonicNow(),
+        metrics: { ...detector, recordJoinAttempt: events.onJoinAttempted },
+        durable: {
+          layout: store.layout(),
+          slot: store.slot(),
+          caughtUp: store.caughtUpRanges(),
+          promisedBootstrapNode: store.promisedBootstrapNode(),
+        },
+      },
+      {
+        self: { ...names, nodeId: store.nodeId },
+        boot: store.incarnation,
+        zone,
+        weight,
+        ring,
+        needsBootstrapAuthorization: authorizeBootstrap !== null,
+        times: { ...tuning.membership, tickMs: tuning.tickMs, outAfterMs },
+        rules,
+      },
+    );
+  }
+
+  #buildDriver(deps: RingMemberDeps, { tuning }: RingMemberOptions): MembershipDriver {
+    const { clock, log, caller, store, rules, authorizeBootstrap, events } = deps;
+    return new MembershipDriver(
+      {
+        clock,
+        log,
+        caller,
+        state: store,
+        membership: this.membership,
+        rules,
+        position: () => this.position(),
+        isEmpty: () => store.totals().registers === 0,
+        recordPeerPosition: (peer, boot, position) => {
+          this.#positions.record(peer, { boot, position });
+        },
+        authorizeBootstrap: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
+        events,
+      },
+      { tickMs: tuning.tickMs, requestsMax: tuning.peerRequestsMax },
+    );
+  }
+
+  /** Verifies with peers that the recovered log is complete (R16). */
+  #buildConfirmation(
+    { clock, caller, store, events }: RingMemberDeps,
+    { tuning }: RingMemberOptions,
+  ): BootConfirmation {
+    const recovered = { boot: store.incarnation, position: store.recoveredPosition };
+    return new BootConfirmation(
+      {
+        caller,
+        clock,
+        self: store.nodeId,
+        recovered,
+        layout: () => this.driver.current()?.layout ?? null,
+        onConfirmed: () => {
+          this.driver.confirm();
+          events.onView();
+        },
+        onLost: (lastSeen, reportedBy) => {
+          events.onIdentityLost(
+            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.boot}, log position ` +
+              `${lastSeen.position}, but the disk has boot ${recovered.boot}, position ${recovered.position}`,
+          );
+        },
+      },
+      { retryMs: tuning.confirmRetryMs, callTimeoutMs: tuning.transferTimeoutMs },
+    );
+  }
+
+  /**
+   * Returns the write-ahead log position to report to peers. After a restart, it does not advance until a majority has
+   * confirmed that no log entries were lost.
+   */
+  position(): number {
+    return this.confirmation.isConfirmed ? this.#store.durablePosition() : this.#store.recoveredPosition;
+  }
+
+  /** Records the layout epoch and log position that a peer reported in a frame or handshake. */
+  onPeerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
+    this.#positions.record(peer.nodeId, reported);
+    this.driver.onPeerSeen(peer, epoch);
+  }
+
+  handle(from: PeerIdentity, request: RingMemberRequest, epoch: Epoch): PeerReply | Promise<PeerReply> {
+    return request.kind === 'position-check'
+      ? this.#positions.check(request)
+      : this.driver.handle(from, request, epoch);
+  }
+
+  start(): void {
+    this.driver.start();
+    this.confirmation.start();
+  }
+
+  stop(): void {
+    this.confirmation.stop();
+    this.driver.stop();
+  }
+}

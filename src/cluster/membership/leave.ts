@@ -1,0 +1,213 @@
+/**
+ * Permanently removes this node from the cluster after handing off its data.
+ *
+ * ```
+ *   requested --marked leaving--> handing off --removed from layout--> waiting for voters --majority--> left
+ * ```
+ * The request is repeated until the layout marks this node as leaving, and again if the rebalance is aborted. After
+ * removal, the node waits until a majority of the voters has persisted the new layout, because it might hold the only
+ * copy of that layout. It then notifies its ring predecessor (best effort) and may stop. The last member simply stops
+ * and keeps its data. A node that becomes a member again before stopping starts over.
+ * Source: protocol#cleanup, L9.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { parseAddress } from '../../common/domain/node-address.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import { isMajority } from '../layout/next-layout.ts';
+import type { NodeRef } from '../../rpc/protocol/message.ts';
+import { nodeKey } from '../../common/domain/hasher.ts';
+import { findMember } from '../ring/placement.ts';
+import { computeNeighbors, findSuccessor } from '../ring/neighbors.ts';
+import type { Exchange } from './exchange.ts';
+import { type FailureDetector, toNodeRef } from './failure-detector.ts';
+import { findMemberWithSameName } from './join.ts';
+import type { LayoutState } from './layout-state.ts';
+import type { MemberTable } from './member-table.ts';
+import type { MembershipTimes } from './membership-options.ts';
+
+/**
+ * How long a leaving node waits before stopping if it has become the only member. A node whose join was aborted retries
+ * within a second of becoming reachable, and can then take over the data.
+ */
+const LAST_MEMBER_WAIT_MS = 5_000;
+
+export interface LeaveDeps {
+  readonly self: NodeRef;
+  readonly exchange: Exchange;
+  readonly layoutState: LayoutState;
+  readonly table: MemberTable;
+  readonly failureDetector: FailureDetector;
+  readonly times: MembershipTimes;
+  readonly rules: Rules;
+}
+
+export class Leave {
+  readonly #deps: LeaveDeps;
+  #stage: 'none' | 'requested' | 'left' = 'none';
+  #nextAttemptAt: MonotonicMs | null = null;
+  /** When this node became the only member while leaving. */
+  #aloneSince: MonotonicMs | null = null;
+  /** Round-robin index for polling members after leaving. */
+  #pollIndex = 0;
+
+  constructor(deps: LeaveDeps) {
+    this.#deps = deps;
+    if (deps.layoutState.layout !== null) this.#resume(deps.layoutState.layout);
+  }
+
+  get isRequested(): boolean {
+    return this.#stage === 'requested';
+  }
+
+  get hasLeft(): boolean {
+    return this.#stage === 'left';
+  }
+
+  /** Describes the progress of the leave. */
+  get detail(): string {
+    const { layoutState, self } = this.#deps;
+    const ownEntry = layoutState.layout === null ? undefined : findMember(layoutState.layout, self.nodeId);
+    if (this.#stage === 'left') return 'left the cluster';
+    if (ownEntry === undefined) return 'removed from the layout; waiting for a majority of voters to persist it';
+    return ownEntry.state === 'leaving' ? 'handing off its token ranges' : 'leave requested; waiting for the layout';
+  }
+
+  begin(now: MonotonicMs): void {
+    if (this.#stage !== 'none') return;
+    const { layoutState } = this.#deps;
+    const { layout } = layoutState;
+    // The layout being adopted may contain a joining node, in which case this node is not the last member.
+    if (layout === null || (layout.members.length === 1 && layoutState.isMember && !layoutState.isChanging)) {
+      this.#stage = 'left';
+      this.#deps.exchange.emit({ kind: 'left' });
+      return;
+    }
+    this.#stage = 'requested';
+    this.#nextAttemptAt = now;
+  }
+
+  onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
+    this.#nextAttemptAt = now;
+    this.#aloneSince = null;
+    if (layout === null) return;
+    this.#resume(layout);
+    // A delayed join request added this node again, so it must hand off its ranges again.
+    if (this.#stage !== 'left' || findMember(layout, this.#deps.self.nodeId) === undefined) return;
+    this.#stage = 'requested';
+    this.#deps.failureDetector.announceRejoin();
+  }
+
+  tick(now: MonotonicMs): void {
+    const { layoutState, rules, self, times } = this.#deps;
+    const { layout } = layoutState;
+    if (this.#stage === 'none' || layout === null || layoutState.isChanging) return;
+    if (this.#stage === 'left') {
+      this.#pollLayout(layout, now);
+      return;
+    }
+    const ownEntry = findMember(layout, self.nodeId);
+    if (ownEntry === undefined && (this.#hasMajority(layout) || !rules.leavingNodeAwaitsQuorum)) {
+      this.#finish(layout);
+      return;
+    }
+    if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;
+    this.#nextAttemptAt = plusMs(now, times.retryMs);
+    if (ownEntry === undefined) this.#announceToVoters(layout);
+    else if (layout.members.length === 1) {
+      this.#aloneSince ??= now;
+      if (elapsedMs(this.#aloneSince, now) < LAST_MEMBER_WAIT_MS) return;
+      this.#stage = 'left';
+      this.#deps.exchange.emit({ kind: 'left' });
+    } else if (ownEntry.state !== 'leaving') this.#sendLeave(layout);
+  }
+
+  /**
+   * Resumes a leave that started before a restart. A replaced member is also marked `leaving`, but did not request it.
+   */
+  #resume(layout: Layout): void {
+    const { self } = this.#deps;
+    if (
+      this.#stage === 'none' &&
+      findMember(layout, self.nodeId)?.state === 'leaving' &&
+      findMemberWithSameName(layout, self) === null
+    )
+      this.#stage = 'requested';
+  }
+
+  #sendLeave(layout: Layout): void {
+    const { exchange, self, times, failureDetector } = this.#deps;
+    const voter = layout.voters.find((nodeId) => !failureDetector.unreachable.has(nodeId)) ?? layout.voters[0];
+    const target = voter === undefined ? undefined : findMember(layout, voter);
+    if (target === undefined) return;
+    exchange.request<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.requestTimeoutMs, (result) => {
+      if (result.kind === 'reply' && result.reply.state === 'gone') this.#fetch(target);
+    });
+  }
+
+  #fetch(target: LayoutMember): void {
+    const { exchange, layoutState, times } = this.#deps;
+    exchange.request<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
+      if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
+    });
+  }
+
+  /**
+   * Polls for newer layouts after this node has left. Members no longer announce them to it, but it needs them to clean
+   * up its replicas until it exits.
+   */
+  #pollLayout(layout: Layout, now: MonotonicMs): void {
+    if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;
+    this.#nextAttemptAt = plusMs(now, this.#deps.times.retryMs);
+    const target = layout.members[this.#pollIndex++ % layout.members.length];
+    if (target !== undefined && target.nodeId !== this.#deps.self.nodeId) this.#fetch(target);
+  }
+
+  #hasMajority(layout: Layout): boolean {
+    return isMajority(layout.voters, (voter) => this.#hasReported(layout, voter));
+  }
+
+  #hasReported(layout: Layout, voter: NodeId): boolean {
+    return (this.#deps.table.reportedEpochs.get(voter) ?? 0) >= layout.epoch;
+  }
+
+  #announceToVoters(layout: Layout): void {
+    const { exchange, layoutState, times } = this.#deps;
+    for (const voter of layout.voters) {
+      const target = findMember(layout, voter);
+      if (target === undefined || this.#hasReported(layout, voter)) continue;
+      exchange.request<'layout-announce'>(
+        target,
+        { kind: 'layout-announce', layout },
+        times.requestTimeoutMs,
+        (result) => {
+          if (result.kind === 'reply' && result.reply.layout !== null)
+            layoutState.offer(result.reply.layout, result.from);
+        },
+      );
+    }
+  }
+
+  #finish(layout: Layout): void {
+    const { exchange, self, times, failureDetector } = this.#deps;
+    this.#stage = 'left';
+    const address = parseAddress(self.name);
+    const successor =
+      address === null ? null : findSuccessor(layout, nodeKey(address, layout.keyBits), failureDetector.unreachable);
+    const predecessor =
+      successor === null
+        ? null
+        : (computeNeighbors(layout, successor.nodeId, failureDetector.unreachable)?.predecessor ?? null);
+    if (successor !== null && predecessor !== null) {
+      exchange.request<'notify'>(
+        predecessor,
+        { kind: 'notify', leavingNode: self, successor: toNodeRef(successor) },
+        times.requestTimeoutMs,
+        () => undefined,
+      );
+    }
+    failureDetector.announceShutdown('left');
+    exchange.emit({ kind: 'left' });
+  }
+}

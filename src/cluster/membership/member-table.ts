@@ -1,0 +1,223 @@
+/**
+ * Per-member liveness state and highest reported epoch, for the members of the current layout.
+ *
+ * Rumors are merged by the rules in liveness/suspicion.ts. Downtime is gossiped as a duration, so a new layout leader
+ * continues the count. The table is in memory only and may be wrong: it affects which nodes are contacted, never
+ * correctness.
+ * Source: protocol#layouts, protocol#liveness.
+ */
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { DownMember } from '../layout/automatic-removal.ts';
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { getIncarnationBoot } from '../liveness/incarnation.ts';
+import {
+  addSuspicion,
+  getRequiredAccusers,
+  mergeRumors,
+  getSuspicionTimeoutMs,
+  type Rumor,
+  type RumorState,
+} from '../liveness/suspicion.ts';
+import type { GossipEntry, NodeRef } from '../../rpc/protocol/message.ts';
+import { NOOP_MEMBERSHIP_METRICS, type MembershipMetrics } from './membership-metrics.ts';
+
+interface MemberEntry {
+  ref: NodeRef;
+  rumor: Rumor;
+  /** When the current state and incarnation were first recorded. */
+  since: MonotonicMs;
+  /** Continuous downtime. `observedForMs` is the part that this node observed directly. */
+  downForMs: number;
+  observedForMs: number;
+}
+
+/** `updated`: the entry changed the local state, which must be gossiped. `correction`: the sender's state is stale. */
+export type RumorOutcome = 'updated' | 'correction' | 'unchanged';
+
+/** Caps the downtime added per tick. A paused process resumes with stale state and has observed nothing meanwhile. */
+const MAX_DOWNTIME_STEP_MS = 1_000;
+
+const INITIAL_RUMOR: Rumor = { incarnation: 0, state: 'alive', accusers: [] };
+
+export interface MemberTableOptions {
+  /** How long a suspect has to refute the suspicion, before scaling by cluster size. */
+  readonly suspicionBaseMs: number;
+  /** How long a node that announced a restart is exempt from suspicion. */
+  readonly restartGraceMs: number;
+}
+
+export class MemberTable {
+  readonly #self: NodeRef;
+  readonly #options: MemberTableOptions;
+  readonly #metrics: MembershipMetrics;
+  readonly #entries = new Map<NodeId, MemberEntry>();
+  readonly #reportedEpochs = new Map<NodeId, Epoch>();
+  #others: readonly NodeId[] = [];
+  #lastTickAt: MonotonicMs | null = null;
+
+  constructor(self: NodeRef, options: MemberTableOptions, metrics: MembershipMetrics = NOOP_MEMBERSHIP_METRICS) {
+    this.#self = self;
+    this.#options = options;
+    this.#metrics = metrics;
+  }
+
+  /** Adds the members of a newly adopted layout and drops all other nodes. */
+  applyLayout(layout: Layout, now: MonotonicMs): void {
+    const ids = new Set(layout.members.map((member) => member.nodeId));
+    for (const id of this.#entries.keys()) if (!ids.has(id)) this.#entries.delete(id);
+    for (const id of this.#reportedEpochs.keys()) if (!ids.has(id)) this.#reportedEpochs.delete(id);
+    for (const { nodeId, name, advertise } of layout.members) {
+      if (nodeId === this.#self.nodeId) continue;
+      const ref = { nodeId, name, advertise };
+      const entry = this.#entries.get(nodeId);
+      if (entry === undefined)
+        this.#entries.set(nodeId, { ref, rumor: INITIAL_RUMOR, since: now, downForMs: 0, observedForMs: 0 });
+      else entry.ref = ref;
+    }
+    this.#others = [...this.#entries.keys()];
+  }
+
+  /** Clears the table after the cluster is abandoned. */
+  clear(): void {
+    this.#entries.clear();
+    this.#others = [];
+    this.#reportedEpochs.clear();
+  }
+
+  /** Merges a gossip entry about another member. */
+  merge(entry: GossipEntry, now: MonotonicMs): RumorOutcome {
+    const member = this.#entries.get(entry.nodeId);
+    if (member === undefined) return 'unchanged';
+    const merged = mergeRumors(member.rumor, {
+      incarnation: entry.incarnation,
+      state: entry.state,
+      accusers: entry.accusers,
+    });
+    const isUpdated = merged !== member.rumor;
+    if (isUpdated) this.#set(member, merged, now);
+    // An outage lasts until the incarnation increases. Use the longest downtime that any node reports for it.
+    if (merged.state === 'down' && entry.state === 'down' && entry.incarnation === merged.incarnation)
+      member.downForMs = Math.max(member.downForMs, entry.downForMs);
+    if (isUpdated) return 'updated';
+    return entry.incarnation < merged.incarnation && merged.state === 'alive' ? 'correction' : 'unchanged';
+  }
+
+  /** Records a local suspicion of the member. Returns true if its state changed. */
+  suspect(nodeId: NodeId, now: MonotonicMs): boolean {
+    const member = this.#entries.get(nodeId);
+    if (member === undefined) return false;
+    const { rumor } = member;
+    if (rumor.state === 'restarting' && elapsedMs(member.since, now) < this.#options.restartGraceMs) return false;
+    const merged = addSuspicion(rumor, this.#self.nodeId);
+    if (merged === rumor) return false;
+    this.#set(member, merged, now);
+    return true;
+  }
+
+  /** Accumulates the downtime of down members. Call on every tick. */
+  accumulateDowntime(now: MonotonicMs): void {
+    const deltaMs = this.#lastTickAt === null ? 0 : Math.min(elapsedMs(this.#lastTickAt, now), MAX_DOWNTIME_STEP_MS);
+    this.#lastTickAt = now;
+    for (const member of this.#entries.values()) {
+      if (member.rumor.state !== 'down') continue;
+      member.downForMs += deltaMs;
+      member.observedForMs += deltaMs;
+    }
+  }
+
+  get hasDown(): boolean {
+    for (const { rumor } of this.#entries.values()) if (rumor.state === 'down') return true;
+    return false;
+  }
+
+  get down(): ReadonlyMap<NodeId, DownMember> {
+    return new Map([...this.#entries].filter(([, { rumor }]) => rumor.state === 'down'));
+  }
+
+  /** Marks suspects as down once they have timed out with enough accusers, and returns them. */
+  expireSuspicions(now: MonotonicMs): readonly NodeId[] {
+    const expired: NodeId[] = [];
+    const timeoutMs = getSuspicionTimeoutMs(this.#options.suspicionBaseMs, this.#entries.size + 1);
+    for (const [nodeId, member] of this.#entries) {
+      if (member.rumor.state !== 'suspect' || elapsedMs(member.since, now) < timeoutMs) continue;
+      if (member.rumor.accusers.length < getRequiredAccusers(this.#countLivePeers(nodeId))) continue;
+      this.#set(member, { ...member.rumor, state: 'down' }, now);
+      expired.push(nodeId);
+    }
+    return expired;
+  }
+
+  /** Records an epoch that a node reported as persisted. Returns true if it is a new maximum. */
+  recordEpoch(nodeId: NodeId, epoch: Epoch): boolean {
+    if (
+      (this.#reportedEpochs.get(nodeId) ?? 0) >= epoch ||
+      (this.#reportedEpochs.size >= 2 * MAX_MEMBERS && !this.#reportedEpochs.has(nodeId))
+    )
+      return false;
+    this.#reportedEpochs.set(nodeId, epoch);
+    return true;
+  }
+
+  get reportedEpochs(): ReadonlyMap<NodeId, Epoch> {
+    return this.#reportedEpochs;
+  }
+
+  state(nodeId: NodeId): RumorState | null {
+    return this.#entries.get(nodeId)?.rumor.state ?? null;
+  }
+
+  /** Returns the member's latest known boot counter, or 0. */
+  boot(nodeId: NodeId): number {
+    return getIncarnationBoot(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
+  }
+
+  ref(nodeId: NodeId): NodeRef | null {
+    return nodeId === this.#self.nodeId ? this.#self : (this.#entries.get(nodeId)?.ref ?? null);
+  }
+
+  toGossipEntry(nodeId: NodeId): GossipEntry | null {
+    const member = this.#entries.get(nodeId);
+    return member === undefined ? null : { ...member.ref, ...member.rumor, downForMs: Math.floor(member.downForMs) };
+  }
+
+  /** The other members whose state is not `alive`. */
+  get unhealthy(): readonly NodeId[] {
+    return [...this.#entries].filter(([, member]) => member.rumor.state !== 'alive').map(([nodeId]) => nodeId);
+  }
+
+  /** All members but this node, in layout order. */
+  get others(): readonly NodeId[] {
+    return this.#others;
+  }
+
+  #set(member: MemberEntry, rumor: Rumor, now: MonotonicMs): void {
+    if (rumor.state !== member.rumor.state || rumor.incarnation !== member.rumor.incarnation) {
+      member.since = now;
+      member.downForMs = 0;
+      member.observedForMs = 0;
+    }
+    this.#recordTransition(member.rumor, rumor);
+    member.rumor = rumor;
+  }
+
+  #recordTransition(from: Rumor, to: Rumor): void {
+    if (to.state === from.state) return;
+    if (to.state === 'suspect') this.#metrics.recordSuspicion();
+    else if (to.state === 'down') this.#metrics.recordDown();
+    // A restart does not prove that the suspicion of the previous process was false.
+    else if (
+      (from.state === 'suspect' || from.state === 'down') &&
+      to.state !== 'left' &&
+      getIncarnationBoot(to.incarnation) === getIncarnationBoot(from.incarnation)
+    )
+      this.#metrics.recordRefutation();
+  }
+
+  #countLivePeers(nodeId: NodeId): number {
+    let count = 1;
+    for (const [id, { rumor }] of this.#entries) if (id !== nodeId && rumor.state === 'alive') count += 1;
+    return count;
+  }
+}

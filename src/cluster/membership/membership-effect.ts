@@ -1,0 +1,51 @@
+/**
+ * Side effects requested by the membership state machine. The driver executes them in order. Work that depends on a
+ * write waits for the `persisted` event.
+ */
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { LogFields } from '../../common/ports/log.ts';
+import type { PeerReply } from '../../rpc/protocol/message.ts';
+import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
+import type { MembershipRequest } from './membership-event.ts';
+
+export type MembershipEffect =
+  /** Completed by one `reply` or `no-reply` event with the same tag. The target may be this node. */
+  | {
+      readonly kind: 'send';
+      readonly tag: number;
+      readonly target: PeerTarget;
+      readonly request: MembershipRequest;
+      readonly timeoutMs: number;
+    }
+  | { readonly kind: 'reply'; readonly id: number; readonly reply: PeerReply }
+  /**
+   * The next three are disk writes, each completed by a `persisted` event. `adopt` saves a layout and discards the
+   * given token ranges, the Paxos acceptor state and the streaming progress of the previous layout.
+   */
+  | { readonly kind: 'adopt'; readonly tag: number; readonly layout: Layout; readonly discards: readonly TokenRange[] }
+  | { readonly kind: 'save-slot'; readonly tag: number; readonly slot: LayoutSlot }
+  | { readonly kind: 'save-bootstrap-node'; readonly tag: number; readonly bootstrapNode: NodeId }
+  /**
+   * Abandons this node's single-node cluster so that it can join another. If the store is not empty, the driver
+   * responds with `abandon-rejected` instead.
+   */
+  | { readonly kind: 'abandon'; readonly tag: number; readonly clusterId: ClusterId }
+  /** Records the boot count and write-ahead log position that a peer reported (R16). */
+  | { readonly kind: 'record-peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  /** Requests authorization to bootstrap. Completed by `bootstrap-authorized` or `bootstrap-denied`. */
+  | { readonly kind: 'authorize-bootstrap' }
+  /** Result of the join or bootstrap command. */
+  | { readonly kind: 'joined' }
+  | { readonly kind: 'join-failed'; readonly code: ErrorCode; readonly detail: string }
+  /** Result of the recover command. */
+  | { readonly kind: 'recovered'; readonly layout: Layout }
+  | { readonly kind: 'recovery-rejected'; readonly detail: string }
+  /** Another process has this node's identity, so one of them must exit. */
+  | { readonly kind: 'duplicate-identity'; readonly detail: string }
+  /** This node has left the cluster. It may stop once the new replicas have acknowledged all of its records. */
+  | { readonly kind: 'left' }
+  | { readonly kind: 'log'; readonly level: 'info' | 'warn'; readonly message: string; readonly fields: LogFields };

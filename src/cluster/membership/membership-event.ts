@@ -1,0 +1,116 @@
+/**
+ * Inputs to the membership state machine: ticks, peer messages, results of its own requests and writes, and operator
+ * commands.
+ */
+import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { DiskHealth, PeerReply, PeerRequest } from '../../rpc/protocol/message.ts';
+
+/**
+ * Request kinds handled by the state machine, by their wire names. Log position checks (R16) are handled outside it.
+ */
+export const MEMBERSHIP_KINDS = [
+  'ping',
+  'probe',
+  'who-are-you',
+  'find-successor',
+  'join',
+  'leave',
+  'notify',
+  'layout-fetch',
+  'layout-announce',
+  'layout-prepare',
+  'layout-accept',
+  'recover-prepare',
+  'recover-adopt',
+  'caught', // Reports the token ranges that a node has finished streaming.
+] as const;
+
+export type MembershipKind = (typeof MEMBERSHIP_KINDS)[number];
+export type MembershipRequest = Extract<PeerRequest, { kind: MembershipKind }>;
+
+/**
+ * `not-sent`: the request was never sent. `no-reply`: it may have been delivered. `wrong-node`: the address belongs to
+ * a different node or cluster.
+ */
+export type CallFailureKind = 'not-sent' | 'no-reply' | 'wrong-node';
+
+/** Sampled once per second. */
+export interface HealthSample {
+  /** p99 event-loop delay. */
+  readonly loopDelayMs: number;
+  /**
+   * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
+   */
+  readonly slowdown: number;
+  readonly disk: DiskHealth;
+}
+
+export type MembershipEvent =
+  /**
+   * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced log position sent in pings (R16).
+   */
+  | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number }
+  /** A peer request, sent in layout epoch `epoch`. Requires exactly one `reply` effect with the same ID. */
+  | {
+      readonly kind: 'request';
+      readonly id: number;
+      readonly from: PeerIdentity;
+      readonly epoch: Epoch;
+      readonly request: MembershipRequest;
+    }
+  /** Result of the `send` effect with this tag. Exactly one of these two arrives within the timeout. */
+  | { readonly kind: 'reply'; readonly tag: number; readonly from: NodeId; readonly reply: PeerReply }
+  | { readonly kind: 'no-reply'; readonly tag: number; readonly failure: CallFailureKind; readonly detail: string }
+  /** The write with this tag is durable. A failed write terminates the process instead. */
+  | { readonly kind: 'persisted'; readonly tag: number }
+  /** The single-node cluster was not abandoned because it holds data. */
+  | { readonly kind: 'abandon-rejected'; readonly tag: number }
+  /**
+   * The cluster ID and layout epoch that a peer reported in a frame or handshake, or null and 0 if it has no layout.
+   */
+  | {
+      readonly kind: 'peer-seen';
+      readonly peer: PeerIdentity;
+      readonly clusterId: ClusterId | null;
+      readonly epoch: Epoch;
+    }
+  /** A layout that arrived with another message, such as a reply from a replica that is in a newer epoch. */
+  | { readonly kind: 'layout-seen'; readonly layout: Layout }
+  /** This node has finished streaming the token ranges with these end tokens in this epoch, and the data is durable. */
+  | { readonly kind: 'caught'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
+  | ({ readonly kind: 'health' } & HealthSample)
+  /**
+   * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, it
+   * takes part in bootstrap (protocol#bootstrap). `timeoutMs` limits discovery; null retries forever.
+   *
+   * `whenMember` applies if the node is already in a cluster:
+   * - `stay`: remain in it, as after a restart.
+   * - `compare`: fail if the seeds are in another cluster.
+   * - `abandon`: switch to the seeds' cluster if this one is a single node that has never stored data.
+   */
+  | {
+      readonly kind: 'join';
+      readonly seeds: readonly string[];
+      readonly initialNames: readonly string[];
+      readonly whenMember: 'stay' | 'compare' | 'abandon';
+      readonly timeoutMs: number | null;
+    }
+  /** Bootstrap is authorized: the installation has no record of another cluster. */
+  | { readonly kind: 'bootstrap-authorized' }
+  /** Bootstrap is not authorized. A later request may still succeed. */
+  | { readonly kind: 'bootstrap-denied'; readonly detail: string }
+  /** Bootstraps a single-node cluster. */
+  | { readonly kind: 'bootstrap' }
+  /** Removes the named members if they are down. The orchestrator has scaled down and will not restart them. */
+  | { readonly kind: 'orphans'; readonly names: readonly string[] }
+  /** Decommissions a member. The caller repeats the event until the member has left. */
+  | { readonly kind: 'remove'; readonly nodeId: NodeId }
+  /** Hands off all data and leaves permanently. */
+  | { readonly kind: 'leave' }
+  /** Forces a recovery without the down members. `atMs` is wall-clock time, for display only. */
+  | { readonly kind: 'recover'; readonly acceptDataLoss: boolean; readonly atMs: number }
+  /** Announces a planned restart to peers. */
+  | { readonly kind: 'stopping' };

@@ -1,0 +1,55 @@
+/**
+ * Metrics callbacks of the membership state machine. They run in the middle of a step and must not affect its behavior.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import type { ExchangeResult } from './exchange.ts';
+
+/** `direct`: a ping from this node. `indirect`: a probe through another node. */
+export type ProbeKind = 'direct' | 'indirect';
+/** `error`: the probe was not sent, or the address belongs to a different node. */
+export type ProbeResult = 'ack' | 'timeout' | 'error';
+/**
+ * Metric label values. `no_ring`: the seed node is not in a cluster. `rejected`: the join was rejected, or the seed
+ * node is in another cluster.
+ */
+export type JoinAttempt = 'ok' | 'no_ring' | 'rejected' | 'unreachable';
+
+export interface MembershipMetrics {
+  recordProbe(kind: ProbeKind, result: ProbeResult, durationMs: number): void;
+  /** A member became suspect, through local detection or gossip. */
+  recordSuspicion(): void;
+  /** A suspect or down member refuted that state without restarting. */
+  recordRefutation(): void;
+  /** A member was marked down. */
+  recordDown(): void;
+  /** A monitored member became unreachable, `latencyMs` after the last contact. */
+  recordDetection(latencyMs: number): void;
+  recordJoinAttempt(result: JoinAttempt): void;
+}
+
+/** The failure detector's view of one peer, for the per-peer gauges. */
+export interface PeerSuspicion {
+  readonly nodeId: NodeId;
+  /** 0 if healthy, missed pings divided by the miss limit while pings are failing, 1 if suspect, and 2 if down. */
+  readonly level: number;
+  /** Null if there has been no contact since this process started. */
+  readonly lastContactAt: MonotonicMs | null;
+}
+
+/** @param isReachable - Whether the probed member responded. */
+export function toProbeResult(result: ExchangeResult<'ping' | 'probe'>, isReachable: boolean): ProbeResult {
+  if (isReachable) return 'ack';
+  return result.kind === 'reply' || result.failure === 'no-reply' ? 'timeout' : 'error';
+}
+
+const noop = (): void => {};
+
+export const NOOP_MEMBERSHIP_METRICS: MembershipMetrics = {
+  recordProbe: noop,
+  recordSuspicion: noop,
+  recordRefutation: noop,
+  recordDown: noop,
+  recordDetection: noop,
+  recordJoinAttempt: noop,
+};

@@ -1,0 +1,120 @@
+/** Identity, ring parameters and timing of the membership state machine. */
+import { PING_INTERVAL_MS, MAX_PING_MISSES, PING_TIMEOUT_MS } from '../../common/domain/limits.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
+import type { NodeRef } from '../../rpc/protocol/message.ts';
+import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
+
+/** State loaded from disk at startup. */
+export interface DurableState {
+  readonly layout: Layout | null;
+  readonly slot: LayoutSlot;
+  /** End tokens of the ranges that this node has finished streaming in this epoch. */
+  readonly caughtUp: ReadonlySet<Position>;
+  readonly promisedBootstrapNode: NodeId | null;
+}
+
+export interface MembershipOptions {
+  readonly self: NodeRef;
+  /** Persisted counter that increases on every start. */
+  readonly boot: number;
+  readonly zone: string;
+  readonly weight: number;
+  /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
+  readonly ring: TokenAllocationOptions;
+  readonly needsBootstrapAuthorization: boolean;
+  readonly times: MembershipTimes;
+  readonly rules: Rules;
+}
+
+export interface MembershipTimes {
+  /** Interval between `tick` events. */
+  readonly tickMs: number;
+  readonly pingPeriodMs: number;
+  readonly pingTimeoutMs: number;
+  readonly pingMissesMax: number;
+  /** Consecutive misses before indirect probing. */
+  readonly probeAfterMisses: number;
+  /**
+   * Timeout of a ping sent on another node's behalf. Must be below pingTimeoutMs so that the result arrives in time.
+   */
+  readonly probeTimeoutMs: number;
+  /**
+   * Number of reachable ring successors that each node pings. A higher value gives more independent detections at the
+   * cost of more messages.
+   */
+  readonly pingTargetsMax: number;
+  /** Nodes contacted per gossip round and per indirect probe round. */
+  readonly fanOut: number;
+  readonly gossipIntervalMs: number;
+  /** Each gossip update is transmitted retransmitMultiplier * ceil(log10(members + 1)) times. */
+  readonly retransmitMultiplier: number;
+  /** A suspect is marked down unless it refutes the suspicion within suspicionBaseMs * max(1, log10(members)). */
+  readonly suspicionBaseMs: number;
+  /** How long a node that announced a restart is exempt from suspicion. */
+  readonly restartGraceMs: number;
+  /** Downtime before a member is removed automatically (the --out-after flag). Null disables automatic removal. */
+  readonly outAfterMs: number | null;
+  /** Downtime that a node must observe directly before proposing a removal. */
+  readonly minObservedDownMs: number;
+  /** Timeout of forced-recovery requests, whose receiver may have to persist a layout before replying. */
+  readonly recoveryTimeoutMs: number;
+  /**
+   * How long a node abstains from layout votes after agreeing to a forced recovery. Must cover both recovery phases.
+   */
+  readonly recoverFenceMs: number;
+  /** Interval for polling the addresses of members removed by a recovery. */
+  readonly forkPollMs: number;
+  /** Retry interval for join, bootstrap and leave. */
+  readonly retryMs: number;
+  /** Timeout of discovery, layout and vote requests. */
+  readonly requestTimeoutMs: number;
+  /** A pending join or leave expires unless it is repeated within this time. */
+  readonly pendingChangeTtlMs: number;
+  /** How long a joining node sends its join requests to one member before trying another. */
+  readonly joinContactTimeoutMs: number;
+  /** Interval at which a node resends its streaming progress, so that a new layout leader receives it. */
+  readonly progressReportIntervalMs: number;
+  /** Delay, plus jitter, before another voter proposes a change that the layout leader has not completed. */
+  readonly takeoverDelayMs: number;
+  /** Initial backoff after a failed voting round. Doubles up to proposalBackoffMaxMs. */
+  readonly proposalBackoffMs: number;
+  readonly proposalBackoffMaxMs: number;
+  /** Age at which a blocked rebalance is aborted (L6). */
+  readonly abortAfterMs: number;
+  /** How long a rebalance that could complete waits for the remaining live replicas to finish streaming. */
+  readonly catchUpWaitMs: number;
+}
+
+export const MEMBERSHIP_TIMES: MembershipTimes = {
+  tickMs: 50,
+  pingPeriodMs: PING_INTERVAL_MS,
+  pingTimeoutMs: PING_TIMEOUT_MS,
+  pingMissesMax: MAX_PING_MISSES,
+  probeAfterMisses: 2,
+  probeTimeoutMs: 350,
+  pingTargetsMax: 3,
+  fanOut: 3,
+  gossipIntervalMs: 200,
+  retransmitMultiplier: 4,
+  suspicionBaseMs: 4_000,
+  restartGraceMs: 60_000,
+  outAfterMs: 600_000,
+  minObservedDownMs: 10_000,
+  recoveryTimeoutMs: 4_000,
+  recoverFenceMs: 10_000,
+  forkPollMs: 10_000,
+  retryMs: 500,
+  requestTimeoutMs: 1_000,
+  pendingChangeTtlMs: 3_000,
+  joinContactTimeoutMs: 5_000,
+  progressReportIntervalMs: 1_000,
+  takeoverDelayMs: 2_000,
+  proposalBackoffMs: 100,
+  proposalBackoffMaxMs: 2_000,
+  abortAfterMs: 10_000,
+  catchUpWaitMs: 3_000,
+};

@@ -1,0 +1,86 @@
+/**
+ * Maps ring positions to replica sets. Every operation does this lookup, so an index is built once per layout. A lookup
+ * is a binary search and does not allocate.
+ *
+ * A range is moving only if a rebalance changes the members of its replica set. A change of order alone needs no data
+ * transfer and no joint quorum.
+ */
+import { must } from '../../common/domain/assert.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+
+/** The token range (from, end] and its replica sets. If from === end, it covers the whole ring. */
+export interface ReplicaSets {
+  readonly from: Position;
+  readonly end: Position;
+  /** The replicas until the rebalance completes, in preference order. */
+  readonly old: readonly NodeId[];
+  /** The replicas after the rebalance. */
+  readonly new: readonly NodeId[];
+  /** If true, a quorum needs a majority of both sets. */
+  readonly isMoving: boolean;
+  /** The union of `old` and `new`, with `old` first. */
+  readonly all: readonly NodeId[];
+}
+
+interface LayoutIndex {
+  readonly ends: Float64Array;
+  readonly sets: readonly ReplicaSets[];
+  readonly members: ReadonlyMap<NodeId, LayoutMember>;
+}
+
+const indexCache = new WeakMap<Layout, LayoutIndex>();
+
+/** Returns the replica sets of the range that contains the position. */
+export function findReplicaSets(layout: Layout, position: Position): ReplicaSets {
+  const { ends, sets } = getIndex(layout);
+  let low = 0;
+  let high = ends.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ends[middle] as number) < position) low = middle + 1;
+    else high = middle;
+  }
+  return sets[low === ends.length ? 0 : low] as ReplicaSets;
+}
+
+/** Returns the replica sets of all ranges, in layout order. */
+export function getAllReplicaSets(layout: Layout): readonly ReplicaSets[] {
+  return getIndex(layout).sets;
+}
+
+export function findMember(layout: Layout, nodeId: NodeId): LayoutMember | undefined {
+  return getIndex(layout).members.get(nodeId);
+}
+
+/** Returns the replication factor, capped at the number of members that have finished joining. */
+export function getEffectiveReplicas(layout: Layout): number {
+  return Math.min(layout.replicas, layout.members.filter((member) => member.state !== 'joining').length);
+}
+
+/** Whether the replica sets before and after the rebalance have different members. */
+export function isMovingRange(range: Pick<LayoutRange, 'old' | 'new'>): boolean {
+  return range.old.length !== range.new.length || range.old.some((nodeId) => !range.new.includes(nodeId));
+}
+
+function getIndex(layout: Layout): LayoutIndex {
+  const cached = indexCache.get(layout);
+  if (cached !== undefined) return cached;
+  const { ranges } = layout;
+  const sets = ranges.map((range, i): ReplicaSets => ({
+    from: must(ranges[i === 0 ? ranges.length - 1 : i - 1], 'previous range').end,
+    end: range.end,
+    old: range.old,
+    new: range.new,
+    isMoving: isMovingRange(range),
+    all: [...range.old, ...range.new.filter((nodeId) => !range.old.includes(nodeId))],
+  }));
+  const index: LayoutIndex = {
+    ends: Float64Array.from(ranges, (range) => range.end),
+    sets,
+    members: new Map(layout.members.map((member) => [member.nodeId, member])),
+  };
+  indexCache.set(layout, index);
+  return index;
+}

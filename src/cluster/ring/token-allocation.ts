@@ -1,0 +1,212 @@
+/**
+ * Allocates tokens for a joining member. The first token is always the hash of its address (its Chord node key). Each
+ * further token is chosen from `candidatesPerToken` hashes of the member's name, to minimize the variance of load per
+ * unit of weight. Sixteen such tokens balance better than 256 random ones.
+ *
+ * Load counts all replicas, using the real zone-aware preference lists. Primary ownership adds a small term, which
+ * breaks the tie when the cluster is so small that every member stores everything. Tokens are chosen greedily, and
+ * later passes choose each one again with the others in place.
+ *
+ * Invariants: the result is deterministic. Only a first token can collide with another token, in which case nodeId
+ * breaks the tie. If the ring has too few free positions, the member gets fewer tokens.
+ * Rejected: bisecting the widest range, which leaves a node with 1.4 times the mean load in clusters of up to ten
+ * nodes; trying more candidates instead of making more passes.
+ * Source: [Dynamo] "Ensuring Uniform Load distribution"; [Cassandra] "Token allocation".
+ */
+import { must } from '../../common/domain/assert.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { parseAddress } from '../../common/domain/node-address.ts';
+import { ringSize, type Position } from '../../common/domain/ring-position.ts';
+import { hasher, nodeKey } from '../../common/domain/hasher.ts';
+import { walkPreferenceList } from './preference-list.ts';
+import { findTokenIndex, buildTokenRing, type TokenOwner, type TokenRing } from './token-ring.ts';
+
+export interface WeightedMember extends TokenOwner {
+  readonly weight: number;
+}
+
+export interface TokenRequest {
+  readonly nodeId: NodeId;
+  /** `host:port`. */
+  readonly name: string;
+  readonly zone: string;
+  readonly weight: number;
+}
+
+export interface TokenAllocationOptions {
+  readonly keyBits: number;
+  /** The replication factor. */
+  readonly replicas: number;
+  readonly tokensPerNode: number;
+  readonly candidatesPerToken: number;
+}
+
+/** Optimization passes over all tokens. A fourth pass brought no improvement. */
+const PASSES = 3;
+/**
+ * Weight of primary ownership relative to stored load. At 0.5, the fullest of 30 nodes stores over 1.10 times the mean.
+ */
+const OWNERSHIP_WEIGHT = 0.2;
+/** Hash attempts per candidate before the ring is considered full. */
+const ATTEMPTS_PER_CANDIDATE = 8;
+
+export function allocateTokens(
+  joiningNode: TokenRequest,
+  current: readonly WeightedMember[],
+  options: TokenAllocationOptions,
+): Position[] {
+  const address = must(parseAddress(joiningNode.name), `address of ${joiningNode.name}`);
+  const tokens = [nodeKey(address, options.keyBits)];
+  if (options.tokensPerNode === 1) return tokens;
+
+  const self: WeightedMember = {
+    nodeId: joiningNode.nodeId,
+    tokens,
+    zone: joiningNode.zone,
+    weight: joiningNode.weight,
+  };
+  const score = new BalanceScore([...current, self], options);
+  for (let pass = 0; pass < PASSES; pass++) {
+    for (let i = 1; i < options.tokensPerNode; i++) {
+      const previous = tokens[i];
+      if (previous !== undefined) score.remove(previous, self.nodeId);
+      const best = findBestCandidate(score, joiningNode, i, options);
+      // No free candidate means that the ring is too small, so the remaining tokens are omitted.
+      if (best === null) return tokens;
+      score.insert(best, self.nodeId);
+      tokens[i] = best;
+    }
+  }
+  return tokens;
+}
+
+function findBestCandidate(
+  score: BalanceScore,
+  joiningNode: TokenRequest,
+  token: number,
+  options: TokenAllocationOptions,
+): Position | null {
+  const { keyBits, candidatesPerToken } = options;
+  const { nodeId, name } = joiningNode;
+  let best: Position | null = null;
+  let bestScore = Infinity;
+  let freeCandidates = 0;
+  for (let c = 0; c < candidatesPerToken * ATTEMPTS_PER_CANDIDATE && freeCandidates < candidatesPerToken; c++) {
+    const candidate = hasher(`${name}#${token}.${c}`, keyBits);
+    if (score.isTaken(candidate)) continue;
+    freeCandidates++;
+    score.insert(candidate, nodeId);
+    const value = score.value();
+    score.remove(candidate, nodeId);
+    if (value < bestScore) {
+      best = candidate;
+      bestScore = value;
+    }
+  }
+  return best;
+}
+
+/**
+ * Tracks each member's stored and owned load, in ring positions, as single tokens are inserted and removed. All sums
+ * are integers below 2^53, so there is no rounding drift.
+ */
+class BalanceScore {
+  readonly #ring: TokenRing;
+  readonly #replicas: number;
+  readonly #size: number;
+  readonly #weights: readonly number[];
+  readonly #stored: number[];
+  readonly #owned: number[];
+
+  constructor(members: readonly WeightedMember[], options: TokenAllocationOptions) {
+    this.#ring = buildTokenRing(members);
+    this.#replicas = Math.min(options.replicas, members.length);
+    this.#size = ringSize(options.keyBits);
+    const weights = new Map(members.map((member) => [member.nodeId, member.weight]));
+    this.#weights = this.#ring.nodeIds.map((nodeId) => weights.get(nodeId) ?? 1);
+    this.#stored = members.map(() => 0);
+    this.#owned = members.map(() => 0);
+    this.#addLoad(0, this.#ring.positions.length, 1);
+  }
+
+  isTaken(position: Position): boolean {
+    return this.#ring.positions[findTokenIndex(this.#ring, position)] === position;
+  }
+
+  /** Returns the sum of load²/weight, which is smallest when load is proportional to weight. */
+  value(): number {
+    let sum = 0;
+    for (let i = 0; i < this.#weights.length; i++) {
+      const stored = (this.#stored[i] as number) / this.#size;
+      const owned = (this.#owned[i] as number) / this.#size;
+      sum += (stored * stored + OWNERSHIP_WEIGHT * owned * owned) / (this.#weights[i] as number);
+    }
+    return sum;
+  }
+
+  insert(position: Position, nodeId: NodeId): void {
+    this.#change(position, this.#ring.nodeIds.indexOf(nodeId), 1);
+  }
+
+  remove(position: Position, nodeId: NodeId): void {
+    this.#change(position, this.#ring.nodeIds.indexOf(nodeId), -1);
+  }
+
+  /**
+   * Inserts or removes a token and recomputes the load of only the affected ranges: the one that ends at the token, the
+   * next one, and earlier ones whose preference-list walk reaches the token.
+   */
+  #change(position: Position, memberIndex: number, sign: 1 | -1): void {
+    const { positions, tokenOwners } = this.#ring;
+    const next = findTokenIndex(this.#ring, position);
+    const index = sign === -1 || (positions[next] as number) >= position ? next : positions.length;
+    if (sign === 1) {
+      positions.splice(index, 0, position);
+      tokenOwners.splice(index, 0, memberIndex);
+    }
+    const affected = this.#countAffectedRanges(index);
+    const rangeCount = Math.min(affected + 2, positions.length);
+    this.#addLoad(index - affected, rangeCount, sign);
+    positions.splice(index, 1);
+    tokenOwners.splice(index, 1);
+    this.#addLoad(index - affected, rangeCount - 1, sign === 1 ? -1 : 1);
+    if (sign === 1) {
+      positions.splice(index, 0, position);
+      tokenOwners.splice(index, 0, memberIndex);
+    }
+  }
+
+  /** Counts the preceding ranges whose preference-list walk reaches the token. */
+  #countAffectedRanges(index: number): number {
+    const count = this.#ring.positions.length;
+    let affected = 0;
+    while (
+      affected + 1 < count &&
+      walkPreferenceList(this.#ring, (index - affected - 1 + count) % count, this.#replicas).steps > affected + 1
+    )
+      affected++;
+    return affected;
+  }
+
+  #addLoad(from: number, rangeCount: number, sign: number): void {
+    const { positions } = this.#ring;
+    const total = positions.length;
+    for (let i = 0; i < rangeCount; i++) {
+      const index = (from + i + total) % total;
+      const length = this.#getRangeLength(index);
+      const { list } = walkPreferenceList(this.#ring, index, this.#replicas);
+      list.forEach((memberIndex, rank) => {
+        this.#stored[memberIndex] = (this.#stored[memberIndex] as number) + sign * length;
+        if (rank === 0) this.#owned[memberIndex] = (this.#owned[memberIndex] as number) + sign * length;
+      });
+    }
+  }
+
+  #getRangeLength(index: number): number {
+    const { positions } = this.#ring;
+    if (positions.length === 1) return this.#size;
+    const before = positions[(index + positions.length - 1) % positions.length] as number;
+    const length = (positions[index] as number) - before;
+    return length > 0 || (length === 0 && index > 0) ? length : length + this.#size;
+  }
+}

@@ -1,0 +1,57 @@
+/**
+ * The sorted tokens of a set of members, used to compute preference lists.
+ *
+ * Two members can have the same first token if the ring has few positions. Ties are ordered by nodeId, which leaves the
+ * later token an empty range. Members are indexed in nodeId order so that lookups need no string comparisons.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+
+export interface TokenOwner {
+  readonly nodeId: NodeId;
+  readonly tokens: readonly Position[];
+  readonly zone: string;
+}
+
+export interface TokenRing {
+  /** Sorted by nodeId. */
+  readonly nodeIds: readonly NodeId[];
+  /** Zone index of each member. */
+  readonly zones: readonly number[];
+  readonly zoneCount: number;
+  /** Positions of the tokens, ascending. */
+  readonly positions: Position[];
+  /** Member index of each token. */
+  readonly tokenOwners: number[];
+}
+
+export function buildTokenRing(members: readonly TokenOwner[]): TokenRing {
+  const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+  const zoneIndexes = new Map<string, number>();
+  const zones = sorted.map(({ zone }) => {
+    const zoneIndex = zoneIndexes.get(zone) ?? zoneIndexes.size;
+    zoneIndexes.set(zone, zoneIndex);
+    return zoneIndex;
+  });
+  const tokens = sorted.flatMap((member, memberIndex) => member.tokens.map((position) => ({ position, memberIndex })));
+  tokens.sort((a, b) => a.position - b.position || a.memberIndex - b.memberIndex);
+  return {
+    nodeIds: sorted.map((member) => member.nodeId),
+    zones,
+    zoneCount: zoneIndexes.size,
+    positions: tokens.map((token) => token.position),
+    tokenOwners: tokens.map((token) => token.memberIndex),
+  };
+}
+
+/** Returns the index of the first token at or after the position, wrapping around. */
+export function findTokenIndex(ring: TokenRing, position: Position): number {
+  let low = 0;
+  let high = ring.positions.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ring.positions[middle] ?? 0) < position) low = middle + 1;
+    else high = middle;
+  }
+  return low === ring.positions.length ? 0 : low;
+}

@@ -1,0 +1,36 @@
+/**
+ * Size limits and timeouts for body transfers. They are injectable so that the simulator can exercise every limit with
+ * bodies of a few kilobytes. Production always uses BODY_LIMITS.
+ */
+import {
+  MAX_BODY_LAG_BYTES,
+  BODY_LINGER_MS,
+  BODY_PROGRESS_MS,
+  CHUNK_BYTES,
+  MAX_INLINE_BODY_BYTES,
+  STAGING_TTL_MS,
+} from './limits.ts';
+
+export interface BodyLimits {
+  /** Largest body that is sent in one frame and stored in the log. Must not exceed `chunkBytes`. */
+  readonly inlineBytesMax: number;
+  /** The unit of checksums, range reads and failover between replicas. */
+  readonly chunkBytes: number;
+  /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
+  readonly lagBytesMax: number;
+  /** A transfer is aborted after this long without progress. */
+  readonly progressTimeoutMs: number;
+  /** How long a replaced body remains readable after its last read. */
+  readonly lingerMs: number;
+  /** How long an uploaded body is kept if no object record references it. */
+  readonly stagingTtlMs: number;
+}
+
+export const BODY_LIMITS: BodyLimits = {
+  inlineBytesMax: MAX_INLINE_BODY_BYTES,
+  chunkBytes: CHUNK_BYTES,
+  lagBytesMax: MAX_BODY_LAG_BYTES,
+  progressTimeoutMs: BODY_PROGRESS_MS,
+  lingerMs: BODY_LINGER_MS,
+  stagingTtlMs: STAGING_TTL_MS,
+};

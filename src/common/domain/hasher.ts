@@ -1,0 +1,72 @@
+/**
+ * Hashes strings to positions on the ring. A position is the SHA-256 as a big-endian integer mod 2^keyBits, so it can
+ * be checked with `sha256sum`. Two object names can share a position, so the index key (ObjectKey) adds 112 more bits
+ * of the same hash. `hasher` is the name that the Chord API uses for the hash function.
+ *
+ * Cost: one SHA-256 of a short string, about 1 microsecond.
+ * Source: [Chord] "Consistent Hashing".
+ */
+import { hash } from 'node:crypto';
+import type { NodeAddress } from './node-address.ts';
+import { MAX_KEY_BITS, alignPosition, getKeyPosition, type ObjectKey, type Position } from './ring-position.ts';
+
+/** Hex digits in the last 48 bits of the hash. */
+const POSITION_DIGITS = MAX_KEY_BITS / 4;
+/** Hex digits of the 14 bytes of the hash in an ObjectKey. */
+const IDENTITY_DIGITS = 28;
+
+/** SHA-256 of the text's UTF-8 bytes, as a big-endian integer, mod 2^keyBits. */
+export function hasher(text: string, keyBits: number): Position {
+  return digestToPosition(hash('sha256', text, 'hex'), keyBits);
+}
+
+/** Returns the ring position of an object name. Cached equivalent of `hasher`. */
+export function getNamePosition(name: string, keyBits: number): Position {
+  return getCacheEntry(name, keyBits).position;
+}
+
+/** Returns the ring position of the node's first token, which Chord calls the node's key. */
+export function nodeKey(address: NodeAddress, keyBits: number): Position {
+  return hasher(`${address.host}${address.port}`, keyBits);
+}
+
+interface CacheEntry {
+  readonly name: string;
+  readonly keyBits: number;
+  readonly key: ObjectKey;
+  readonly position: Position;
+}
+
+const SLOT_BITS = 10;
+/** Direct-mapped cache of recent names, because one operation hashes the same name several times. */
+const cache: (CacheEntry | undefined)[] = Array.from({ length: 2 ** SLOT_BITS }, () => undefined);
+
+function getCacheEntry(name: string, keyBits: number): CacheEntry {
+  let slotHash = 0;
+  for (let i = 0; i < name.length; i++) slotHash = Math.imul(slotHash ^ name.charCodeAt(i), 0x9e3779b1);
+  const slot = slotHash >>> (32 - SLOT_BITS);
+  const cached = cache[slot];
+  if (cached?.name === name && cached.keyBits === keyBits) return cached;
+  const key = computeObjectKey(name, keyBits);
+  return (cache[slot] = { name, keyBits, key, position: getKeyPosition(key, keyBits) });
+}
+
+/** Returns the index key under which replicas store the object. */
+export function objectKey(name: string, keyBits: number): ObjectKey {
+  return getCacheEntry(name, keyBits).key;
+}
+
+/** Computes an ObjectKey without the cache. Use it for bulk work. */
+export function computeObjectKey(name: string, keyBits: number): ObjectKey {
+  const digest = hash('sha256', name, 'hex');
+  const prefix =
+    keyBits === MAX_KEY_BITS
+      ? digest.slice(-POSITION_DIGITS)
+      : alignPosition(digestToPosition(digest, keyBits), keyBits).toString(16).padStart(POSITION_DIGITS, '0');
+  return (prefix + digest.slice(0, IDENTITY_DIGITS)) as ObjectKey;
+}
+
+/** 2^keyBits divides 2^48, so the last 48 bits of the hash give the same remainder as the full hash. */
+function digestToPosition(digest: string, keyBits: number): Position {
+  return (parseInt(digest.slice(-POSITION_DIGITS), 16) % 2 ** keyBits) as Position;
+}

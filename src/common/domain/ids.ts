@@ -1,0 +1,41 @@
+/**
+ * Branded ID types. Every ID is 32 lowercase hex digits, so IDs compare as strings and take 16 bytes on the wire.
+ *
+ * - NodeId: random, generated for an empty disk. A wiped node gets a new ID and so cannot violate its old promises.
+ * - ClusterId: the NodeId of the bootstrap node.
+ * - BodyId: identifies an immutable body.
+ * - OpId: identifies a client write. The first 24 digits come from the idempotency key. The last 8 are a fingerprint of
+ *   the request, which distinguishes a retry from a different write that reuses the key.
+ */
+declare const brand: unique symbol;
+export type Brand<T, B extends string> = T & { readonly [brand]: B };
+
+export type NodeId = Brand<string, 'NodeId'>;
+export type ClusterId = Brand<string, 'ClusterId'>;
+export type BodyId = Brand<string, 'BodyId'>;
+export type OpId = Brand<string, 'OpId'>;
+
+/** Version of the cluster layout, incremented by each layout change. 0 means no layout. */
+export type Epoch = number;
+
+export const ID_HEX_LENGTH = 32;
+
+/** Leading digits of an OpId that identify the operation. The rest is the request fingerprint. */
+const OPERATION_DIGITS = 24;
+
+const ID_PATTERN = /^[0-9a-f]{32}$/;
+
+/** Whether the text is 32 lowercase hex digits. */
+export function isValidId(text: string): boolean {
+  return ID_PATTERN.test(text);
+}
+
+/** Returns the operation part of an OpId, without the request fingerprint. */
+export function getOperationPrefix(opId: OpId): string {
+  return opId.slice(0, OPERATION_DIGITS);
+}
+
+/** Replaces the fingerprint of an OpId. `fingerprint` must have at least 8 hex digits. */
+export function withFingerprint(opId: OpId, fingerprint: string): OpId {
+  return (getOperationPrefix(opId) + fingerprint.slice(0, ID_HEX_LENGTH - OPERATION_DIGITS)) as OpId;
+}

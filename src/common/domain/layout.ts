@@ -1,0 +1,80 @@
+/**
+ * A layout is the versioned assignment of token ranges to nodes. Its version is called the epoch. A subset of the
+ * members, the voters, chooses the next layout by Paxos (see cluster/layout). Gossip never changes a layout.
+ *
+ * `ranges` covers the whole ring, sorted by `end`. Range i is (ranges[i-1].end, ranges[i].end], and the first range
+ * wraps around 0. Each range has two replica sets, `old` and `new`, which differ only during a rebalance.
+ * Source: protocol#layouts.
+ */
+import type { ClusterId, Epoch, NodeId } from './ids.ts';
+import type { Position } from './ring-position.ts';
+
+export type MemberState = 'joining' | 'member' | 'leaving' | 'lost';
+
+export interface LayoutMember {
+  readonly nodeId: NodeId;
+  /** `host:port`, which determines the position of the node's first token. */
+  readonly name: string;
+  /** `host:port` that peers dial. */
+  readonly advertise: string;
+  /** Ring positions of the member's tokens. tokens[0] is the hash of its host and port. */
+  readonly tokens: readonly Position[];
+  readonly zone: string;
+  /** Relative capacity (default 1). Token allocation targets a proportional share of the data. */
+  readonly weight: number;
+  /**
+   * `joining` members appear only in `new` lists. `leaving` and `lost` members appear only in `old` lists and are
+   * dropped from the next stable layout. A `lost` member was removed while down and rejoins if it returns.
+   */
+  readonly state: MemberState;
+}
+
+export interface LayoutRange {
+  /** Inclusive end of the range. */
+  readonly end: Position;
+  /** The replica set until the rebalance completes. */
+  readonly old: readonly NodeId[];
+  /** The replica set after the rebalance. Equal to `old` if the range is not moving. */
+  readonly new: readonly NodeId[];
+  /**
+   * For each replica, the epoch in which it last gained this range. A replica's entry is removed after the replica has
+   * persisted that epoch.
+   */
+  readonly since: ReadonlyMap<NodeId, Epoch>;
+}
+
+/**
+ * A forced recovery, in which an operator removed lost members without a quorum (layout/recovery.ts). Layout B is a
+ * descendant of layout A only if A's list of recoveries is a prefix of B's.
+ */
+export interface RecoveryRecord {
+  /** Epoch of the layout that the recovery created. */
+  readonly epoch: Epoch;
+  /** Epoch of the layout that the recovery started from. */
+  readonly fromEpoch: Epoch;
+  /** Wall-clock time on the coordinating node, for display only. */
+  readonly atMs: number;
+  /** Name of the coordinating node. */
+  readonly by: string;
+  /** Advertised addresses of the removed members. */
+  readonly lost: readonly string[];
+}
+
+export interface Layout {
+  readonly clusterId: ClusterId;
+  readonly epoch: Epoch;
+  /** The ring has 2^keyBits positions. */
+  readonly keyBits: number;
+  /** The configured replication factor. The effective value is capped at the number of members. */
+  readonly replicas: number;
+  readonly tokensPerNode: number;
+  readonly candidatesPerToken: number;
+  /** Sorted by nodeId. */
+  readonly members: readonly LayoutMember[];
+  /** Sorted by nodeId. There is 1 voter for 1-2 members, 3 for 3-6, and 5 for 7 or more. */
+  readonly voters: readonly NodeId[];
+  readonly phase: 'stable' | 'moving';
+  readonly ranges: readonly LayoutRange[];
+  /** Oldest first. Usually empty. */
+  readonly recoveries: readonly RecoveryRecord[];
+}

@@ -1,0 +1,62 @@
+/**
+ * Opaque listing cursor: the base64url encoding of a version, a kind, and the last name or common prefix returned. The
+ * next page starts after that name or prefix regardless of concurrent writes. A listing therefore never repeats a name,
+ * and never skips one that exists for its whole duration.
+ */
+import { getPrefixUpperBound } from './name-order.ts';
+import { MAX_NAME_BYTES } from './limits.ts';
+
+/** The last entry that a listing returned. */
+export type ListPoint =
+  | { readonly kind: 'name'; readonly text: string }
+  /** Covers all names with this prefix. */
+  | { readonly kind: 'prefix'; readonly text: string };
+
+/** The lower bound of the next page, or null if no name can follow. */
+export type ListLowerBound = { readonly name: string; readonly isInclusive: boolean } | null;
+
+const VERSION = 1;
+const KINDS = ['name', 'prefix'] as const;
+/** Rejects cursors that contain invalid UTF-8. */
+const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+export function encodeCursor(point: ListPoint): string {
+  return Buffer.concat([Buffer.from([VERSION, KINDS.indexOf(point.kind)]), Buffer.from(point.text)]).toString(
+    'base64url',
+  );
+}
+
+/** Returns null for an invalid cursor. */
+export function parseCursor(cursor: string): ListPoint | null {
+  const bytes = Buffer.from(cursor, 'base64url');
+  const kind = KINDS[bytes[1] ?? KINDS.length];
+  if (
+    bytes[0] !== VERSION ||
+    kind === undefined ||
+    bytes.length > 2 + MAX_NAME_BYTES ||
+    bytes.toString('base64url') !== cursor
+  )
+    return null;
+  try {
+    return { kind, text: UTF8.decode(bytes.subarray(2)) };
+  } catch {
+    return null;
+  }
+}
+
+/** Returns the lower bound for resuming a listing after `point`. */
+export function getResumeBound(point: ListPoint): ListLowerBound {
+  if (point.kind === 'name') return { name: point.text, isInclusive: false };
+  const next = getPrefixUpperBound(point.text);
+  if (next === null) return null;
+  // A prefix of the maximum name length matches only itself.
+  return Buffer.byteLength(next) > MAX_NAME_BYTES
+    ? { name: point.text, isInclusive: false }
+    : { name: next, isInclusive: true };
+}
+
+/** Returns the common prefix that the name rolls up into, or null if it is listed individually. */
+export function findCommonPrefix(name: string, prefix: string, delimiter: string | null): string | null {
+  const index = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+  return index < 0 || delimiter === null ? null : name.slice(0, index + delimiter.length);
+}

@@ -1,0 +1,223 @@
+/**
+ * Requests and outcomes of the object operations between the gateway and the coordinator. A failed write is either
+ * `not-applied` (definitely had no effect) or `unknown` (may have been applied).
+ */
+import type { Ballot } from './ballot.ts';
+import type { ErrorCode } from './error-catalog.ts';
+import type { OpId } from './ids.ts';
+import type { LiveRecord, ObjectRecord } from './stored-object.ts';
+
+/** Evaluated within the Paxos round, against the highest accepted value. */
+export type WriteCondition =
+  | { readonly kind: 'none' }
+  /** `If-None-Match: *`. Requires that no live object exists. */
+  | { readonly kind: 'absent' }
+  /** `If-Match: *`. Requires a live object. */
+  | { readonly kind: 'present' }
+  /** `If-Match: "<etag>"`. Requires a live object with one of these versions. */
+  | { readonly kind: 'version'; readonly versions: readonly Ballot[] }
+  /** Requires that no record exists, not even a tombstone. Tombstones are kept for a day. */
+  | { readonly kind: 'unused' }
+  /**
+   * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
+   * be equivalent. The tag `judged` means "custom predicate"; it is hashed into stored data and cannot be renamed.
+   */
+  | { readonly kind: 'judged'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
+
+/** Ordered name-value pairs. */
+export type Meta = readonly (readonly [string, string])[];
+
+/**
+ * Returns whether the client is still waiting for the write. If the client has disconnected, a write that has not been
+ * proposed yet is dropped. The client may have retried on another node, and the original write could otherwise
+ * overwrite newer data.
+ */
+export type IsAwaited = () => boolean;
+
+export const ALWAYS_AWAITED: IsAwaited = () => true;
+
+/**
+ * Called before each Paxos proposal with the record about to be replaced, or null. Returning false fails the write like
+ * an unmet precondition. A retry of a write that was already applied cannot see the replaced record.
+ */
+export type OnReplace = (replaced: LiveRecord | null) => boolean;
+
+/** Identifies a write across client retries. */
+export interface WriteIdentity {
+  /** The operation ID, supplied by clients that may retry. If null, the coordinator generates one. */
+  readonly opId: OpId | null;
+  /**
+   * A hex digest that distinguishes a retry from a different write with the same ID. Defaults to a hash of the content;
+   * set it if the content changes between retries.
+   */
+  readonly fingerprint?: string;
+  /** The ID that release 0.1 nodes use for the same write. */
+  readonly opIdInVersion1?: OpId;
+  /** Unix time in milliseconds of the client's first attempt, if known. */
+  readonly firstSentMs?: number | null;
+}
+
+export interface PutRequest extends WriteIdentity {
+  readonly name: string;
+  /** At most MAX_INLINE_BODY_BYTES. The operation takes ownership of the buffer. */
+  readonly body: Buffer;
+  /** Hex SHA-256 of the body, if already known. */
+  readonly sha256?: string;
+  readonly contentType: string;
+  readonly meta: Meta;
+  readonly condition: WriteCondition;
+  /** Defaults to ALWAYS_AWAITED. */
+  readonly isAwaited?: IsAwaited;
+  readonly onReplace?: OnReplace;
+}
+
+/** Replaces an object's metadata and keeps its body. Has no effect if the object changed after it was read. */
+export interface UpdateMetadataRequest
+  extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isAwaited'> {
+  /** The record that the caller read. */
+  readonly current: LiveRecord;
+}
+
+/** A pull-based stream of body chunks. */
+export interface BodySource {
+  /** Returns the next chunk, or null at the end. Rejects if the sender aborts, in which case nothing is stored. */
+  next(): Promise<Buffer | null>;
+  /** Releases a consumed chunk. Omitted if the producer retains ownership. */
+  free?(chunk: Buffer): void;
+  /** Total size declared by the sender, if known. */
+  readonly size?: number | null;
+}
+
+export interface PutStreamRequest extends Omit<PutRequest, 'body' | 'sha256'> {
+  readonly source: BodySource;
+  /** Size declared by the client, or null if unknown. A body of any other length is rejected. */
+  readonly expectedSize: number | null;
+  /**
+   * Called after the last byte and before the commit. Returns null to proceed, or an error such as a digest mismatch.
+   */
+  readonly verify: (sha256: () => string) => { readonly code: ErrorCode; readonly detail: string } | null;
+  /** Returns metadata derived from the body, such as a checksum. Called after `verify`. */
+  readonly deriveMeta?: () => Meta;
+}
+
+/** A pull-based sequential reader of a stored body. */
+export interface BodyReader {
+  /** Returns the next chunk, or null at the end. Rejects if no replica can supply it. */
+  next(): Promise<Buffer | null>;
+  /** Releases a consumed chunk. Omitted if the producer retains ownership. */
+  free?(chunk: Buffer): void;
+  /** Stops reading and discards the chunks in flight. */
+  cancel(): void;
+}
+
+/** Bytes [offset, offset + length) of an object. */
+export interface ByteRange {
+  readonly offset: number;
+  readonly length: number;
+}
+
+export interface ListRequest {
+  readonly prefix: string;
+  /** Names that contain the delimiter after the prefix are rolled up into common prefixes. Null disables grouping. */
+  readonly delimiter: string | null;
+  /** Maximum objects and common prefixes combined, from 1 to MAX_LIST_PAGE_SIZE. */
+  readonly limit: number;
+  /** The cursor from the previous page, or null for the first page. */
+  readonly cursor: string | null;
+  /** Lower bound of the listing. Ignored if there is a cursor. */
+  readonly from?: { readonly name: string; readonly isInclusive: boolean } | null;
+  /** Which entries include their record: none (the default), zero-byte objects, or all. */
+  readonly records?: 'none' | 'empty' | 'all';
+}
+
+export interface ListedObject {
+  readonly name: string;
+  readonly size: number;
+  /** A strong ETag, including the quotes. */
+  readonly etag: string;
+  /** RFC 3339. */
+  readonly modified: string;
+  /** Present only if requested. Excludes the operation history and chunk checksums. */
+  readonly record?: LiveRecord;
+}
+
+export type ListOutcome =
+  | {
+      readonly kind: 'page';
+      readonly objects: readonly ListedObject[];
+      readonly commonPrefixes: readonly string[];
+      readonly cursor: string | null;
+    }
+  | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
+
+export interface DeleteRequest extends WriteIdentity {
+  readonly name: string;
+  readonly condition: WriteCondition;
+  readonly isAwaited?: IsAwaited;
+  readonly onReplace?: OnReplace;
+}
+
+export interface GetRequest {
+  readonly name: string;
+  /** `one` reads the nearest replica and flags the result as possibly stale. */
+  readonly consistency: 'linearizable' | 'one';
+  /** False for HEAD, which needs only the record. */
+  readonly wantBody: boolean;
+}
+
+/** Describes a committed write and its replication state at the time of the response. */
+export interface WriteReceipt {
+  readonly name: string;
+  /** Position on the ring. */
+  readonly key: number;
+  readonly size: number;
+  readonly sha256: string;
+  /** A strong ETag, including the quotes. */
+  readonly etag: string;
+  readonly version: string;
+  /** Name (`host:port`) of the owner. */
+  readonly owner: string;
+  readonly replicas: readonly { readonly node: string; readonly durable: boolean }[];
+  readonly replicationFactor: number;
+  readonly durableCopies: number;
+}
+
+export type WriteFailure =
+  | { readonly kind: 'precondition-failed'; readonly current: Ballot | null }
+  /** The write had no effect: no ACCEPT was sent, or it provably failed. */
+  | { readonly kind: 'not-applied'; readonly code: ErrorCode; readonly detail: string }
+  /** With DHT_ERR_EARLIER_TRY_UNKNOWN, this attempt had no effect but an earlier attempt may have been applied. */
+  | {
+      readonly kind: 'unknown';
+      readonly code: 'DHT_ERR_OUTCOME_UNKNOWN' | 'DHT_ERR_EARLIER_TRY_UNKNOWN';
+      readonly detail: string;
+    };
+
+export type PutOutcome =
+  { readonly kind: 'stored'; readonly isCreated: boolean; readonly receipt: WriteReceipt } | WriteFailure;
+export type DeleteOutcome = { readonly kind: 'deleted'; readonly wasPresent: boolean } | WriteFailure;
+export type GetOutcome =
+  | {
+      readonly kind: 'found';
+      readonly record: LiveRecord;
+      /** The inline body. Null if it was not requested or the body is large. */
+      readonly body: Buffer | null;
+      /** Returns a reader for a byte range of a large body. Never throws, and does no I/O until the first `next`. */
+      readonly open: (range: ByteRange) => BodyReader;
+      readonly isStalePossible: boolean;
+    }
+  | { readonly kind: 'absent' }
+  | { readonly kind: 'unavailable'; readonly code: ErrorCode; readonly detail: string };
+
+/** The object operations that a node offers to the gateway. */
+export interface ObjectService {
+  /** Stores a body of at most MAX_INLINE_BODY_BYTES. */
+  put(request: PutRequest): Promise<PutOutcome>;
+  /** Stores a body of any size. Delegates to `put` if the body turns out to be small. */
+  putStream(request: PutStreamRequest): Promise<PutOutcome>;
+  updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome>;
+  /** Lists names across the whole cluster. */
+  list(request: ListRequest): Promise<ListOutcome>;
+  get(request: GetRequest): Promise<GetOutcome>;
+  delete(request: DeleteRequest): Promise<DeleteOutcome>;
+}

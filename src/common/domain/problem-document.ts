@@ -1,0 +1,37 @@
+/**
+ * A node's error response, as parsed by clients. Errors from other servers, such as a proxy's error page, do not parse
+ * as one: a bare 404 does not prove that an object is absent.
+ * Source: [RFC 9457] "Problem Details for HTTP APIs".
+ */
+export interface ProblemDocument {
+  /** An error catalog code. A newer node may send codes that this client does not recognize. */
+  readonly code: string;
+  readonly title: string;
+  readonly detail: string;
+  readonly requestId: string;
+  readonly retryable: boolean;
+  /** For writes, `not-applied` or `unknown`. */
+  readonly outcome: string | null;
+}
+
+/** Returns null if the body is not a node's problem document. */
+export function parseProblem(body: Buffer): ProblemDocument | null {
+  let value: unknown;
+  try {
+    value = JSON.parse(body.toString('utf8'));
+  } catch {
+    return null;
+  }
+  if (typeof value !== 'object' || value === null) return null;
+  const { code, title, detail, requestId, retryable, outcome } = value as Readonly<Record<string, unknown>>;
+  if (typeof code !== 'string' || !/^DHT_ERR_[A-Z_]+$/.test(code)) return null;
+  const asString = (field: unknown): string => (typeof field === 'string' ? field : '');
+  return {
+    code,
+    title: asString(title),
+    detail: asString(detail),
+    requestId: asString(requestId),
+    retryable: retryable === true,
+    outcome: asString(outcome) || null,
+  };
+}

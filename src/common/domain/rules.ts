@@ -1,0 +1,137 @@
+/**
+ * One flag per protocol rule. Production always uses ALL_RULES. Tests disable one rule at a time to prove that the
+ * simulator detects the resulting bug.
+ *
+ * The L (layout) and R (register) numbers refer to docs/internals/protocol.md. A layout assigns token ranges to nodes,
+ * is versioned by an epoch, and is chosen by Paxos among the voters. A register is the Paxos state of one key. A
+ * watermark is the highest ballot of a purged tombstone.
+ * Source: protocol#layouts, protocol#registers, protocol#tests.
+ */
+export interface Rules {
+  /** L2: a layout accepted by one voter is not treated as decided. */
+  readonly acceptedIsNotDecided: boolean;
+  /** L2: a proposer uses the highest-ballot layout that the voters report. */
+  readonly adoptHighest: boolean;
+  /** L5: a rebalance completes only after a majority of each new replica set has caught up. */
+  readonly rebalanceWaitsForCatchUp: boolean;
+  /** L5: catch-up progress is reset whenever a layout is adopted. */
+  readonly catchUpResetsOnNewEpoch: boolean;
+  /** L6: a rebalance is also aborted when a range loses its majority, not only when a joining node is down. */
+  readonly abortsWithoutMajority: boolean;
+  /** L9: a leaving node exits only after a majority of the voters has persisted its latest layout. */
+  readonly leavingNodeAwaitsQuorum: boolean;
+  /** R1: a reply is sent only after the state it reports is fsynced. */
+  readonly replyAfterFsync: boolean;
+  /** R1: after a restart, a replica rejects ballots up to a persisted upper bound on the promises it may have lost. */
+  readonly enforcesPromiseCeiling: boolean;
+  /** R8: a read that sees different accepted ballots writes back the highest value before returning. */
+  readonly readWriteBack: boolean;
+  /** R8: a single-round read requires equal accepted ballots, not just equal versions. */
+  readonly readEqualBallots: boolean;
+  /** R5: PREPARE requires a ballot strictly above the promise. */
+  readonly promiseStrictlyAbove: boolean;
+  /** R6: for a key without a value, ACCEPT requires a ballot above the watermark. */
+  readonly watermarkStopsAccept: boolean;
+  /** R9: once an ACCEPT has been sent, a retry checks the operation history first. */
+  readonly idempotentRetry: boolean;
+  /** R9: a retry returns `unknown` if tombstone GC may have purged the key's operation history. */
+  readonly retryChecksPurgedHistory: boolean;
+  /** R9: a client retry is applied only if the key's operation history covers the time since the first attempt. */
+  readonly retryChecksHistoryCoverage: boolean;
+  /** R11: during a rebalance, the replicas that keep a range also catch up, not only those that gain it. */
+  readonly retainedCatchUp: boolean;
+  /** L10, R14: a node that lost a range and later regains it discards its stale registers for that range. */
+  readonly discardsStaleRanges: boolean;
+  /** L10, R14: stale registers are discarded atomically with the adoption of the layout. */
+  readonly discardWithLayout: boolean;
+  /** R6: a replica accepts a record only if it has durably stored the body. */
+  readonly acceptNeedsBody: boolean;
+  /** R3, L7: messages from another epoch are rejected. */
+  readonly epochFence: boolean;
+  /** R4, L7: a moving range requires a quorum in both its old and new replica sets. */
+  readonly jointQuorum: boolean;
+  /** R4, L7: a quorum in the old replica set alone is not enough. */
+  readonly requiresNewSetQuorum: boolean;
+  /** R10: repair transfers a record only with its body, within one epoch, and never below a promised ballot. */
+  readonly repairRespectsPromise: boolean;
+  /** R11: catch-up transfers promises as well as records, and re-proposes a record whose ballot is below a promise. */
+  readonly catchUpKeepsPromises: boolean;
+  /** R12: anti-entropy skips records at or below the watermark of an absent key. */
+  readonly watermarkStopsRepair: boolean;
+  /** R7: a replaced body is deleted only after the new record is durable. */
+  readonly unlinkAfterAccept: boolean;
+  /** R15: a previous replica deletes a record only after all new replicas have acknowledged it. */
+  readonly cleanupRequiresAllAcks: boolean;
+  /** R16: a restarted node serves no register requests until a majority confirms that its log has lost no writes. */
+  readonly amnesiaCheck: boolean;
+  /** R16: an empty disk gets a new node ID, so the node cannot violate promises that it lost. */
+  readonly emptyDiskGetsNewId: boolean;
+  /** R12: if a promise or watermark blocks a repair, the write-back uses a ballot above both. */
+  readonly antiEntropyRaisesBallot: boolean;
+  /** R13: a tombstone is purged only when all replicas hold it, not just a quorum. */
+  readonly purgeRequiresAllReplicas: boolean;
+  /** R13: a replica raises its watermark atomically with the purge. */
+  readonly purgeRaisesWatermark: boolean;
+  /** R13: before purging, a replica rechecks that the tombstone is still its latest state. */
+  readonly purgeRechecksTombstone: boolean;
+  /** R13: a write-back reconciles replicas that disagree about a tombstone. */
+  readonly purgeReconcilesReplicas: boolean;
+  /** L12: a forced recovery runs as a rebalance, so reads use the surviving replicas until the new ones catch up. */
+  readonly recoveryReadsSurvivors: boolean;
+  /** R17: after writing an object, the writer verifies that the bucket still exists. */
+  readonly writeConfirmsBucket: boolean;
+  /** R18: a multipart upload is completed or aborted exactly once. */
+  readonly multipartFinalizedOnce: boolean;
+  /** R19: the current version is saved as noncurrent before it is replaced. */
+  readonly savesNoncurrentVersionFirst: boolean;
+  /** R20: deleting a version leaves a tombstone under its noncurrent name. */
+  readonly versionDeleteLeavesTombstone: boolean;
+  /** R21: a noncurrent version is marked before it is promoted to current. */
+  readonly marksVersionBeforePromotion: boolean;
+  /** R22: parts are deleted only after two checks find them unreferenced. */
+  readonly partGcChecksTwice: boolean;
+}
+
+export const ALL_RULES: Rules = {
+  acceptedIsNotDecided: true,
+  adoptHighest: true,
+  rebalanceWaitsForCatchUp: true,
+  catchUpResetsOnNewEpoch: true,
+  abortsWithoutMajority: true,
+  leavingNodeAwaitsQuorum: true,
+  replyAfterFsync: true,
+  enforcesPromiseCeiling: true,
+  readWriteBack: true,
+  readEqualBallots: true,
+  promiseStrictlyAbove: true,
+  watermarkStopsAccept: true,
+  idempotentRetry: true,
+  retryChecksPurgedHistory: true,
+  retryChecksHistoryCoverage: true,
+  retainedCatchUp: true,
+  discardsStaleRanges: true,
+  discardWithLayout: true,
+  acceptNeedsBody: true,
+  epochFence: true,
+  jointQuorum: true,
+  requiresNewSetQuorum: true,
+  repairRespectsPromise: true,
+  catchUpKeepsPromises: true,
+  watermarkStopsRepair: true,
+  unlinkAfterAccept: true,
+  cleanupRequiresAllAcks: true,
+  amnesiaCheck: true,
+  emptyDiskGetsNewId: true,
+  antiEntropyRaisesBallot: true,
+  purgeRequiresAllReplicas: true,
+  purgeRaisesWatermark: true,
+  purgeRechecksTombstone: true,
+  purgeReconcilesReplicas: true,
+  recoveryReadsSurvivors: true,
+  writeConfirmsBucket: true,
+  multipartFinalizedOnce: true,
+  savesNoncurrentVersionFirst: true,
+  versionDeleteLeavesTombstone: true,
+  marksVersionBeforePromotion: true,
+  partGcChecksTwice: true,
+};

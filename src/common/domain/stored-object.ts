@@ -1,0 +1,60 @@
+/**
+ * The value that Paxos replicates for each key: the metadata record of an object, or a tombstone. Bodies are immutable
+ * and have random IDs, so two writers never share one. The record holds the body's size, digest and location.
+ * Source: protocol#registers.
+ */
+import type { Ballot } from './ballot.ts';
+import type { BodyId, OpId } from './ids.ts';
+
+/** The result of an operation, kept so that a retry returns the same result (R9). */
+export interface OpResult {
+  readonly opId: OpId;
+  /** The version that the operation created, which is the ballot of its first ACCEPT. */
+  readonly version: Ballot;
+  readonly kind: 'created' | 'replaced' | 'deleted';
+}
+
+/** Whether the body is stored in the log with its record, or in its own file. */
+export type BodyStorage = 'inline' | 'file';
+
+export interface RecordBody {
+  readonly bodyId: BodyId;
+  /** In bytes. */
+  readonly size: number;
+  /** Lowercase hex digest of the whole body. */
+  readonly sha256: string;
+  readonly where: BodyStorage;
+  /** CRC32 of each 256 KiB chunk. Empty for inline bodies, which the log record's checksum covers. */
+  readonly chunkCrcs: readonly number[];
+}
+
+interface RecordBase {
+  /** The ballot of the write that created this value. Used as the ETag and for conditional writes. */
+  readonly version: Ballot;
+  /** The latest MAX_OP_HISTORY operations on this key, oldest first. */
+  readonly ops: readonly OpResult[];
+  /**
+   * The highest ballot of any purged tombstone that the replicas reported when the key was created. Operations up to
+   * this ballot may be missing from `ops`. Overwrites keep the value (R9).
+   */
+  readonly historyWatermark: Ballot;
+}
+
+export interface LiveRecord extends RecordBase {
+  readonly kind: 'object';
+  readonly body: RecordBody;
+  readonly contentType: string;
+  /** User metadata, with lowercase names and without the `x-dht-meta-` prefix. */
+  readonly meta: readonly (readonly [string, string])[];
+  /** Unix time in milliseconds at which the object was first created under this name. */
+  readonly createdMs: number;
+}
+
+export interface TombstoneRecord extends RecordBase {
+  readonly kind: 'tombstone';
+}
+
+export type ObjectRecord = LiveRecord | TombstoneRecord;
+
+/** Operations kept in a record's history (protocol#retries). */
+export const MAX_OP_HISTORY = 8;

@@ -1,0 +1,65 @@
+/**
+ * CRC32 (IEEE) with caching. A large chunk is sent to each replica and written to a file, each time with a different
+ * header. The chunk's CRC is computed once and then combined with the CRC of each header.
+ */
+import { crc32 } from './crc32.ts';
+
+/** Size from which caching and combining is cheaper than recomputing. */
+const MIN_CACHED_BYTES = 32 * 1024;
+const POLYNOMIAL = 0xedb88320;
+/** x^(2^i) modulo the polynomial, for i from 0 to 31; x^0 is the highest bit. */
+const POWERS = computePowers();
+
+const cache = new WeakMap<Uint8Array, number>();
+/** Caches the factor for the most recent length, because most chunks have the same size. */
+let lastLength = 0;
+let lastFactor = 1 << 31;
+
+/** Returns the CRC32. The result may be cached, so the bytes must not change afterward. */
+export function checksum(bytes: Uint8Array): number {
+  if (bytes.length < MIN_CACHED_BYTES) return crc32(bytes);
+  let sum = cache.get(bytes);
+  if (sum === undefined) {
+    sum = crc32(bytes);
+    cache.set(bytes, sum);
+  }
+  return sum;
+}
+
+/** Returns the CRC32 of `head` followed by `body`. */
+export function combineChecksum(head: Uint8Array, body: Uint8Array): number {
+  const headCrc = crc32(head);
+  if (body.length < MIN_CACHED_BYTES) return body.length === 0 ? headCrc : crc32(body, headCrc);
+  if (body.length !== lastLength) {
+    lastFactor = computeShiftFactor(body.length);
+    lastLength = body.length;
+  }
+  return (multiply(lastFactor, headCrc) ^ checksum(body)) >>> 0;
+}
+
+/** Returns x^(8 * length), the factor that shifts a checksum by `length` bytes. */
+function computeShiftFactor(length: number): number {
+  let factor = 1 << 31;
+  for (let rest = length, i = 3; rest > 0; rest = Math.floor(rest / 2), i++)
+    if (rest % 2 === 1) factor = multiply(POWERS[i % 32] ?? 0, factor);
+  return factor;
+}
+
+/** The product of two polynomials over GF(2), bits in reflected order, modulo the polynomial. */
+function multiply(a: number, b: number): number {
+  let product = 0;
+  for (let bit = 31; bit >= 0; bit--) {
+    if (((a >>> bit) & 1) === 1) product ^= b;
+    b = (b & 1) === 1 ? (b >>> 1) ^ POLYNOMIAL : b >>> 1;
+  }
+  return product;
+}
+
+function computePowers(): readonly number[] {
+  const result = [1 << 30];
+  for (let i = 1; i < 32; i++) {
+    const last = result[i - 1] ?? 0;
+    result.push(multiply(last, last));
+  }
+  return result;
+}

@@ -1,0 +1,135 @@
+/**
+ * Binary encoding of a layout (the assignment of token ranges to nodes), used on the wire and in the log. Ranges refer
+ * to members by index, so 30 nodes with 16 tokens each take about 20 KB.
+ *
+ * In a range, `old` and `new` are the replica sets before and after a rebalance, and `since` maps a replica to the
+ * epoch in which it gained the range.
+ */
+import type { ClusterId, NodeId } from '../domain/ids.ts';
+import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
+import { MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
+import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/ring-position.ts';
+import { DecodeError, type BinaryReader } from './binary-reader.ts';
+import type { BinaryWriter } from './binary-writer.ts';
+
+const LAYOUT_ENCODING_VERSION = 1;
+const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
+/** Flags in the phase byte. */
+const PHASE_MOVING = 1;
+const HAS_RECOVERIES = 2;
+const MAX_LIST_LENGTH = 100_000;
+
+export function writeLayout(writer: BinaryWriter, layout: Layout): void {
+  const memberIndexes = new Map<NodeId, number>(layout.members.map((m, i) => [m.nodeId, i]));
+  const writeIndex = (w: BinaryWriter, id: NodeId): void => {
+    const index = memberIndexes.get(id);
+    if (index === undefined) throw new RangeError(`layout references non-member ${id}`);
+    w.u16(index);
+  };
+  writer.u8(LAYOUT_ENCODING_VERSION);
+  writer.hex(layout.clusterId, 16);
+  writer.u64(layout.epoch);
+  writer.u8(layout.keyBits);
+  writer.u16(layout.replicas);
+  writer.u16(layout.tokensPerNode);
+  writer.u16(layout.candidatesPerToken);
+  writer.u8((layout.phase === 'stable' ? 0 : PHASE_MOVING) + (layout.recoveries.length === 0 ? 0 : HAS_RECOVERIES));
+  writer.list(layout.members, (w, m) => {
+    w.hex(m.nodeId, 16);
+    w.text(m.name);
+    w.text(m.advertise);
+    w.list(m.tokens, (v, token) => {
+      v.u64(token);
+    });
+    w.text(m.zone);
+    w.f64(m.weight);
+    w.u8(MEMBER_STATES.indexOf(m.state));
+  });
+  writer.list(layout.voters, writeIndex);
+  writer.list(layout.ranges, (w, range) => {
+    w.u64(range.end);
+    w.list(range.old, writeIndex);
+    w.list(range.new, writeIndex);
+    w.list([...range.since], (v, [id, epoch]) => {
+      writeIndex(v, id);
+      v.u64(epoch);
+    });
+  });
+  if (layout.recoveries.length === 0) return;
+  writer.list(layout.recoveries, (w, recovery) => {
+    w.u64(recovery.epoch);
+    w.u64(recovery.fromEpoch);
+    w.u64(recovery.atMs);
+    w.text(recovery.by);
+    w.list(recovery.lost, (v, name) => {
+      v.text(name);
+    });
+  });
+}
+
+export function readLayout(reader: BinaryReader): Layout {
+  const encodingVersion = reader.u8();
+  if (encodingVersion !== LAYOUT_ENCODING_VERSION)
+    throw new DecodeError(`unsupported layout encoding version ${encodingVersion}`);
+  const clusterId = reader.hex(16) as ClusterId;
+  const epoch = reader.epoch();
+  const keyBits = reader.u8();
+  if (keyBits < MIN_KEY_BITS || keyBits > MAX_KEY_BITS) throw new DecodeError(`invalid keyBits ${keyBits}`);
+  const replicas = reader.u16();
+  const tokensPerNode = reader.u16();
+  const candidatesPerToken = reader.u16();
+  const phase = reader.u8();
+  if (phase > (PHASE_MOVING | HAS_RECOVERIES)) throw new DecodeError(`invalid layout phase ${phase}`);
+  const readPosition = (r: BinaryReader): Position => {
+    const position = r.u64();
+    if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} does not fit in ${keyBits} bits`);
+    return position as Position;
+  };
+  const members = reader.list(MAX_MEMBERS, 40, (r): LayoutMember => {
+    const nodeId = r.hex(16) as NodeId;
+    const name = r.text();
+    const advertise = r.text();
+    const tokens = r.list(MAX_LIST_LENGTH, 8, readPosition);
+    if (tokens.length === 0) throw new DecodeError('member without a token');
+    const zone = r.text();
+    const weight = r.f64();
+    const state = MEMBER_STATES[r.u8()];
+    if (state === undefined || !(weight > 0)) throw new DecodeError('invalid member state or weight');
+    return { nodeId, name, advertise, tokens, zone, weight, state };
+  });
+  const readMember = (r: BinaryReader): NodeId => {
+    const member = members[r.u16()];
+    if (member === undefined) throw new DecodeError('invalid member index');
+    return member.nodeId;
+  };
+  const voters = reader.list(MAX_MEMBERS, 2, readMember);
+  const ranges = reader.list(MAX_LIST_LENGTH, 20, (r): LayoutRange => ({
+    end: readPosition(r),
+    old: r.list(MAX_MEMBERS, 2, readMember),
+    new: r.list(MAX_MEMBERS, 2, readMember),
+    since: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
+  }));
+  const recoveries =
+    (phase & HAS_RECOVERIES) === 0
+      ? []
+      : reader.list(MAX_RECOVERIES, 30, (r): RecoveryRecord => ({
+          epoch: r.u64(),
+          fromEpoch: r.u64(),
+          atMs: r.u64(),
+          by: r.text(),
+          lost: r.list(MAX_MEMBERS, 2, (v) => v.text()),
+        }));
+  return {
+    clusterId,
+    epoch,
+    keyBits,
+    replicas,
+    tokensPerNode,
+    candidatesPerToken,
+    members,
+    voters,
+    phase: (phase & PHASE_MOVING) === 0 ? 'stable' : 'moving',
+    ranges,
+    recoveries,
+  };
+}

@@ -1,0 +1,66 @@
+/**
+ * Interface for authenticated byte streams. TLS is handled by the implementation. The simulator substitutes it at
+ * the byte level, so framing, pooling, timeouts and backpressure are all exercised.
+ */
+import type { DhtError } from '../domain/error-catalog.ts';
+import type { NodeAddress } from '../domain/node-address.ts';
+
+export interface ByteStreamHandlers {
+  /** Delivers bytes in order, with arbitrary chunk boundaries. The buffer is valid only during the call. */
+  onBytes(bytes: Buffer): void;
+  /** The write buffer has drained after `write` returned false. */
+  onDrain(): void;
+  /** Called exactly once, after all other handlers. `error` is null for a graceful close by either side. */
+  onClose(error: Error | null): void;
+}
+
+export interface ByteStream {
+  /** For logging only. Not trusted. */
+  readonly remote: string;
+  /** Call once, synchronously after receiving the stream. No handler runs before that. */
+  start(handlers: ByteStreamHandlers): void;
+  /**
+   * Queues the chunks in order, as one vectored write where possible. The stream owns the buffers until they are
+   * written. Ignored after close.
+   *
+   * @returns False above the high-water mark. The caller should then wait for onDrain.
+   */
+  write(chunks: readonly Uint8Array[]): boolean;
+  /** Returns the bytes not yet handed to the operating system. */
+  queuedBytes(): number;
+  /** Suspends onBytes until `resume`, which applies backpressure to the sender. */
+  pause(): void;
+  resume(): void;
+  /** Flushes what is queued, then closes. */
+  end(): void;
+  /** Closes immediately and discards queued bytes. */
+  destroy(): void;
+}
+
+export interface Listener {
+  /** The port actually bound, which differs from the requested port if that was 0. */
+  readonly port: number;
+  close(): Promise<void>;
+}
+
+/** An inbound connection that failed authentication. */
+export interface RejectedConnection {
+  /** For logging only. */
+  readonly remote: string;
+  readonly error: DhtError;
+}
+
+export interface ByteNetwork {
+  /**
+   * Opens a connection. Rejects with DHT_ERR_PEER_UNAUTHENTICATED if the secrets differ, and otherwise with the
+   * platform's error.
+   */
+  dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream>;
+  /** Accepts streams on `host` and `port`, where 0 picks a free port. `onRejected` reports failed handshakes. */
+  listen(
+    host: string,
+    port: number,
+    onStream: (stream: ByteStream) => void,
+    onRejected?: (connection: RejectedConnection) => void,
+  ): Promise<Listener>;
+}

@@ -1,0 +1,63 @@
+/**
+ * Interface to Kubernetes, which provides the desired node count and a record shared by all nodes of the installation.
+ * It never determines data ownership or node liveness. Only cluster bootstrap depends on it, so an `unknown` result is
+ * always safe.
+ * Source: protocol#bootstrap; [K8s StatefulSet] "Deployment and Scaling Guarantees".
+ */
+
+/** The desired node count, from an uncached read. */
+export type DesiredNodes =
+  | {
+      readonly kind: 'known';
+      /** UID of the StatefulSet. A recreated set with the same name is a different installation. */
+      readonly uid: string;
+      readonly replicas: number;
+      /** Ordinal of the first node. */
+      readonly firstOrdinal: number;
+      readonly isDeleting: boolean;
+    }
+  /** The StatefulSet does not exist. */
+  | { readonly kind: 'gone' }
+  /** The request timed out, was forbidden, or returned an invalid response. */
+  | { readonly kind: 'unknown'; readonly detail: string };
+
+/** State shared by the nodes of one installation. It survives an uninstall. Unset entries are null. */
+export interface ClusterRecord {
+  readonly secret: string | null;
+  readonly clusterId: string | null;
+  /** UID of the StatefulSet in which cluster `clusterId` last started. */
+  readonly statefulSetUid: string | null;
+  /** Gateway credentials as `name:token` lines, or ANONYMOUS_ACCESS. */
+  readonly tokens: string | null;
+}
+
+/** Value of `tokens` that disables gateway authentication. */
+export const ANONYMOUS_ACCESS = 'anonymous';
+
+export type ClusterRecordOutcome =
+  | { readonly kind: 'record'; readonly record: ClusterRecord; readonly version: string }
+  | { readonly kind: 'unknown'; readonly detail: string };
+
+export type RecordUpdateOutcome =
+  | { readonly kind: 'filled' }
+  /** The record was modified concurrently. Read it again. */
+  | { readonly kind: 'conflict' }
+  | { readonly kind: 'unknown'; readonly detail: string };
+
+/** Data volume claims that predate the current StatefulSet and may therefore hold an earlier installation's data. */
+export type RetainedClaims =
+  | { readonly kind: 'known'; readonly statefulSetUid: string; readonly names: readonly string[] }
+  | { readonly kind: 'unknown'; readonly detail: string };
+
+/** Whether a node may bootstrap its installation's cluster. */
+export type BootstrapAuthorization =
+  { readonly kind: 'authorized' } | { readonly kind: 'denied'; readonly detail: string };
+
+/** Methods never reject and always complete within a bounded time. */
+export interface ClusterInfo {
+  desired(): Promise<DesiredNodes>;
+  retainedClaims(): Promise<RetainedClaims>;
+  record(): Promise<ClusterRecordOutcome>;
+  /** Writes the entries if the record is still at `version`. */
+  fill(entries: Partial<ClusterRecord>, version: string): Promise<RecordUpdateOutcome>;
+}

@@ -1,0 +1,55 @@
+/**
+ * File system interface, with only the durability guarantees of POSIX. File contents survive a crash only after `sync`.
+ * Creations, renames and removals survive only after `syncDirectory`. Paths are absolute and use `/`.
+ *
+ * Errors carry Node's `code` values (ENOENT, EIO, ENOSPC, EEXIST). DHT_ERR_OVERLOADED is not a disk failure: the
+ * process is out of file descriptors or memory, and the operation may be retried.
+ * Source: [ALICE] "Persistence properties".
+ */
+export interface DiskFile {
+  /** Reads `length` bytes from `position`, or fewer at the end of the file. */
+  read(position: number, length: number): Promise<Buffer>;
+  /** Writes the chunks contiguously at `position` as one vectored write. */
+  write(position: number, chunks: readonly Uint8Array[]): Promise<void>;
+  /**
+   * Combines `write` and `sync`, which halves the disk round trips for a log. The file must not have been renamed since
+   * it was opened. On failure the contents are undefined.
+   */
+  writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void>;
+  /** Flushes data and size with fdatasync. On failure the contents are undefined. */
+  sync(): Promise<void>;
+  truncate(length: number): Promise<void>;
+  size(): Promise<number>;
+  close(): Promise<void>;
+}
+
+export interface DiskSpace {
+  readonly totalBytes: number;
+  readonly freeBytes: number;
+  /** 0 if there is no limit or the file system does not report one. */
+  readonly totalInodes: number;
+  readonly freeInodes: number;
+}
+
+export interface DiskLock {
+  release(): Promise<void>;
+}
+
+export interface Disk {
+  /** Creates the directory and its missing parents, durably. */
+  makeDirectory(path: string): Promise<void>;
+  /** Returns the sorted entry names, or an empty list if the directory does not exist. */
+  list(path: string): Promise<string[]>;
+  /** `create` requires that the file does not exist. `read` and `update` require that it does. */
+  open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile>;
+  /** Atomically replaces `to`. */
+  rename(from: string, to: string): Promise<void>;
+  remove(path: string): Promise<void>;
+  syncDirectory(path: string): Promise<void>;
+  space(path: string): Promise<DiskSpace>;
+  /**
+   * Locks the directory with a Unix socket, because Node has no flock and PIDs are not unique across containers.
+   * Rejects with DHT_ERR_DATA_DIR_IN_USE if a running process holds the lock. A stale socket is replaced.
+   */
+  lock(directory: string): Promise<DiskLock>;
+}

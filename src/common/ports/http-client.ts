@@ -1,0 +1,55 @@
+/** The HTTP client interface of the CLI and the canary. Uploads and downloads are streamed with backpressure. */
+import type { BodyReader, BodySource } from '../domain/object-operation.ts';
+
+export interface HttpRequest {
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
+  /** The path is sent verbatim, without normalization. */
+  readonly url: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: Uint8Array | null;
+  /** The request fails if the server neither accepts nor sends data for this long. */
+  readonly idleTimeoutMs: number;
+}
+
+/** A request with a streamed body. */
+export interface HttpUpload extends Omit<HttpRequest, 'body'> {
+  readonly source: BodySource;
+  /** Content length in bytes, or null for chunked transfer encoding. */
+  readonly size: number | null;
+}
+
+interface HttpHead {
+  readonly status: number;
+  /** Header names are lowercase. */
+  readonly headers: ReadonlyMap<string, string>;
+}
+
+export interface HttpResponse extends HttpHead {
+  readonly body: Buffer;
+}
+
+export interface HttpDownload extends HttpHead {
+  /** `next` throws NoResponseError if the connection fails before the body is complete. */
+  readonly body: BodyReader;
+}
+
+/** No complete response was received. The message is suitable for users. */
+export class NoResponseError extends Error {
+  /** False only if the server cannot have received any part of the request. */
+  readonly mayHaveArrived: boolean;
+
+  constructor(message: string, mayHaveArrived: boolean, options?: { readonly cause: unknown }) {
+    super(message, options);
+    this.mayHaveArrived = mayHaveArrived;
+  }
+}
+
+/** All methods throw NoResponseError on network errors and timeouts. Requests are never retried. */
+export interface HttpClient {
+  /** Buffers the response. Throws if it exceeds the client's size limit. */
+  send(request: HttpRequest): Promise<HttpResponse>;
+  /** Like `send`, but stops sending if the server responds early. Errors from the source are rethrown unchanged. */
+  upload(request: HttpUpload): Promise<HttpResponse>;
+  /** Resolves when the headers arrive. The caller must read or cancel the body. */
+  download(request: HttpRequest): Promise<HttpDownload>;
+}

@@ -1,0 +1,90 @@
+/** Interface to the CLI user's files. All errors have user-facing messages. */
+import type { BodySource } from '../domain/object-operation.ts';
+
+/** The file was modified while being read, so the data is inconsistent. */
+export class FileChangedError extends Error {
+  constructor(path: string) {
+    super(`${path} changed while it was being read; upload a copy of it instead`);
+  }
+}
+
+/** A file opened for sequential reading. */
+export interface OpenFile extends BodySource {
+  /** Size in bytes, or null if unknown. */
+  readonly size: number | null;
+  close(): Promise<void>;
+}
+
+export interface FoundFile {
+  readonly path: string;
+  /** Path segments relative to the scanned directory. */
+  readonly segments: readonly string[];
+  readonly size: number;
+}
+
+/** An entry that a directory scan skipped. `skipped` is the reason. */
+export interface SkippedFile {
+  readonly path: string;
+  readonly skipped: string;
+  /** True if a copy of the directory is incomplete without this entry. */
+  readonly isMissing: boolean;
+}
+
+/** The target of a download. */
+export interface FileTarget {
+  readonly path: string;
+  /** Returns the tag (the object version identifier) of a partial file from an earlier download, if any. */
+  findPartialTag(): Promise<string | null>;
+  /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
+  begin(tag: string): Promise<PartFile>;
+}
+
+/** A temporary file in the target's directory, used until the download completes. */
+export interface PartFile {
+  /** Bytes already present when the file was opened. */
+  readonly size: number;
+  /** Opens the already present bytes for reading. */
+  openExisting(): Promise<OpenFile>;
+  append(bytes: Uint8Array): Promise<void>;
+  /** Moves the data to the target. An existing target keeps its owner, permissions and hard links. */
+  finish(): Promise<void>;
+  /** Closes the file without committing it, and either keeps it for a later attempt or deletes it. */
+  abandon(action: 'keep' | 'drop'): Promise<void>;
+}
+
+/** A write-only sequential output, such as a pipe, a device or an inherited file descriptor. */
+export interface OutputStream {
+  append(bytes: Uint8Array): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** What an output path resolves to. */
+export type Destination =
+  | { readonly kind: 'file'; readonly target: FileTarget }
+  /** For a pipe, `open` blocks until there is a reader. */
+  | { readonly kind: 'stream'; open(): Promise<OutputStream> }
+  | { readonly kind: 'standard-output' };
+
+export interface LocalFiles {
+  /** Reads the whole file. Rejects if it exceeds `maxBytes` or is a directory. */
+  read(path: string, maxBytes: number): Promise<Buffer>;
+  /**
+   * Opens a regular file. If it changes during the read, `next` rejects with FileChangedError before the last chunk.
+   */
+  open(path: string): Promise<OpenFile>;
+  isDirectory(path: string): Promise<boolean>;
+  /** Recursively yields files, sorted within each directory. Skips node data directories. */
+  walk(directory: string): AsyncIterable<FoundFile | SkippedFile>;
+  /** Follows symbolic links. Rejects if the path is a directory. */
+  destination(path: string): Promise<Destination>;
+  /**
+   * Resolves a target under the current directory and creates its parents. Rejects if a segment or symbolic link
+   * escapes that directory. The returned path is relative. If two targets resolve to the same file, only one can
+   * finish.
+   */
+  resolveTarget(segments: readonly string[]): Promise<FileTarget>;
+  /** Creates the directory and any missing parents. */
+  makeDirectory(path: string): Promise<void>;
+  /** Creates a file readable only by its owner. An existing file is left unchanged. */
+  createSecret(path: string, text: string): Promise<void>;
+}

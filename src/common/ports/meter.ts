@@ -1,0 +1,32 @@
+/** Interface for Prometheus metrics. Each metric is registered once at startup with all of its label sets. */
+export type Labels = Readonly<Record<string, string>>;
+
+export interface Counter {
+  add(amount: number, labels?: Labels): void;
+}
+export interface Gauge {
+  set(value: number, labels?: Labels): void;
+  /** Removes the series with these labels. */
+  remove(labels: Labels): void;
+}
+export interface Histogram {
+  observe(value: number, labels?: Labels): void;
+}
+
+export interface MetricOptions {
+  /** Prometheus name in base units, `dht_..._seconds`, `..._bytes`, `..._total`. */
+  readonly name: string;
+  readonly help: string;
+  readonly labelNames?: readonly string[];
+  /** Label sets initialized to 0 at startup. */
+  readonly initial?: readonly Labels[];
+}
+
+export interface Meter {
+  counter(options: MetricOptions): Counter;
+  gauge(options: MetricOptions): Gauge;
+  /** `buckets`: upper bounds in the metric's unit. */
+  histogram(options: MetricOptions & { readonly buckets: readonly number[] }): Histogram;
+  /** Registers a callback that refreshes gauges before each scrape. */
+  onScrape(refresh: () => void): void;
+}

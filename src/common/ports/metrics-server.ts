@@ -1,0 +1,14 @@
+/** Lets a CLI command serve `/metrics` and `/livez`. */
+import type { Meter } from './meter.ts';
+
+export interface MetricsServer {
+  readonly meter: Meter;
+  /** Port 0 picks a free port. Rejects with the platform's error. */
+  listen(address: { readonly host: string; readonly port: number }): Promise<ListeningMetricsServer>;
+}
+
+export interface ListeningMetricsServer {
+  /** The port actually bound. */
+  readonly port: number;
+  close(): Promise<void>;
+}

@@ -1,0 +1,15 @@
+/** Interface for CLI output and termination signals. */
+export interface Terminal {
+  /** Writes to stdout. */
+  print(content: string): void;
+  /** Writes a chunk to stdout and resolves when it can accept more. */
+  writeChunk(bytes: Uint8Array): Promise<void>;
+  /** Writes messages and progress to stderr. */
+  note(text: string): void;
+  /** Whether stderr is a TTY and can show live progress. */
+  readonly isInteractive: boolean;
+  /** Terminal width in characters. */
+  readonly columns: number;
+  /** Calls `fn` on each interrupt or termination signal. */
+  onStop(fn: () => void): void;
+}

@@ -1,0 +1,211 @@
+/**
+ * Streams a byte range of an immutable body from its replicas, with read-ahead and per-chunk failover. A body ID always
+ * identifies the same bytes, so chunks from different replicas never mix versions.
+ *
+ * Every fetch but the first starts at a chunk boundary. If every replica reports the body missing, the object was
+ * replaced and the stream fails immediately. Unresponsive replicas are retried for up to `progressTimeoutMs`.
+ *
+ * Memory: at most `readAheadWindowBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so
+ * many slow readers cannot exhaust memory. Source: protocol#reads, R8.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import { freeBody } from '../../common/domain/body-memory.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+
+/** Read-ahead memory budget, in bytes, shared by a group of streams. */
+export class ReadAheadBudget {
+  #availableBytes: number;
+
+  constructor(maxBytes: number) {
+    this.#availableBytes = maxBytes;
+  }
+
+  tryAcquire(bytes: number): boolean {
+    if (bytes > this.#availableBytes) return false;
+    this.#availableBytes -= bytes;
+    return true;
+  }
+
+  release(bytes: number): void {
+    this.#availableBytes += bytes;
+  }
+}
+
+export interface RemoteBodyReaderDeps {
+  readonly caller: PeerCaller;
+  readonly sleeper: Sleeper;
+  readonly readAheadBudget: ReadAheadBudget;
+}
+
+export interface RemoteBodyReaderOptions {
+  readonly chunkBytes: number;
+  /**
+   * Bytes per fetch: a multiple of `chunkBytes`, at most one frame body. Larger fetches need fewer RPCs, but only
+   * single-chunk fetches use pooled buffers (domain/body-memory.ts).
+   */
+  readonly fetchBytes: number;
+  /** Maximum bytes in flight or buffered per reader. At least `fetchBytes`. */
+  readonly readAheadWindowBytes: number;
+  /** Timeout for one fetch from one replica. */
+  readonly callTimeoutMs: number;
+  /** The stream fails if no chunk arrives for this long. */
+  readonly progressTimeoutMs: number;
+}
+
+export interface RemoteBodyReaderTask {
+  readonly name: string;
+  readonly bodyId: BodyId;
+  readonly size: number;
+  readonly range: ByteRange;
+  /**
+   * True for a body stored in its own file. Chunks of other bodies may be shared with a cache and must not be freed.
+   */
+  readonly isInFile: boolean;
+  /** Returns the replicas to fetch from, in preference order. Called for every chunk. */
+  readonly holders: () => readonly PeerTarget[];
+}
+
+const RETRY_DELAY_MS = 200;
+
+interface PendingChunk {
+  readonly bytes: Promise<Buffer | null>;
+  readonly budgetBytes: number;
+}
+
+export class RemoteBodyReader implements BodyReader {
+  readonly #deps: RemoteBodyReaderDeps;
+  readonly #options: RemoteBodyReaderOptions;
+  readonly #task: RemoteBodyReaderTask;
+  readonly #end: number;
+  #offset: number;
+  #window: PendingChunk[] = [];
+  #readAheadWindowBytes = 0;
+  /** Replicas whose last fetch failed. They are tried last. */
+  readonly #failedHolders = new Set<NodeId | null>();
+  #failure: string | null = null;
+  #isCanceled = false;
+
+  constructor(deps: RemoteBodyReaderDeps, options: RemoteBodyReaderOptions, task: RemoteBodyReaderTask) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#task = task;
+    this.#offset = Math.min(task.range.offset, task.size);
+    this.#end = Math.min(task.range.offset + task.range.length, task.size);
+  }
+
+  /**
+   * Returns the next chunk, or null at the end of the range.
+   *
+   * @throws DHT_ERR_NO_QUORUM if no replica can supply it.
+   */
+  async next(): Promise<Buffer | null> {
+    if (this.#isCanceled) return null;
+    this.#fill({ isReaderWaiting: true });
+    const chunk = this.#window.shift();
+    if (chunk === undefined) return null;
+    const bytes = await chunk.bytes;
+    // Release even if the read was canceled meanwhile, because this chunk has already left the window.
+    this.#releaseBudget(chunk);
+    if (this.#isCanceled) return this.#discard(bytes);
+    if (bytes === null) {
+      this.cancel();
+      throw new DhtError('DHT_ERR_NO_QUORUM', this.#failure ?? 'no replica could serve the object data');
+    }
+    this.#fill({ isReaderWaiting: false });
+    return bytes;
+  }
+
+  free(chunk: Buffer): void {
+    if (this.#task.isInFile) freeBody(chunk);
+  }
+
+  cancel(): void {
+    this.#isCanceled = true;
+    for (const chunk of this.#window) {
+      this.#releaseBudget(chunk);
+      void chunk.bytes.then((bytes) => this.#discard(bytes));
+    }
+    this.#window = [];
+  }
+
+  /** Frees an undelivered chunk immediately. Left to the garbage collector, it would use memory outside the budget. */
+  #discard(bytes: Buffer | null): null {
+    if (bytes !== null) this.free(bytes);
+    return null;
+  }
+
+  #releaseBudget(chunk: PendingChunk): void {
+    this.#readAheadWindowBytes -= chunk.budgetBytes;
+    this.#deps.readAheadBudget.release(chunk.budgetBytes);
+  }
+
+  /**
+   * Reads ahead while the budget allows. If the budget is exhausted, fetches only the chunk that the reader needs now.
+   */
+  #fill({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
+    const { chunkBytes, fetchBytes, readAheadWindowBytes } = this.#options;
+    while (!this.#isCanceled && this.#offset < this.#end) {
+      const bytes = this.#nextFetchLength(fetchBytes);
+      const isAhead =
+        this.#readAheadWindowBytes + bytes <= readAheadWindowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
+      if (isAhead) this.#readAheadWindowBytes += bytes;
+      else if (!isReaderWaiting || this.#window.length > 0) return;
+      const length = isAhead ? bytes : this.#nextFetchLength(chunkBytes);
+      this.#window.push({ bytes: this.#fetch(this.#offset, length), budgetBytes: isAhead ? bytes : 0 });
+      this.#offset += length;
+    }
+  }
+
+  /** Returns the distance to the last chunk boundary within `maxBytes`, or to the end of the range. */
+  #nextFetchLength(maxBytes: number): number {
+    const { chunkBytes } = this.#options;
+    const boundary = Math.floor((this.#offset + maxBytes) / chunkBytes) * chunkBytes;
+    return Math.min(boundary, this.#end) - this.#offset;
+  }
+
+  /** Resolves to null if no replica can supply the range. Never rejects. */
+  async #fetch(offset: number, length: number): Promise<Buffer | null> {
+    const { caller, sleeper } = this.#deps;
+    const { callTimeoutMs, progressTimeoutMs } = this.#options;
+    const { name, bodyId, size } = this.#task;
+    const startedAt = sleeper.clock.monotonicNow();
+    for (;;) {
+      let isGone = true;
+      for (const target of this.#rankHolders()) {
+        const outcome = await caller.call<'body-fetch'>(
+          target,
+          { kind: 'body-fetch', bodyId, name, offset, length },
+          callTimeoutMs,
+        );
+        const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
+        if (this.#isCanceled) return this.#discard(reply?.body ?? null);
+        if (reply?.isHeld === true && reply.size === size && reply.body?.length === length) {
+          this.#failedHolders.delete(target.nodeId);
+          return reply.body;
+        }
+        if (reply?.isHeld !== false) isGone = false;
+        this.#failedHolders.add(target.nodeId);
+      }
+      if (isGone) this.#failure = 'the object was replaced or deleted during the read';
+      else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
+        this.#failure = 'no replica that holds the object data responded';
+      else if (sleeper.isStopped) this.#failure = 'the node is shutting down';
+      if (this.#failure !== null) return null;
+      await sleeper.wait(RETRY_DELAY_MS);
+      if (this.#isCanceled) return null;
+    }
+  }
+
+  #rankHolders(): readonly PeerTarget[] {
+    const holders = this.#task.holders();
+    if (this.#failedHolders.size === 0) return holders;
+    return [
+      ...holders.filter((h) => !this.#failedHolders.has(h.nodeId)),
+      ...holders.filter((h) => this.#failedHolders.has(h.nodeId)),
+    ];
+  }
+}

@@ -1,0 +1,37 @@
+/**
+ * Result of buffering a body up to the inline limit to classify it as small or large. A large body is returned as a
+ * source that replays the buffered chunks first, so nothing is copied or read twice.
+ */
+import type { BodySource } from '../../common/domain/object-operation.ts';
+
+export type CollectedBody =
+  | { readonly kind: 'small'; readonly bytes: Buffer }
+  | { readonly kind: 'large'; readonly source: BodySource }
+  /** The client aborted the upload. */
+  | { readonly kind: 'aborted' };
+
+export async function readInline(source: BodySource, inlineBytesMax: number): Promise<CollectedBody> {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  while (size <= inlineBytesMax) {
+    const chunk = await source.next().catch(() => 'aborted' as const);
+    if (chunk === 'aborted') return { kind: 'aborted' };
+    if (chunk === null)
+      return {
+        kind: 'small',
+        bytes: chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks),
+      };
+    chunks.push(chunk);
+    size += chunk.length;
+  }
+  return {
+    kind: 'large',
+    source: {
+      next: () => {
+        const chunk = chunks.shift();
+        return chunk === undefined ? source.next() : Promise.resolve(chunk);
+      },
+      free: (chunk) => source.free?.(chunk),
+    },
+  };
+}

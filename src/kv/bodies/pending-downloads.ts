@@ -1,0 +1,98 @@
+/**
+ * Handles a Paxos ACCEPT whose large body is not yet stored locally. The replica downloads the body in the background
+ * (or waits for an upload in progress) and reports progress to the proposer. Once the body is durable, the replica
+ * evaluates the ACCEPT again, so a slow replica still gets the record. If the download fails, the object is queued for
+ * repair.
+ *
+ * There is one task per body, which keeps only the ACCEPT with the highest ballot. Source: protocol#large-bodies, R6.
+ */
+import { compareBallots } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { AcceptRequest } from '../../rpc/protocol/message.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import type { BodyDownloads } from './download.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { UploadSessions } from './upload-sessions.ts';
+
+export interface PendingDownloadsDeps {
+  readonly store: RegisterStore;
+  readonly staging: UploadSessions;
+  readonly downloads: BodyDownloads;
+  readonly sleeper: Sleeper;
+  /** Re-evaluates the ACCEPT. The reply is discarded. */
+  readonly retryAccept: (request: AcceptRequest) => Promise<unknown>;
+  readonly onMissingBody: (name: string) => void;
+}
+
+export interface PendingDownloadsOptions {
+  readonly tasksMax: number;
+  /** Maximum time to wait for the download before replying to the proposer. */
+  readonly waitMs: number;
+}
+
+interface Task {
+  request: AcceptRequest;
+  readonly completion: Promise<boolean>;
+}
+
+export class PendingDownloads {
+  readonly #deps: PendingDownloadsDeps;
+  readonly #options: PendingDownloadsOptions;
+  readonly #tasks = new Map<BodyId, Task>();
+
+  constructor(deps: PendingDownloadsDeps, options: PendingDownloadsOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /**
+   * Starts or joins the download and waits for it briefly, at most half of `remainingMs`.
+   *
+   * @returns The bytes received so far, or null if the download has completed or failed.
+   */
+  async waitForBody(
+    key: ObjectKey,
+    request: AcceptRequest,
+    body: RecordBody,
+    holders: readonly NodeId[],
+    remainingMs: number,
+  ): Promise<number | null> {
+    const { bodyId } = body;
+    const { staging, downloads, sleeper } = this.#deps;
+    let task = this.#tasks.get(bodyId);
+    if (task === undefined) {
+      if (this.#tasks.size >= this.#options.tasksMax) return null;
+      task = { request, completion: this.#download(key, request.name, body, holders) };
+      this.#tasks.set(bodyId, task);
+      void this.#finish(bodyId, task);
+    } else if (compareBallots(request.ballot, task.request.ballot) > 0) {
+      task.request = request;
+    }
+    const result = await sleeper.withTimeout(task.completion, Math.min(this.#options.waitMs, remainingMs / 2));
+    return result === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
+  }
+
+  async #download(key: ObjectKey, name: string, body: RecordBody, holders: readonly NodeId[]): Promise<boolean> {
+    const { store, staging, downloads } = this.#deps;
+    for (let upload = staging.waitForClose(body.bodyId); upload !== null; upload = staging.waitForClose(body.bodyId))
+      await upload;
+    if (store.hasBody(key, body.bodyId)) return true;
+    return (await downloads.download({ key, name, body, holders, isBackground: false })) === 'held';
+  }
+
+  async #finish(bodyId: BodyId, task: Task): Promise<void> {
+    try {
+      const isStored = await task.completion;
+      this.#tasks.delete(bodyId);
+      if (isStored) await this.#deps.retryAccept(task.request);
+      else if (!this.#deps.sleeper.isStopped) this.#deps.onMissingBody(task.request.name);
+    } catch (error) {
+      // A store failure terminates the node, so there is nothing more to do here.
+      this.#tasks.delete(bodyId);
+      if (!(error instanceof DhtError)) throw error;
+    }
+  }
+}

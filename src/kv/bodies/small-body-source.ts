@@ -1,0 +1,49 @@
+/**
+ * Fetches a small body by ID from any replica that has it, using hedged requests. Length and SHA-256 must match the
+ * record, so a corrupt replica is skipped like a missing one. Source: protocol R6, R8.
+ */
+import { hash } from 'node:crypto';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
+import { requestHedged } from './hedged-request.ts';
+
+export interface BodySourceDeps {
+  readonly caller: PeerCaller;
+  readonly clock: Pick<Clock, 'after'>;
+  /** Delay before a hedged request goes to the next replica. */
+  readonly hedgeDelayMs: number;
+}
+
+/** Returns whether the bytes match the record's size and SHA-256. */
+export function matchesBody(body: RecordBody, bytes: Buffer): boolean {
+  return bytes.length === body.size && hash('sha256', bytes, 'hex') === body.sha256;
+}
+
+/** Fetches a body of at most one chunk. Resolves to null if it is larger or no replica supplies it. */
+export function fetchBody(
+  { caller, clock, hedgeDelayMs }: BodySourceDeps,
+  layout: Layout,
+  name: string,
+  body: RecordBody,
+  holders: readonly NodeId[],
+  callTimeoutMs: number,
+): Promise<Buffer | null> {
+  if (body.size > CHUNK_BYTES) return Promise.resolve(null);
+  return requestHedged(clock, holders, hedgeDelayMs, async (nodeId) => {
+    const member = findMember(layout, nodeId);
+    if (member === undefined) return null;
+    const outcome = await caller.call<'body-fetch'>(
+      { advertise: member.advertise, nodeId },
+      { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: body.size },
+      callTimeoutMs,
+    );
+    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || !outcome.reply.isHeld) return null;
+    const bytes = outcome.reply.body ?? Buffer.alloc(0);
+    return matchesBody(body, bytes) ? bytes : null;
+  });
+}

@@ -1,0 +1,77 @@
+/** The downloads, rate limiter, byte counters and timers that all background transfers between replicas share. */
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Counter, Meter } from '../../common/ports/meter.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import type { RemoteBodyReaderOptions } from './body-reader.ts';
+import { BodyDownloads, type BodyDownloadOptions } from './download.ts';
+
+export interface TransfersDeps {
+  readonly clock: Clock;
+  readonly meter: Meter;
+  readonly caller: PeerCaller;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+}
+
+export interface TransfersOptions extends BackgroundRateOptions {
+  readonly bodies: BodyLimits;
+  readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
+  /** Timeout for one replication RPC. */
+  readonly transferTimeoutMs: number;
+}
+
+export class Transfers {
+  readonly #bytes: Counter;
+  readonly sleeper: Sleeper;
+  readonly rate: BackgroundRate;
+  readonly downloads: BodyDownloads;
+  /** Options for streaming large bodies from other nodes. */
+  readonly streams: RemoteBodyReaderOptions;
+
+  constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
+    const { bodies } = options;
+    this.#bytes = meter.counter({
+      name: 'dht_rebalance_transferred_bytes_total',
+      help:
+        'Object bytes transferred between replicas. in: received. out: sent, excluding large bodies, whose ' +
+        'fetches are indistinguishable from client reads.',
+      labelNames: ['direction'],
+      initial: ['in', 'out'].map((direction) => ({ direction })),
+    });
+    this.sleeper = new Sleeper(clock);
+    this.rate = new BackgroundRate(this.sleeper, options);
+    this.streams = {
+      chunkBytes: bodies.chunkBytes,
+      fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
+      readAheadWindowBytes: 8 * bodies.chunkBytes,
+      callTimeoutMs: options.transferTimeoutMs,
+      progressTimeoutMs: bodies.progressTimeoutMs,
+    };
+    this.downloads = new BodyDownloads(
+      {
+        caller,
+        store,
+        views,
+        sleeper: this.sleeper,
+        onBytes: this.recordReceived,
+        throttle: this.rate.throttleReceive,
+      },
+      // The store writes one chunk at a time.
+      { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
+    );
+  }
+
+  readonly recordReceived = (bytes: number): void => {
+    this.#bytes.add(bytes, { direction: 'in' });
+  };
+
+  readonly recordSent = (bytes: number): void => {
+    this.#bytes.add(bytes, { direction: 'out' });
+  };
+}

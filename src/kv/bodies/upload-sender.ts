@@ -1,0 +1,222 @@
+/**
+ * Streams a large body from the coordinator to one replica. Chunks are pipelined and retained until acknowledged, so
+ * the stream can resume after a lost message or connection.
+ *
+ * After a failure the sender drains its in-flight requests, waits `retryMs`, and probes with the first unacknowledged
+ * chunk. If the probe succeeds, it resends the rest. The replica is dropped from the upload, and repaired later, if it
+ * rejects the body, is out of space, lags too far, or makes no progress before the retry timeout.
+ *
+ * Chunk buffers are shared by all senders of the body and must not be modified. Source: protocol#large-bodies.
+ */
+import type { BodyId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { StageReply } from '../../rpc/protocol/message.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
+
+export interface UploadSenderDeps {
+  readonly caller: PeerCaller;
+  readonly sleeper: Sleeper;
+  /** Called when the replica acknowledges more bytes or the sender reaches a final state. */
+  readonly onChange: () => void;
+}
+
+export interface UploadSenderOptions {
+  /** Timeout per RPC. Must allow for a full window of earlier chunks to be written first. */
+  readonly callTimeoutMs: number;
+  /** The replica is dropped after failing for this long without progress. */
+  readonly retryTimeoutMs: number;
+  readonly retryMs: number;
+}
+
+interface Chunk {
+  readonly offset: number;
+  readonly bytes: Buffer;
+}
+
+interface Trailer {
+  readonly size: number;
+  readonly sha256: string;
+}
+
+export class UploadSender {
+  readonly target: PeerTarget;
+  readonly #deps: UploadSenderDeps;
+  readonly #options: UploadSenderOptions;
+  readonly #name: string;
+  readonly #bodyId: BodyId;
+  #state: 'sending' | 'held' | 'dropped' = 'sending';
+  #flow: 'open' | 'draining' | 'probing' = 'open';
+  /** In offset order, including chunks not yet sent. */
+  #unackedChunks: Chunk[] = [];
+  #ackedBytes = 0;
+  #inFlight = 0;
+  #trailer: Trailer | null = null;
+  /** Time of the first failure since the last progress, or null while healthy. */
+  #failingSince: MonotonicMs | null = null;
+  #outOfSpace: WriteRejection | null = null;
+  #hasFailed = false;
+
+  constructor(deps: UploadSenderDeps, options: UploadSenderOptions, target: PeerTarget, name: string, bodyId: BodyId) {
+    this.#deps = deps;
+    this.#options = options;
+    this.target = target;
+    this.#name = name;
+    this.#bodyId = bodyId;
+  }
+
+  get state(): 'sending' | 'held' | 'dropped' {
+    return this.#state;
+  }
+
+  /** The rejection, if the replica was dropped for lack of space. */
+  get outOfSpace(): WriteRejection | null {
+    return this.#outOfSpace;
+  }
+
+  /** Bytes that the replica has written. */
+  get ackedBytes(): number {
+    return this.#ackedBytes;
+  }
+
+  /** Whether any send failed. If so, a connection may still reference chunk buffers that were already acknowledged. */
+  get hasFailed(): boolean {
+    return this.#hasFailed;
+  }
+
+  push(offset: number, bytes: Buffer): void {
+    if (this.#state !== 'sending') return;
+    const chunk = { offset, bytes };
+    this.#unackedChunks.push(chunk);
+    if (this.#flow === 'open') this.#send(chunk);
+  }
+
+  /** Marks the body complete, so that the replica verifies it and makes it durable. */
+  end(size: number, sha256: string): void {
+    this.#trailer = { size, sha256 };
+    if (this.#state === 'sending' && this.#flow === 'open') this.#sendEnd(this.#trailer);
+  }
+
+  /** Drops the replica from the upload. It keeps its partial data, from which a later download can resume. */
+  drop(): void {
+    if (this.#state !== 'sending') return;
+    this.#state = 'dropped';
+    this.#hasFailed = true;
+    this.#unackedChunks = [];
+    this.#deps.onChange();
+  }
+
+  /** Aborts the upload. The replica discards its partial data. */
+  abort(): void {
+    this.drop();
+    const { caller } = this.#deps;
+    void caller.call<'stage-abort'>(
+      this.target,
+      { kind: 'stage-abort', name: this.#name, bodyId: this.#bodyId },
+      this.#options.callTimeoutMs,
+    );
+  }
+
+  #send({ offset, bytes }: Chunk): void {
+    this.#inFlight++;
+    const request = { kind: 'stage', name: this.#name, bodyId: this.#bodyId, offset, body: bytes } as const;
+    void this.#deps.caller.call<'stage'>(this.target, request, this.#options.callTimeoutMs).then((outcome) => {
+      this.#inFlight--;
+      if (this.#state !== 'sending') return;
+      if (this.#dropIfOutOfSpace(outcome)) return;
+      this.#handleReply(outcome.kind === 'reply' && outcome.reply.kind === 'stage-reply' ? outcome.reply : null);
+    });
+  }
+
+  /** Drops a replica that is out of space, because retrying cannot help. Returns whether it was dropped. */
+  #dropIfOutOfSpace(outcome: CallOutcome<'stage' | 'stage-end'>): boolean {
+    this.#outOfSpace = parseOutOfSpace(outcome.kind === 'reply' ? outcome.reply : null);
+    if (this.#outOfSpace !== null) this.drop();
+    return this.#outOfSpace !== null;
+  }
+
+  #handleReply(reply: StageReply | null): void {
+    if (reply?.state === 'rejected') {
+      this.drop();
+      return;
+    }
+    const isAcknowledged = reply !== null && this.#acknowledge(reply.length);
+    if (this.#state !== 'sending') return;
+    if (reply?.state === 'ok' && this.#flow === 'probing') {
+      this.#flow = 'open';
+      for (const chunk of this.#unackedChunks) this.#send(chunk);
+      if (this.#trailer !== null) this.#sendEnd(this.#trailer);
+    } else if (reply?.state !== 'ok') {
+      this.#fail();
+    } else if (this.#flow === 'draining') {
+      this.#recover();
+    }
+    if (isAcknowledged) this.#deps.onChange();
+  }
+
+  /** Records that the replica has written `length` bytes. Returns whether that is progress. */
+  #acknowledge(length: number): boolean {
+    if (length <= this.#ackedBytes) {
+      // The replica restarted and lost bytes that are no longer buffered here.
+      if (length < this.#ackedBytes && this.#flow === 'probing') this.drop();
+      return false;
+    }
+    let count = 0;
+    for (const { offset, bytes } of this.#unackedChunks) {
+      if (offset + bytes.length > length) break;
+      this.#ackedBytes = offset + bytes.length;
+      count++;
+    }
+    this.#unackedChunks.splice(0, count);
+    this.#failingSince = null;
+    return true;
+  }
+
+  #sendEnd({ size, sha256 }: Trailer): void {
+    this.#inFlight++;
+    const request = { kind: 'stage-end', name: this.#name, bodyId: this.#bodyId, size, sha256 } as const;
+    void this.#deps.caller.call<'stage-end'>(this.target, request, this.#options.callTimeoutMs).then((outcome) => {
+      this.#inFlight--;
+      if (this.#state !== 'sending') return;
+      if (this.#dropIfOutOfSpace(outcome)) return;
+      const reply = outcome.kind === 'reply' && outcome.reply.kind === 'stage-end-reply' ? outcome.reply : null;
+      if (reply?.state === 'held') {
+        this.#state = 'held';
+        this.#ackedBytes = size;
+        this.#unackedChunks = [];
+        this.#deps.onChange();
+      } else if (reply?.state === 'mismatch') {
+        this.drop();
+      } else {
+        this.#fail();
+      }
+    });
+  }
+
+  #fail(): void {
+    this.#hasFailed = true;
+    this.#flow = 'draining';
+    this.#recover();
+  }
+
+  /** Once nothing is in flight, retries with the first unacknowledged chunk. */
+  #recover(): void {
+    if (this.#inFlight > 0) return;
+    const { sleeper } = this.#deps;
+    const now = sleeper.clock.monotonicNow();
+    this.#failingSince ??= now;
+    if (sleeper.isStopped || elapsedMs(this.#failingSince, now) >= this.#options.retryTimeoutMs) {
+      this.drop();
+      return;
+    }
+    void sleeper.wait(this.#options.retryMs).then(() => {
+      if (this.#state !== 'sending') return;
+      const first = this.#unackedChunks[0];
+      this.#flow = first === undefined ? 'open' : 'probing';
+      if (first !== undefined) this.#send(first);
+      else if (this.#trailer !== null) this.#sendEnd(this.#trailer);
+    });
+  }
+}

@@ -1,0 +1,266 @@
+/**
+ * Receives large bodies from coordinators. Each body has one session, which writes its chunks to the store in order.
+ * Replies are sent after the write, so the sender's window provides backpressure.
+ *
+ * The reply to an out-of-order chunk carries the offset to resume from. An idle session is closed, but its partial file
+ * is kept for a later attempt.
+ *
+ * Uploads are not fenced by epoch, because a body is immutable and has no effect until a record references it. Source:
+ * protocol#large-bodies, protocol#connections, R3, R6.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Timer } from '../../common/ports/clock.ts';
+import type {
+  FaultReply,
+  StageAbortReply,
+  StageAbortRequest,
+  StageEndReply,
+  StageEndRequest,
+  StageReply,
+  StageRequest,
+} from '../../rpc/protocol/message.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
+import type { BodyWriter, RegisterStore } from '../../storage/register-store.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { toFaultReply } from './rejection.ts';
+
+export interface UploadSessionsDeps {
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly sleeper: Sleeper;
+}
+
+export interface UploadSessionsOptions {
+  /** Size of every chunk but the last. */
+  readonly chunkBytes: number;
+  /** Maximum concurrent sessions. Further uploads are rejected. */
+  readonly sessionsMax: number;
+  /** Idle timeout of a session. */
+  readonly progressTimeoutMs: number;
+  /**
+   * Shorter idle timeout, used when a download of the same body is waiting for the session to close. The sender has
+   * then probably dropped this replica.
+   */
+  readonly awaitedIdleMs: number;
+}
+
+const IDLE_CHECK_INTERVAL_MS = 500;
+
+interface Session {
+  readonly key: ObjectKey;
+  /**
+   * The open writer, or the reason that there is none: the body is already stored (`held`), another writer has it open
+   * (`busy`), or the store rejected it (the error).
+   */
+  writer: BodyWriter | DhtError | 'held' | 'busy';
+  length: number;
+  /** Tail of the promise chain that orders the session's steps. */
+  tail: Promise<void>;
+  pendingCount: number;
+  lastActiveAt: MonotonicMs;
+  isAwaited: boolean;
+  isClosed: boolean;
+  readonly ended: Promise<void>;
+  readonly resolveEnded: () => void;
+}
+
+export class UploadSessions {
+  readonly #deps: UploadSessionsDeps;
+  readonly #options: UploadSessionsOptions;
+  readonly #sessions = new Map<BodyId, Session>();
+  #idleTimer: Timer | null = null;
+
+  constructor(deps: UploadSessionsDeps, options: UploadSessionsOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Appends a chunk. Resolves once it is written. */
+  stage({ name, bodyId, offset, body }: StageRequest): Promise<StageReply | FaultReply> {
+    const { chunkBytes } = this.#options;
+    const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'rejected', length: 0 };
+    return this.#enqueue(name, bodyId, rejection, 'overlap', async (session) => {
+      const { writer } = session;
+      if (writer === 'held') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
+      if (writer instanceof DhtError) return toFaultReply(writer);
+      if (writer === 'busy' || body.length > chunkBytes || session.length % chunkBytes !== 0) return rejection;
+      if (offset !== session.length) return { kind: 'stage-reply', state: 'out-of-order', length: session.length };
+      const append = writer.append(body);
+      session.length += body.length;
+      const { length } = session;
+      try {
+        await append;
+      } catch (error) {
+        // A retry resumes from the end of the valid data.
+        this.#close(bodyId, session, 'keep');
+        throw error;
+      }
+      return { kind: 'stage-reply', state: 'ok', length };
+    });
+  }
+
+  /** Verifies the body. Replies `held` only after the file, its directories and the log record are durable (R1). */
+  stageEnd({ name, bodyId, size, sha256 }: StageEndRequest): Promise<StageEndReply | FaultReply> {
+    const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
+    return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
+      const { writer } = session;
+      if (writer === 'held') {
+        await this.#deps.store.whenDurable(session.key);
+        return { kind: 'stage-end-reply', state: 'held' };
+      }
+      if (writer instanceof DhtError) return toFaultReply(writer);
+      if (writer === 'busy' || session.length !== size) return rejection;
+      session.writer = 'busy';
+      const state = await writer.finish({ size, sha256 });
+      this.#end(bodyId, session);
+      return { kind: 'stage-end-reply', state };
+    });
+  }
+
+  stageAbort({ bodyId }: StageAbortRequest): Promise<StageAbortReply> {
+    const session = this.#sessions.get(bodyId);
+    if (session !== undefined) this.#close(bodyId, session, 'drop');
+    return Promise.resolve({ kind: 'stage-abort-reply' });
+  }
+
+  /** Returns the bytes received so far, or null if the body has no session. */
+  progress(bodyId: BodyId): number | null {
+    return this.#sessions.get(bodyId)?.length ?? null;
+  }
+
+  /**
+   * Returns a promise that resolves when the body's session closes, or null if it has none. Also switches the session
+   * to the shorter idle timeout.
+   */
+  waitForClose(bodyId: BodyId): Promise<void> | null {
+    const session = this.#sessions.get(bodyId);
+    if (session === undefined) return null;
+    session.isAwaited = true;
+    return session.ended;
+  }
+
+  /** Closes all sessions and keeps their partial files. Resolves when no writer is open. */
+  async stop(): Promise<void> {
+    this.#idleTimer?.cancel();
+    this.#idleTimer = null;
+    const sessions = [...this.#sessions];
+    for (const [bodyId, session] of sessions) this.#close(bodyId, session, 'keep');
+    await Promise.all(sessions.map(([, session]) => session.tail));
+  }
+
+  /**
+   * Runs `step` after the session's earlier steps. Resolves to `rejection` if no session can be opened. In `overlap`
+   * mode, the next step may start before this one completes.
+   */
+  #enqueue<R>(
+    name: string,
+    bodyId: BodyId,
+    rejection: R,
+    mode: 'overlap' | 'exclusive',
+    step: (session: Session) => Promise<R>,
+  ): Promise<R> {
+    const layout = this.#deps.views.current()?.layout;
+    if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(rejection);
+    const session = this.#sessions.get(bodyId) ?? this.#begin(objectKey(name, layout.keyBits), bodyId);
+    if (session === null) return Promise.resolve(rejection);
+    session.pendingCount++;
+    const started = session.tail.then(() => ({
+      completion: session.isClosed ? Promise.resolve(rejection) : step(session),
+    }));
+    session.tail = started
+      .then(({ completion }) => (mode === 'overlap' ? undefined : completion))
+      .then(
+        () => undefined,
+        () => undefined,
+      );
+    return started
+      .then(({ completion }) => completion)
+      .finally(() => {
+        session.pendingCount--;
+        session.lastActiveAt = this.#deps.sleeper.clock.monotonicNow();
+      });
+  }
+
+  #begin(key: ObjectKey, bodyId: BodyId): Session | null {
+    if (this.#sessions.size >= this.#options.sessionsMax) return null;
+    const { store, sleeper } = this.#deps;
+    const { promise: ended, resolve: resolveEnded } = Promise.withResolvers<void>();
+    const session: Session = {
+      key,
+      writer: 'busy',
+      length: 0,
+      tail: Promise.resolve(),
+      pendingCount: 0,
+      lastActiveAt: sleeper.clock.monotonicNow(),
+      isAwaited: false,
+      isClosed: false,
+      ended,
+      resolveEnded,
+    };
+    this.#sessions.set(bodyId, session);
+    session.tail = this.#open(store, bodyId, session);
+    this.#idleTimer ??= sleeper.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
+      this.#closeIdleSessions();
+    });
+    return session;
+  }
+
+  async #open(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
+    if (store.hasBody(session.key, bodyId)) session.writer = 'held';
+    else
+      session.writer =
+        store.checkCapacity(session.key, 'client') ??
+        (await store.openBody(session.key, bodyId, 'size').catch(requireDhtError));
+    if (isOpen(session.writer)) session.length = session.writer.length;
+  }
+
+  /** Closes the session after its pending steps. */
+  #close(bodyId: BodyId, session: Session, disposition: 'keep' | 'drop'): void {
+    session.tail = session.tail
+      .then(async () => {
+        if (session.isClosed) return;
+        session.isClosed = true;
+        if (isOpen(session.writer)) await session.writer.abort(disposition);
+        this.#end(bodyId, session);
+      })
+      .catch(() => {
+        this.#end(bodyId, session);
+      });
+  }
+
+  #end(bodyId: BodyId, session: Session): void {
+    session.isClosed = true;
+    this.#sessions.delete(bodyId);
+    session.resolveEnded();
+  }
+
+  #closeIdleSessions(): void {
+    const { clock } = this.#deps.sleeper;
+    const { progressTimeoutMs, awaitedIdleMs } = this.#options;
+    const now = clock.monotonicNow();
+    for (const [bodyId, session] of this.#sessions) {
+      const idleMs = session.pendingCount > 0 ? 0 : elapsedMs(session.lastActiveAt, now);
+      const limitMs = !isOpen(session.writer) ? 0 : session.isAwaited ? awaitedIdleMs : progressTimeoutMs;
+      if (session.pendingCount === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
+    }
+    this.#idleTimer =
+      this.#sessions.size === 0
+        ? null
+        : clock.after(IDLE_CHECK_INTERVAL_MS, () => {
+            this.#closeIdleSessions();
+          });
+  }
+}
+
+function isOpen(writer: Session['writer']): writer is BodyWriter {
+  return typeof writer !== 'string' && !(writer instanceof DhtError);
+}
+
+function requireDhtError(error: unknown): DhtError {
+  if (error instanceof DhtError) return error;
+  throw error;
+}

@@ -1,0 +1,25 @@
+/**
+ * Hybrid logical clock that supplies the timestamps of a node's Paxos ballots. It follows wall time, never repeats a
+ * value, and advances past any conflicting ballot. If that ballot is more than MAX_HLC_SKEW_MS ahead, `next` returns a
+ * higher timestamp but does not advance the clock. One node's skewed clock therefore does not spread to the others.
+ *
+ * The clock is not persisted: the strict comparison in PREPARE makes a reused ballot harmless (see acceptor.ts).
+ * Source: [HLC] "Hybrid Logical Clocks"; protocol R2.
+ */
+import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
+import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
+
+export class HybridClock {
+  #last = 0;
+
+  /** Returns a timestamp above all previous ones and above `conflictingHlc` (0 if there was no conflict). */
+  next(wallMs: number, conflictingHlc: number): number {
+    const now = Math.floor(wallMs) * HLC_STEPS_PER_MS;
+    if (conflictingHlc <= now + MAX_HLC_SKEW_MS * HLC_STEPS_PER_MS) {
+      this.#last = Math.max(now, this.#last + 1, conflictingHlc + 1);
+      return this.#last;
+    }
+    this.#last = Math.max(now, this.#last + 1);
+    return conflictingHlc + 1;
+  }
+}

@@ -1,0 +1,79 @@
+/**
+ * Decides whether a read can complete in one round. It can if a quorum reports the same accepted ballot and no replica
+ * reports a higher one, because that value is then chosen. Equal versions under different ballots are not enough: the
+ * later ballot may be an incomplete write-back, and a write with a ballot between the two can still win.
+ *
+ * Cost: O(n) per reply. Source: [CASPaxos] "Optimizations" (one-round reads); protocol R8.
+ */
+import { compareBallots, equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
+
+export interface AcceptedValue {
+  readonly ballot: Ballot;
+  readonly record: ObjectRecord;
+}
+
+/**
+ * `settled`: a quorum agrees. `split`: a quorum replied but disagrees, so the highest value must be written back first.
+ */
+export type ReadDecision = 'wait' | 'settled' | 'split' | 'impossible';
+
+export class ReadTally {
+  readonly #sets: ReplicaSets;
+  readonly #rules: Rules;
+  readonly #responders: JointQuorum;
+  #highestValueQuorum: JointQuorum;
+  #highest: AcceptedValue | null = null;
+
+  constructor(sets: ReplicaSets, rules: Rules) {
+    this.#sets = getVotingSets(sets, rules);
+    this.#rules = rules;
+    this.#responders = new JointQuorum(this.#sets);
+    this.#highestValueQuorum = new JointQuorum(this.#sets);
+  }
+
+  /** The value to return once the read is settled, or null if the key is absent. */
+  get highest(): AcceptedValue | null {
+    return this.#highest;
+  }
+
+  /** Replicas that reported the highest value and therefore hold its body. */
+  get holders(): readonly NodeId[] {
+    return this.#highestValueQuorum.voters;
+  }
+
+  add(nodeId: NodeId, accepted: AcceptedValue | null): ReadDecision {
+    this.#responders.add(nodeId);
+    const order = compareBallots(accepted?.ballot ?? ZERO_BALLOT, this.#highest?.ballot ?? ZERO_BALLOT);
+    const isSameVersion =
+      !this.#rules.readEqualBallots &&
+      accepted !== null &&
+      this.#highest !== null &&
+      equalBallots(accepted.record.version, this.#highest.record.version);
+    if (order > 0) {
+      this.#highest = accepted;
+      if (!isSameVersion) this.#highestValueQuorum = new JointQuorum(this.#sets);
+    }
+    if (order >= 0 || isSameVersion) this.#highestValueQuorum.add(nodeId);
+    return this.decision;
+  }
+
+  fail(nodeId: NodeId): ReadDecision {
+    this.#responders.fail(nodeId);
+    return this.decision;
+  }
+
+  get decision(): ReadDecision {
+    if (this.#highestValueQuorum.isMet) return 'settled';
+    if (this.#responders.isMet) return this.#rules.readWriteBack ? 'split' : 'settled';
+    return this.#responders.isImpossible() ? 'impossible' : 'wait';
+  }
+}
+
+/** Returns the record's body ID, or null for a tombstone or an absent key. */
+export function getBodyId(record: ObjectRecord | null | undefined): BodyId | null {
+  return record?.kind === 'object' ? record.body.bodyId : null;
+}

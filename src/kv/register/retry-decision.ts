@@ -1,0 +1,82 @@
+/**
+ * Determines whether an earlier attempt of a write was applied. A blind retry is unsafe, because the first attempt may
+ * have been chosen and then overwritten.
+ *
+ * `decideRetry` covers ACCEPTs sent by this coordinator. `checkEarlierAttempt` covers attempts that the client sent
+ * through other nodes. The ballots of those attempts are unknown, but every coordinator uses a ballot timestamp at or
+ * after the time at which the client first sent the write.
+ *
+ * `not-applied` permits a new proposal. That result is not final until the new proposal is chosen, because a replica
+ * outside the quorum may still hold the earlier one. Source: protocol R9.
+ */
+import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import type { OpId } from '../../common/domain/ids.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../common/domain/stored-object.ts';
+
+/** The ballot of the operation's first ACCEPT, and the version on which its latest proposal was based. */
+export interface SentProposal {
+  readonly firstBallot: Ballot;
+  /** Null if the key was absent. */
+  readonly baseVersion: Ballot | null;
+}
+
+export type RetryDecision =
+  { readonly kind: 'applied'; readonly op: OpResult } | { readonly kind: 'not-applied' } | { readonly kind: 'unknown' };
+
+const NOT_APPLIED: RetryDecision = { kind: 'not-applied' };
+const UNKNOWN: RetryDecision = { kind: 'unknown' };
+
+/**
+ * Determines whether the operation's earlier ACCEPTs took effect.
+ *
+ * @param current - The quorum's highest accepted value.
+ * @param ops - The operations leading up to `current`, without gaps.
+ * @param watermark - The highest watermark that the quorum reported.
+ */
+export function decideRetry(
+  opId: OpId,
+  sent: SentProposal,
+  current: ObjectRecord | null,
+  ops: readonly OpResult[],
+  watermark: Ballot,
+  rules: Rules,
+): RetryDecision {
+  const op = ops.find((entry) => entry.opId === opId);
+  if (op !== undefined) return { kind: 'applied', op };
+  if (rules.retryChecksPurgedHistory && compareBallots(current?.historyWatermark ?? watermark, sent.firstBallot) >= 0)
+    return UNKNOWN;
+  if (current === null) return sent.baseVersion === null ? NOT_APPLIED : UNKNOWN;
+  if (sent.baseVersion !== null && equalBallots(current.version, sent.baseVersion)) return NOT_APPLIED;
+  return isCompleteSince(ops, sent.firstBallot) ? NOT_APPLIED : UNKNOWN;
+}
+
+/** Returns whether the history is at capacity, in which case older operations may have been evicted. */
+export function isHistoryFull(ops: readonly OpResult[]): boolean {
+  return ops.length >= MAX_OP_HISTORY;
+}
+
+/** Returns whether `ops` contains every operation since `ballot`. */
+function isCompleteSince(ops: readonly OpResult[], ballot: Ballot): boolean {
+  const [oldest] = ops;
+  return !isHistoryFull(ops) || (oldest !== undefined && compareBallots(oldest.version, ballot) < 0);
+}
+
+/**
+ * Checks whether an operation that is missing from `ops` could still have been applied.
+ *
+ * @param historyWatermark - Operations at or below this ballot may have been purged by tombstone GC.
+ * @param sinceHlc - The hybrid logical clock time at which the client first sent the operation.
+ * @returns `evicted` if newer operations may have displaced it from the history, `purged` if tombstone GC may have
+ *   removed it, or `none` if it was not applied.
+ */
+export function checkEarlierAttempt(
+  ops: readonly OpResult[],
+  historyWatermark: Ballot,
+  sinceHlc: number,
+  rules: Rules,
+): 'none' | 'evicted' | 'purged' {
+  if (rules.retryChecksPurgedHistory && historyWatermark.hlc >= sinceHlc) return 'purged';
+  const [oldest] = ops;
+  return isHistoryFull(ops) && oldest !== undefined && oldest.version.hlc > sinceHlc ? 'evicted' : 'none';
+}

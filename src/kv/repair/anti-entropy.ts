@@ -1,0 +1,238 @@
+/**
+ * Anti-entropy: compares this replica with every peer that shares a token range and pulls the records that it lacks. A
+ * pass runs immediately after a restart, partition or process pause, and otherwise every `intervalMs`. Peers are
+ * compared one at a time, in random order, and failed comparisons are retried with exponential backoff.
+ *
+ * A comparison descends a Merkle tree. Its root has 256 children, called pages, whose leaves are hash buckets.
+ * RangeSync then compares the keys in each differing hash bucket. Token ranges that are being rebalanced are skipped,
+ * and a new cluster layout restarts the pass.
+ *
+ * It is safe to pull from a single peer instead of a quorum, because a lagging node still has all of its own Paxos
+ * promises and accepted values.
+ *
+ * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
+ * hash bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
+import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
+import { PAGE_BUCKETS } from '../../storage/index/hash-tree.ts';
+import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
+import { mapBucketsToRanges } from './bucket-ranges.ts';
+import { findDifferingDigests, computeRootDigest } from './digest-source.ts';
+
+export interface AntiEntropyDeps extends RangeSyncDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** Returns false while the disk is too full to store repaired data, which postpones the comparison. */
+  readonly hasSpaceForRepair: () => boolean;
+  readonly onRun: (result: 'ok' | 'failed', seconds: number) => void;
+  readonly onPass: () => void;
+}
+
+export interface AntiEntropyOptions extends RangeSyncOptions {
+  /** Interval between passes, plus up to 25% jitter. Higher values reduce traffic but delay repair. */
+  readonly intervalMs: number;
+  /** Initial backoff after a failed comparison. Doubles up to `retryMaxMs`. */
+  readonly retryMs: number;
+  readonly retryMaxMs: number;
+  /** Number of differing key ranges repaired concurrently. */
+  readonly rangeConcurrency: number;
+}
+
+export class AntiEntropy {
+  readonly #deps: AntiEntropyDeps;
+  readonly #options: AntiEntropyOptions;
+  /** Peers not yet compared in this pass. */
+  readonly #pendingPeers = new Set<NodeId>();
+  #epoch: Epoch = 0;
+  /** Incremented to invalidate the pass in progress. */
+  #generation = 0;
+  #timer: Timer | null = null;
+  #retryMs: number;
+  /** True after an outage, while this node may be missing writes. */
+  #isRecovering = false;
+  #isStopped = false;
+
+  constructor(deps: AntiEntropyDeps, options: AntiEntropyOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#retryMs = options.retryMs;
+  }
+
+  /** Returns the number of peers still to compare after an outage, or null if the node is not known to be behind. */
+  progress(): { readonly peersLeft: number } | null {
+    return this.#isRecovering && this.#pendingPeers.size > 0 ? { peersLeft: this.#pendingPeers.size } : null;
+  }
+
+  /** Called once a newer layout is durable and in effect. */
+  onLayout(layout: Layout): void {
+    if (this.#isStopped || layout.epoch <= this.#epoch) return;
+    const isFirst = this.#epoch === 0;
+    this.#epoch = layout.epoch;
+    const wasUnfinished = this.#pendingPeers.size > 0;
+    this.#cancel();
+    if (wasUnfinished) this.#startPass(this.#isRecovering);
+    else if (isFirst || this.#timer === null) this.#scheduleNextPass();
+  }
+
+  /** Starts a pass immediately, because the node may have missed writes while down, partitioned or paused. */
+  startAfterOutage(): void {
+    if (this.#isStopped) return;
+    this.#cancel();
+    this.#startPass(true);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancel();
+    this.#pendingPeers.clear();
+  }
+
+  #cancel(): void {
+    this.#generation += 1;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  #scheduleNextPass(): void {
+    const delayMs = this.#options.intervalMs * (1 + this.#deps.random.float() / 4);
+    this.#timer = this.#deps.clock.after(delayMs, () => {
+      this.#startPass(false);
+    });
+  }
+
+  #startPass(isRecovering: boolean): void {
+    const view = this.#deps.views.current();
+    this.#isRecovering = isRecovering;
+    this.#retryMs = this.#options.retryMs;
+    this.#pendingPeers.clear();
+    for (const { nodeId } of view?.layout.members ?? []) {
+      if (nodeId !== view?.self && view !== null && findSharedRanges(view.layout, view.self, nodeId).length > 0)
+        this.#pendingPeers.add(nodeId);
+    }
+    this.#comparePendingPeers(this.#generation).catch((error: unknown) => {
+      // A store failure terminates the node, so there is nothing more to do here.
+      if (!(error instanceof DhtError)) throw error;
+    });
+  }
+
+  async #comparePendingPeers(generation: number): Promise<void> {
+    const { clock, random, onRun, onPass, log } = this.#deps;
+    const remainingPeers = [...this.#pendingPeers];
+    while (remainingPeers.length > 0) {
+      const [peer] = remainingPeers.splice(random.below(remainingPeers.length), 1) as [NodeId];
+      const startedAt = clock.monotonicNow();
+      const outcome = await this.#compare(peer);
+      if (generation !== this.#generation) return;
+      if (outcome === 'superseded') break;
+      onRun(outcome === 'done' ? 'ok' : 'failed', elapsedMs(startedAt, clock.monotonicNow()) / 1000);
+      if (outcome === 'done') this.#pendingPeers.delete(peer);
+    }
+    if (this.#pendingPeers.size > 0) {
+      this.#timer = clock.after(this.#retryMs * (1 + random.float() / 4), () => {
+        this.#retryPendingPeers();
+      });
+      this.#retryMs = Math.min(2 * this.#retryMs, this.#options.retryMaxMs);
+      return;
+    }
+    if (this.#isRecovering) log.info('Anti-entropy completed with all peers', { epoch: this.#epoch });
+    this.#isRecovering = false;
+    onPass();
+    this.#scheduleNextPass();
+  }
+
+  #retryPendingPeers(): void {
+    this.#comparePendingPeers(this.#generation).catch((error: unknown) => {
+      if (!(error instanceof DhtError)) throw error;
+    });
+  }
+
+  /** Pulls the records that are newer on `peer`. The comparison is valid only within the current epoch. */
+  async #compare(peer: NodeId): Promise<SyncOutcome> {
+    const { views, store } = this.#deps;
+    const view = views.current();
+    if (view === null || views.layoutBarrier() !== null || !this.#deps.hasSpaceForRepair()) return 'failed';
+    const { layout, self } = view;
+    const member = findMember(layout, peer);
+    const ranges = findSharedRanges(layout, self, peer);
+    if (member === undefined || ranges.length === 0) return 'done';
+    const target = { nodeId: peer, advertise: member.advertise };
+    const localDigests = store.digests(ranges, null);
+    const reply = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), null);
+    if (reply === 'equal') return 'done';
+    const pages = reply === null ? null : findDifferingDigests([localDigests], reply);
+    if (pages === null) return this.#isCurrent(layout.epoch) ? 'failed' : 'superseded';
+    const buckets: number[] = [];
+    for (let offset = 0; offset < pages.length; offset += MAX_DIGEST_PAGES) {
+      const pageBatch = pages.slice(offset, offset + MAX_DIGEST_PAGES);
+      const remoteDigests = await this.#fetchDigests(target, layout.epoch, computeRootDigest(localDigests), pageBatch);
+      if (!this.#isCurrent(layout.epoch)) return 'superseded';
+      const differingChildren =
+        remoteDigests === null || remoteDigests === 'equal'
+          ? null
+          : findDifferingDigests(
+              pageBatch.map((page) => store.digests(ranges, page)),
+              remoteDigests,
+            );
+      if (differingChildren === null) return 'failed';
+      for (const child of differingChildren)
+        buckets.push((pageBatch[Math.floor(child / PAGE_BUCKETS)] ?? 0) * PAGE_BUCKETS + (child % PAGE_BUCKETS));
+    }
+    return this.#syncRanges(target, layout.epoch, mapBucketsToRanges(buckets, ranges, layout.keyBits));
+  }
+
+  async #fetchDigests(
+    target: PeerTarget,
+    epoch: Epoch,
+    root: string,
+    pages: readonly number[] | null,
+  ): Promise<Buffer | 'equal' | null> {
+    const { caller, views } = this.#deps;
+    const outcome = await caller.call<'digests'>(
+      target,
+      { kind: 'digests', epoch, root, pages },
+      this.#options.callTimeoutMs,
+    );
+    if (outcome.kind !== 'reply') return null;
+    const { reply } = outcome;
+    if (reply.kind === 'stale-epoch' && reply.layout !== null) await views.adopt(reply.layout);
+    if (reply.kind !== 'digests-reply' || reply.epoch !== epoch) return null;
+    return reply.isEqual ? 'equal' : reply.body;
+  }
+
+  async #syncRanges(source: PeerTarget, epoch: Epoch, ranges: readonly TokenRange[]): Promise<SyncOutcome> {
+    const queue = [...ranges];
+    const outcomes: SyncOutcome[] = [];
+    const worker = async (): Promise<void> => {
+      for (let range = queue.shift(); range !== undefined; range = queue.shift()) {
+        const outcome = await new RangeSync(this.#deps, this.#options, {
+          epoch,
+          isMoving: false,
+          range,
+          sources: [source],
+          requiredReplies: 1,
+        }).run();
+        outcomes.push(outcome);
+        if (outcome === 'failed' || outcome === 'superseded') return;
+      }
+    };
+    await Promise.all(Array.from({ length: Math.min(this.#options.rangeConcurrency, queue.length) }, worker));
+    return (['superseded', 'failed', 'partial'] as const).find((outcome) => outcomes.includes(outcome)) ?? 'done';
+  }
+
+  #isCurrent(epoch: Epoch): boolean {
+    const { views } = this.#deps;
+    return views.layoutBarrier() === null && views.current()?.layout.epoch === epoch;
+  }
+}

@@ -1,0 +1,275 @@
+/**
+ * Catch-up: streams this node's token ranges from other replicas in the background while reads and writes continue.
+ *
+ * During a rebalance, every member of a range's new replica set merges the data of a majority of the old replica set,
+ * even if it belongs to both sets. The node persists and reports each finished range. The rebalance completes once a
+ * majority of every new replica set has reported (L5, L8). A node that has not finished by then streams from a majority
+ * of the current replicas instead.
+ *
+ * Failed ranges are retried after `retryMs`. Writes missed during an outage are repaired by anti-entropy, not here.
+ * Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { Position, TokenRange } from '../../common/domain/ring-position.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { NodeStateStore } from '../../storage/register-store.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { RangeSync, type RangeSyncDeps, type RangeSyncOptions } from './range-sync.ts';
+import { splitWrappingRange } from './split-wrapping-range.ts';
+
+export interface CatchUpDeps extends RangeSyncDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly state: NodeStateStore;
+  /** Called when a range transfer ends, unless a newer layout superseded it. */
+  readonly onTransfer: (result: 'ok' | 'failed') => void;
+  /** Reports to the layout leader the end tokens of all ranges that this node has finished streaming in this epoch. */
+  readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
+}
+
+export interface CatchUpOptions extends RangeSyncOptions {
+  /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
+  readonly rangeConcurrency: number;
+  /** Delay before failed ranges are retried. */
+  readonly retryMs: number;
+}
+
+/** A catch-up that transfers less than this is too short to measure throughput. */
+const MIN_THROUGHPUT_SAMPLE_BYTES = 8 * 2 ** 20;
+
+export interface CatchUpProgress {
+  readonly rangesLeft: number;
+  /** Remaining body bytes, extrapolated from the completed ranges. 0 until the first completes. */
+  readonly bytesLeft: number;
+  /** Remaining time, extrapolated from the completed ranges. Null until the first completes. */
+  readonly estimatedSeconds: number | null;
+}
+
+interface RangeTask {
+  readonly end: Position;
+  readonly subranges: readonly TokenRange[];
+  readonly sources: readonly PeerTarget[];
+  readonly requiredReplies: number;
+  readonly isRangeMoving: boolean;
+  readonly isLayoutMoving: boolean;
+}
+
+export class CatchUp {
+  readonly #deps: CatchUpDeps;
+  readonly #options: CatchUpOptions;
+  /** Ranges still to stream in the current layout, by end token. */
+  #pendingRanges = new Map<Position, RangeTask>();
+  #epoch: Epoch = 0;
+  /** Set if the layout changed before catch-up finished. Cleared once all of this node's ranges are merged. */
+  #isBehind = false;
+  /** Incremented to invalidate the run in progress. */
+  #generation = 0;
+  #retryTimer: Timer | null = null;
+  #startedAt: MonotonicMs | null = null;
+  #rangesDone = 0;
+  #bytesCopied = 0;
+  /** Value of `#bytesCopied` when the current catch-up started. */
+  #bytesBefore = 0;
+  #throughput: number | null = null;
+  #isStopped = false;
+
+  constructor(deps: CatchUpDeps, options: CatchUpOptions) {
+    this.#deps = {
+      ...deps,
+      onBytes: (bytes) => {
+        this.#bytesCopied += bytes;
+        deps.onBytes(bytes);
+      },
+      downloads: {
+        download: (task) => {
+          const download = deps.downloads.download(task);
+          void download.then((result) => {
+            if (result === 'held') this.#bytesCopied += task.body.size;
+          });
+          return download;
+        },
+      },
+    };
+    this.#options = options;
+  }
+
+  /** Throughput of the last measurable catch-up in bytes per second, or null if there was none. */
+  get throughput(): number | null {
+    return this.#throughput;
+  }
+
+  /** Returns null if no ranges remain. */
+  progress(): CatchUpProgress | null {
+    if (this.#pendingRanges.size === 0 || this.#startedAt === null) return null;
+    const runningMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
+    const rangesLeft = this.#pendingRanges.size;
+    if (this.#rangesDone === 0) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
+    const bytesLeft = Math.round(((this.#bytesCopied - this.#bytesBefore) / this.#rangesDone) * rangesLeft);
+    return { rangesLeft, bytesLeft, estimatedSeconds: ((runningMs / this.#rangesDone) * rangesLeft) / 1000 };
+  }
+
+  /** Called once a newer layout is durable and in effect. Replans any unfinished work. */
+  onLayout(layout: Layout): void {
+    if (this.#isStopped || layout.epoch <= this.#epoch) return;
+    const wasUnfinished = this.#pendingRanges.size > 0;
+    this.#epoch = layout.epoch;
+    if (wasUnfinished) this.#isBehind = true;
+    this.#plan();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#generation += 1;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
+    this.#pendingRanges.clear();
+  }
+
+  #plan(): void {
+    const view = this.#deps.views.current();
+    if (view === null) return;
+    const { layout, self } = view;
+    const completedRanges =
+      layout.epoch === this.#deps.state.layout()?.epoch ? this.#deps.state.caughtUpRanges() : new Set<Position>();
+    const addresses = new Map(layout.members.map((m) => [m.nodeId, m.advertise]));
+    const toTargets = (ids: readonly NodeId[]): PeerTarget[] =>
+      ids
+        .filter((id) => id !== self)
+        .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
+        .map((nodeId) => ({ nodeId, advertise: addresses.get(nodeId) ?? '' }));
+    this.#pendingRanges = new Map();
+    if (!this.#deps.rules.retainedCatchUp) this.#markRetainedCaughtUp(layout, self);
+    for (const range of getAllReplicaSets(layout)) {
+      const isRangeMoving =
+        range.isMoving && range.new.includes(self) && (this.#deps.rules.retainedCatchUp || !range.old.includes(self));
+      const isUnfinished = this.#isBehind && range.old.includes(self);
+      if (!(isRangeMoving && !completedRanges.has(range.end)) && !isUnfinished) continue;
+      this.#pendingRanges.set(range.end, {
+        end: range.end,
+        subranges: splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits),
+        sources: toTargets(range.old),
+        requiredReplies: Math.floor(range.old.length / 2) + 1 - (range.old.includes(self) ? 1 : 0),
+        isRangeMoving,
+        isLayoutMoving: layout.phase === 'moving',
+      });
+    }
+    if (this.#pendingRanges.size === 0) this.#isBehind = false;
+    this.#begin();
+  }
+
+  /**
+   * Test only: with R11 disabled, a node that is in both replica sets reports completion without streaming anything.
+   */
+  #markRetainedCaughtUp(layout: Layout, self: NodeId): void {
+    const retained = getAllReplicaSets(layout).filter(
+      (range) => range.isMoving && range.old.includes(self) && range.new.includes(self),
+    );
+    const { state } = this.#deps;
+    if (retained.length > 0)
+      void state.saveCaughtUpRanges(
+        layout.epoch,
+        new Set([...state.caughtUpRanges(), ...retained.map((range) => range.end)]),
+      );
+  }
+
+  #begin(): void {
+    this.#retryTimer?.cancel();
+    this.#retryTimer = null;
+    this.#generation += 1;
+    // Report even if there is nothing to stream, because the rebalance waits for this node's report.
+    this.#report();
+    if (this.#pendingRanges.size === 0) return;
+    this.#startedAt ??= this.#deps.clock.monotonicNow();
+    const generation = this.#generation;
+    this.#syncPendingRanges(generation).catch((error: unknown) => {
+      // A store error may be transient, such as a full disk, so retry. The store itself terminates the node on a fatal
+      // one.
+      if (!(error instanceof DhtError)) throw error;
+      if (generation !== this.#generation) return;
+      this.#deps.onTransfer('failed');
+      this.#scheduleRetry();
+    });
+  }
+
+  #scheduleRetry(): void {
+    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
+      this.#plan();
+    });
+  }
+
+  async #syncPendingRanges(generation: number): Promise<void> {
+    // Wait until the new layout is durable and in effect.
+    for (let barrier = this.#deps.views.layoutBarrier(); barrier !== null; barrier = this.#deps.views.layoutBarrier())
+      await barrier;
+    if (generation !== this.#generation) return;
+    const queue = [...this.#pendingRanges.values()];
+    const worker = async (): Promise<void> => {
+      for (let task = queue.shift(); task !== undefined && generation === this.#generation; task = queue.shift())
+        await this.#syncRange(task, generation);
+    };
+    await Promise.all(Array.from({ length: Math.min(this.#options.rangeConcurrency, queue.length) }, worker));
+    if (generation !== this.#generation) return;
+    if (this.#pendingRanges.size === 0) {
+      this.#isBehind = false;
+      this.#measureThroughput();
+      this.#startedAt = null;
+      this.#rangesDone = 0;
+      this.#bytesBefore = this.#bytesCopied;
+      this.#deps.log.info('Catch-up complete', { epoch: this.#epoch, bytesCopied: this.#bytesCopied });
+      return;
+    }
+    this.#deps.log.debug('Catch-up incomplete; retry scheduled', {
+      epoch: this.#epoch,
+      // `arcsLeft` is the public log field name.
+      arcsLeft: this.#pendingRanges.size,
+    });
+    this.#scheduleRetry();
+  }
+
+  #measureThroughput(): void {
+    const bytes = this.#bytesCopied - this.#bytesBefore;
+    const runningMs = this.#startedAt === null ? 0 : elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
+    if (bytes >= MIN_THROUGHPUT_SAMPLE_BYTES && runningMs > 0) this.#throughput = (bytes / runningMs) * 1000;
+  }
+
+  async #syncRange(task: RangeTask, generation: number): Promise<void> {
+    const { sources, requiredReplies } = task;
+    let isComplete = true;
+    for (const range of task.subranges) {
+      const outcome = await new RangeSync(this.#deps, this.#options, {
+        epoch: this.#epoch,
+        isMoving: task.isLayoutMoving,
+        range,
+        sources,
+        requiredReplies,
+      }).run();
+      if (generation !== this.#generation) return;
+      if (outcome === 'superseded') return;
+      if (outcome !== 'done') isComplete = false;
+      if (outcome === 'failed') break;
+    }
+    if (!isComplete) {
+      this.#deps.onTransfer('failed');
+      return;
+    }
+    this.#pendingRanges.delete(task.end);
+    this.#rangesDone += 1;
+    if (task.isRangeMoving) {
+      const completedRanges = new Set(this.#deps.state.caughtUpRanges()).add(task.end);
+      await this.#deps.state.saveCaughtUpRanges(this.#epoch, completedRanges);
+      if (generation === this.#generation) this.#report();
+    }
+    this.#deps.onTransfer('ok');
+  }
+
+  #report(): void {
+    const layout = this.#deps.views.current()?.layout;
+    if (layout?.epoch !== this.#epoch || layout.phase !== 'moving') return;
+    this.#deps.onCaughtUp(this.#epoch, [...this.#deps.state.caughtUpRanges()]);
+  }
+}

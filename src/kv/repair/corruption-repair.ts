@@ -1,0 +1,100 @@
+/**
+ * Repairs keys whose local record is unreadable or whose body is missing.
+ *
+ * The key's Paxos ballots remain in the index, so the replica still rejects lower ballots. It cannot report its value,
+ * so it fails PREPARE and READ for the key instead of replying "no value". The repair is a write-back: a Paxos round
+ * that re-proposes the other replicas' highest value, whose ACCEPT restores the record and the body (R6). A value that
+ * only this replica had accepted was never chosen and may be lost.
+ *
+ * After each attempt, the key is verified on disk, and the repair is retried with exponential backoff if it is still
+ * corrupt. The queue is bounded; the next scrub finds any key that did not fit. Source: protocol#corruption, R5, R6,
+ * R8, R16; [Amnesia17].
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+
+export interface CorruptionRepairDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Resolves to the object name, or null if the register no longer exists locally. */
+  readonly findName: (key: ObjectKey) => Promise<string | null>;
+  readonly isIntact: (key: ObjectKey) => Promise<boolean>;
+  readonly writeBack: (name: string) => Promise<boolean>;
+  readonly onRepaired: () => void;
+  readonly onAllIntact: () => void;
+}
+
+export interface CorruptionRepairOptions {
+  readonly pendingMax: number;
+  /** Delay before the first attempt. Doubles up to `delayMaxMs`. */
+  readonly delayMinMs: number;
+  readonly delayMaxMs: number;
+}
+
+export class CorruptionRepair {
+  readonly #deps: CorruptionRepairDeps;
+  readonly #options: CorruptionRepairOptions;
+  /** The timer is null while an attempt is running. */
+  readonly #pending = new Map<ObjectKey, Timer | null>();
+  #isStopped = false;
+
+  constructor(deps: CorruptionRepairDeps, options: CorruptionRepairOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  get pendingCount(): number {
+    return this.#pending.size;
+  }
+
+  add(key: ObjectKey): void {
+    if (this.#isStopped || this.#pending.has(key) || this.#pending.size >= this.#options.pendingMax) return;
+    this.#schedule(key, this.#options.delayMinMs);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    for (const timer of this.#pending.values()) timer?.cancel();
+    this.#pending.clear();
+  }
+
+  #schedule(key: ObjectKey, delayMs: number): void {
+    this.#pending.set(
+      key,
+      this.#deps.clock.after(delayMs, () => {
+        this.#pending.set(key, null);
+        void this.#attempt(key).then((isIntact) => {
+          if (this.#isStopped) return;
+          if (isIntact) this.#complete(key);
+          else this.#schedule(key, Math.min(delayMs * 2, this.#options.delayMaxMs));
+        });
+      }),
+    );
+  }
+
+  #complete(key: ObjectKey): void {
+    this.#pending.delete(key);
+    if (this.#pending.size === 0) this.#deps.onAllIntact();
+  }
+
+  /** Resolves to true if no further attempt is needed. Never rejects: the store reports fatal errors itself. */
+  async #attempt(key: ObjectKey): Promise<boolean> {
+    const { findName, isIntact, writeBack, log, onRepaired } = this.#deps;
+    try {
+      if (await isIntact(key)) return true;
+      const name = await findName(key);
+      if (name === null || this.#isStopped) return true;
+      await writeBack(name);
+      if (this.#isStopped || !(await isIntact(key))) return false;
+      log.info('Repaired corrupt object', { key });
+      onRepaired();
+      return true;
+    } catch (error) {
+      if (error instanceof DhtError) return false;
+      log.warn('Failed to read corrupt object', { key, error: String(error) });
+      return false;
+    }
+  }
+}

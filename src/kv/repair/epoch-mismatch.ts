@@ -1,0 +1,19 @@
+/**
+ * Rejects a repair request from a different layout epoch. The layout can change during any await. Callers must
+ * therefore first await `views.layoutBarrier()`, which is pending while a new layout is being persisted, and then call
+ * this function and read the store in one synchronous step. Source: protocol R3, R14.
+ *
+ * @returns Null if the epochs match. Otherwise a `stale-epoch` reply, which includes the local layout if it is newer.
+ */
+import type { Epoch } from '../../common/domain/ids.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { StaleEpochReply } from '../../rpc/protocol/message.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+
+export function checkEpochFence(views: ViewSource, epoch: Epoch, rules: Rules): StaleEpochReply | null {
+  const layout = views.current()?.layout ?? null;
+  if (!rules.epochFence && layout !== null) return null;
+  if (layout !== null && layout.epoch === epoch && views.layoutBarrier() === null) return null;
+  const isNewer = layout !== null && layout.epoch > epoch;
+  return { kind: 'stale-epoch', epoch: layout?.epoch ?? 0, layout: isNewer ? layout : null };
+}

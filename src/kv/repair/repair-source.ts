@@ -1,0 +1,44 @@
+/**
+ * Repair requests from other replicas. `receipts` requests acknowledgments before cleanup, and `erase` purges
+ * tombstones. Both names are public metric label values.
+ */
+import { assertNever } from '../../common/domain/assert.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
+import { SyncSource, type SyncSourceDeps, type SyncSourceOptions } from './sync-source.ts';
+import { DigestSource } from './digest-source.ts';
+import { TombstoneSource, type TombstoneSourceDeps, type TombstoneSourceOptions } from './tombstone-source.ts';
+
+export type SourceRequest = RequestOf<'page' | 'records' | 'receipts' | 'digests' | 'tombstones' | 'erase'>;
+
+/** Routes repair requests from other replicas to their handlers. */
+export class RepairSource {
+  readonly #syncSource: SyncSource;
+  readonly #digestSource: DigestSource;
+  readonly #tombstoneSource: TombstoneSource;
+
+  constructor(deps: SyncSourceDeps & TombstoneSourceDeps, options: SyncSourceOptions & TombstoneSourceOptions) {
+    this.#syncSource = new SyncSource(deps, options);
+    this.#digestSource = new DigestSource(deps);
+    this.#tombstoneSource = new TombstoneSource(deps, options);
+  }
+
+  handle(from: NodeId, request: SourceRequest): PeerReply | Promise<PeerReply> {
+    switch (request.kind) {
+      case 'page':
+        return this.#syncSource.page(request);
+      case 'records':
+        return this.#syncSource.records(request);
+      case 'receipts':
+        return this.#syncSource.confirm(request);
+      case 'digests':
+        return this.#digestSource.digests(from, request);
+      case 'tombstones':
+        return this.#tombstoneSource.compare(request);
+      case 'erase':
+        return this.#tombstoneSource.purge(request);
+      default:
+        return assertNever(request);
+    }
+  }
+}

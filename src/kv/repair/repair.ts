@@ -1,0 +1,256 @@
+/**
+ * Entry point of the repair subsystem, which keeps replicas consistent. Builds its components, owns their metrics and
+ * routes their RPCs.
+ *
+ * After a layout change, catch-up streams new token ranges and cleanup deletes old ones. Anti-entropy runs after an
+ * outage and every 10 minutes. Key repair handles single keys reported by hints, reads and the missing-body scan.
+ * Corruption repair restores corrupt data from other replicas. Tombstone GC purges old tombstones.
+ */
+import type { Transfers } from '../bodies/transfers.ts';
+import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import { acceptsRepairs, type SpaceLevel } from '../../common/domain/space-level.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
+import type { VerifyResult } from '../../storage/scrub.ts';
+import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
+import type { RangeSyncDeps, RangeSyncOptions } from './range-sync.ts';
+import { CatchUp } from './catch-up.ts';
+import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
+import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
+import { HintSender, type HintSenderOptions } from './hint-sender.ts';
+import { KeyRepair, type KeyRepairOptions } from './key-repair.ts';
+import type { SettleKeyFn } from './minority-record.ts';
+import { ReplicaCleanup } from './replica-cleanup.ts';
+import { RepairMetrics } from './repair-metrics.ts';
+import { RepairSource, type SourceRequest } from './repair-source.ts';
+import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
+
+/** The register store, plus the operations needed to handle corruption and full disks. */
+export interface RepairStore extends RegisterStore, NodeStateStore {
+  spaceView(): { readonly level: SpaceLevel };
+  /** Returns the object name of an accepted register, even if its record is unreadable. */
+  findName(key: ObjectKey): Promise<string | null>;
+  /** Verifies the register's record and body on disk. */
+  verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
+  /** Requests a checkpoint, so that recovery no longer depends on corrupt log records. */
+  requestCheckpoint(): void;
+}
+
+export interface RepairDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly random: Random;
+  readonly meter: Meter;
+  readonly rules: Rules;
+  readonly caller: PeerCaller;
+  readonly store: RepairStore;
+  readonly views: ViewSource;
+  readonly transfers: Transfers;
+  readonly coordinator: {
+    /** Re-proposes the key's current value with a ballot higher than `above`. Resolves to true on success. */
+    writeBack(name: string, above: Ballot): Promise<boolean>;
+    settle: SettleKeyFn;
+  };
+  /** Reports the end tokens of all ranges that this node has finished streaming in this epoch. */
+  readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
+  readonly onCleanupDone: () => void;
+}
+
+export interface RepairOptions {
+  /** Maximum entries per register page, at 92 bytes each. */
+  readonly pageEntriesMax: number;
+  /** Maximum keys per `records` request. */
+  readonly recordKeysMax: number;
+  /** Number of ranges streamed concurrently. Higher values finish sooner but compete with client requests. */
+  readonly rangeConcurrency: number;
+  /** Timeout for one repair RPC. */
+  readonly transferTimeoutMs: number;
+  /** Delay before failed ranges and missing acknowledgments are retried. */
+  readonly repairRetryMs: number;
+  /** Maximum write-backs per cleanup pass, for records that no majority of the current replicas holds. */
+  readonly minorityRecordsMax: number;
+  readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
+  readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
+  readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
+  readonly corruptions: CorruptionRepairOptions;
+  readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
+}
+
+export type RepairRequest = RequestOf<'missed'> | SourceRequest;
+
+export class Repair {
+  readonly hints: HintStore;
+  readonly keys: KeyRepair;
+  readonly catchUp: CatchUp;
+  readonly antiEntropy: AntiEntropy;
+  readonly cleanup: ReplicaCleanup;
+  readonly corruptions: CorruptionRepair;
+  readonly #metrics: RepairMetrics;
+  readonly #hintSender: HintSender;
+  readonly #tombstoneGc: TombstoneGc;
+  readonly #source: RepairSource;
+
+  constructor(deps: RepairDeps, options: RepairOptions) {
+    const { clock, log, random, caller, store, views, transfers } = deps;
+    const metrics = new RepairMetrics(deps.meter, clock.wallNow());
+    const {
+      transferTimeoutMs: callTimeoutMs,
+      repairRetryMs: retryMs,
+      rangeConcurrency,
+      pageEntriesMax,
+      recordKeysMax,
+    } = options;
+    const pageOptions = { pageEntriesMax, recordKeysMax, callTimeoutMs };
+    const syncDeps = buildSyncDeps(deps);
+    const hasSpaceForRepair = (): boolean => acceptsRepairs(store.spaceView().level);
+    this.#metrics = metrics;
+    this.hints = new HintStore(metrics.recordHintsDropped, options.hints);
+    this.#hintSender = new HintSender(
+      { clock, caller, views, hintStore: this.hints, onDelivered: metrics.recordHintsDelivered },
+      { intervalMs: options.hints.intervalMs, callTimeoutMs },
+    );
+    this.keys = new KeyRepair(
+      { ...syncDeps, hasSpaceForRepair, random: random.fork('key repair'), onAttempt: metrics.recordKeyRepair },
+      { ...pageOptions, ...options.keyRepair },
+    );
+    this.catchUp = new CatchUp(
+      { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp: deps.onCaughtUp },
+      { ...pageOptions, retryMs, rangeConcurrency },
+    );
+    const onPass = (): void => {
+      metrics.recordPass(clock.wallNow());
+      void this.keys.scanBodies();
+    };
+    const antiEntropyCallbacks = {
+      onRecordsStreamed: metrics.recordObjectsRepaired,
+      onRun: metrics.recordComparison,
+      onPass,
+    };
+    this.antiEntropy = new AntiEntropy(
+      { ...syncDeps, ...antiEntropyCallbacks, hasSpaceForRepair, log, random: random.fork('anti-entropy') },
+      { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
+    );
+    this.cleanup = new ReplicaCleanup(
+      { ...syncDeps, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onCleanupDone },
+      { ...pageOptions, retryMs, minorityRecordsMax: options.minorityRecordsMax },
+    );
+    this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
+    this.#tombstoneGc = new TombstoneGc(syncDeps, { ...options.tombstoneGc, callTimeoutMs });
+    this.#source = new RepairSource(
+      {
+        ...syncDeps,
+        throttle: transfers.rate.throttleSend,
+        onSent: transfers.recordSent,
+        onPurged: metrics.recordTombstonesPurged,
+      },
+      { ...pageOptions, ...options.tombstoneGc },
+    );
+  }
+
+  start(): void {
+    this.#tombstoneGc.start();
+  }
+
+  /** Resumes after a restart. The node may have missed writes and may hold ranges that it no longer replicates. */
+  resume(layout: Layout): void {
+    this.catchUp.onLayout(layout);
+    this.antiEntropy.onLayout(layout);
+    this.antiEntropy.startAfterOutage();
+    this.cleanup.onLayout(layout);
+    void this.keys.scanBodies();
+  }
+
+  onLayout(layout: Layout): void {
+    this.catchUp.onLayout(layout);
+    this.antiEntropy.onLayout(layout);
+    this.cleanup.onLayout(layout);
+  }
+
+  /** Stores a hint for a replica that missed a chosen write. */
+  readonly onMissedWrite = (nodeId: NodeId, name: string, accepted: Ballot, cause: HintCause): void => {
+    this.#hintSender.addHint(nodeId, name, accepted, cause);
+  };
+
+  readonly onReadRepair = (isOk: boolean): void => {
+    this.#metrics.recordReadRepair(isOk);
+  };
+
+  /** Queues a key whose newest record this replica could not accept for lack of its body. */
+  readonly onMissingBody = (name: string): void => {
+    this.keys.addMissingBody(name);
+  };
+
+  readonly onCorruption = (key: ObjectKey): void => {
+    this.corruptions.add(key);
+  };
+
+  handle(from: NodeId, request: RepairRequest): PeerReply | Promise<PeerReply> {
+    return request.kind === 'missed' ? this.keys.handleHints(request) : this.#source.handle(from, request);
+  }
+
+  /** Stops scheduling work. Tombstone GC stops separately, when `transfers.sleeper` is stopped. */
+  stop(): void {
+    this.corruptions.stop();
+    this.catchUp.stop();
+    this.antiEntropy.stop();
+    this.keys.stop();
+    this.#hintSender.stop();
+    this.cleanup.stop();
+  }
+}
+
+/** Builds the dependencies shared by all components that copy registers to this node. */
+function buildSyncDeps({
+  caller,
+  clock,
+  store,
+  views,
+  rules,
+  transfers,
+  coordinator,
+}: RepairDeps): RangeSyncDeps & Pick<RepairDeps, 'clock'> & { readonly sleeper: Transfers['sleeper'] } {
+  return {
+    caller,
+    clock,
+    store,
+    views,
+    rules,
+    downloads: transfers.downloads,
+    sleeper: transfers.sleeper,
+    throttle: transfers.rate.throttleReceive,
+    onBytes: transfers.recordReceived,
+    onRecordsStreamed: () => undefined,
+    writeBack: (name, above) => coordinator.writeBack(name, rules.antiEntropyRaisesBallot ? above : ZERO_BALLOT),
+  };
+}
+
+function createCorruptionRepair(
+  { clock, log, store, coordinator }: RepairDeps,
+  options: CorruptionRepairOptions,
+  onRepaired: () => void,
+): CorruptionRepair {
+  return new CorruptionRepair(
+    {
+      clock,
+      log,
+      findName: (key) => store.findName(key),
+      isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isIntact,
+      writeBack: (name) => coordinator.writeBack(name, ZERO_BALLOT),
+      onRepaired,
+      onAllIntact: () => {
+        store.requestCheckpoint();
+      },
+    },
+    options,
+  );
+}

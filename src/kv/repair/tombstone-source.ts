@@ -1,0 +1,124 @@
+/**
+ * Replica side of tombstone GC: compares tombstones on request and purges them. The replica rechecks its own state and
+ * epoch in the same step as the purge instead of trusting the requester. Replies wait for fsync (R1).
+ *
+ * A tombstone must also have reached half the minimum age by this node's clock. This tolerates normal skew, but
+ * prevents one node with a fast clock from purging a tombstone while clients are still retrying. Source: protocol R13;
+ * register/tombstone-purge.ts.
+ */
+import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import { getKeyPosition, ringSize, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+import type {
+  PurgeReply,
+  PurgeRequest,
+  StaleEpochReply,
+  TombstonesReply,
+  TombstonesRequest,
+} from '../../rpc/protocol/message.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { AcceptorState } from '../register/acceptor.ts';
+import { decidePurge, compareTombstone } from '../register/tombstone-purge.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import { checkEpochFence } from './epoch-mismatch.ts';
+import type { TombstoneGcOptions } from './tombstone-gc.ts';
+
+export interface TombstoneSourceDeps {
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly rules: Rules;
+  readonly clock: Clock;
+  readonly onPurged: (count: number) => void;
+}
+
+/** Fraction of the minimum ages that must have elapsed by this node's clock. */
+const MIN_AGE_FRACTION = 0.5;
+
+export type TombstoneSourceOptions = Pick<TombstoneGcOptions, 'ageMs' | 'minSinceAcceptMs'>;
+
+export class TombstoneSource {
+  readonly #deps: TombstoneSourceDeps;
+  readonly #minAges: TombstoneSourceOptions;
+
+  constructor(deps: TombstoneSourceDeps, minAges: TombstoneSourceOptions) {
+    this.#deps = deps;
+    this.#minAges = minAges;
+  }
+
+  async compare({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
+    const { store, views, rules } = this.#deps;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
+    const stale = checkEpochFence(views, epoch, rules);
+    if (stale !== null) return stale;
+    // The requester's clock is probably ahead. An empty reply makes it skip these tombstones for now.
+    if (!entries.every(({ key, ballot }) => this.#isOldEnough(key, ballot)))
+      return { kind: 'tombstones-reply', epoch, isEqual: [] };
+    const isEqual = entries.map(
+      ({ key, ballot }) =>
+        this.#isStableReplica(key) && compareTombstone(this.#getAcceptorState(key), ballot) === 'equal',
+    );
+    await store.flushed();
+    return { kind: 'tombstones-reply', epoch, isEqual };
+  }
+
+  async purge({ epoch, entries }: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
+    const { store, views, rules, onPurged } = this.#deps;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
+    const stale = checkEpochFence(views, epoch, rules);
+    if (stale !== null) return stale;
+    const purgeable = entries.filter(
+      ({ key, ballot }) =>
+        this.#isStableReplica(key) &&
+        this.#isOldEnough(key, ballot) &&
+        (!rules.purgeRechecksTombstone || decidePurge(this.#getAcceptorState(key), ballot) === 'purge'),
+    );
+    if (!rules.purgeRechecksTombstone) await this.#purgeUnchecked(purgeable);
+    if (!rules.purgeRaisesWatermark)
+      await store.release(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
+    const purgedCount = await store.purgeTombstones(purgeable);
+    if (purgedCount > 0) onPurged(purgedCount);
+    return { kind: 'erase-reply', epoch, purgedCount };
+  }
+
+  /** Test only: purges without rechecking the register, in violation of R13. */
+  async #purgeUnchecked(entries: PurgeRequest['entries']): Promise<void> {
+    const { store, views } = this.#deps;
+    const keyBits = views.current()?.layout.keyBits ?? 0;
+    for (const { key, ballot } of entries) {
+      const to = getKeyPosition(key, keyBits);
+      const from = ((to + ringSize(keyBits) - 1) % ringSize(keyBits)) as Position;
+      await store.raiseWatermark({ from, to }, ballot);
+      await store.release([{ key, accepted: this.#getAcceptorState(key).accepted }]);
+    }
+  }
+
+  #isOldEnough(key: ObjectKey, ballot: Ballot): boolean {
+    const head = this.#deps.store.head(key);
+    const now = this.#deps.clock.wallNow();
+    const { ageMs, minSinceAcceptMs } = this.#minAges;
+    return (
+      head?.kind !== 'tombstone' ||
+      (now - getBallotWallMs(head.version) >= MIN_AGE_FRACTION * ageMs &&
+        now - getBallotWallMs(ballot) >= MIN_AGE_FRACTION * minSinceAcceptMs)
+    );
+  }
+
+  /** Returns whether the layout is stable and this node is a replica of the key. */
+  #isStableReplica(key: ObjectKey): boolean {
+    const view = this.#deps.views.current();
+    if (view?.layout.phase !== 'stable') return false;
+    return findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).old.includes(view.self);
+  }
+
+  #getAcceptorState(key: ObjectKey): AcceptorState {
+    const { store } = this.#deps;
+    const head = store.head(key);
+    return {
+      promised: head?.promised ?? ZERO_BALLOT,
+      accepted: head?.accepted ?? ZERO_BALLOT,
+      watermark: store.watermark(key),
+    };
+  }
+}

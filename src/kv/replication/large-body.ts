@@ -1,0 +1,104 @@
+/**
+ * Reads large bodies for clients. A replica that holds the body is located before the response starts, and the body is
+ * then streamed from the nearest one. Replicas verify each chunk's checksum before sending it.
+ *
+ * If no replica has the body, the object was replaced after its record was read, and the caller must read the record
+ * again. Source: protocol#reads, R8.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { RemoteBodyReader } from '../bodies/body-reader.ts';
+import { requestHedged } from '../bodies/hedged-request.ts';
+import type { OperationContext } from './operation-context.ts';
+
+export type OpenBody = (range: ByteRange) => BodyReader;
+
+/** Opens a body that is already in memory. */
+export function openBytes(bytes: Buffer): OpenBody {
+  return ({ offset, length }) => {
+    let rest: Buffer | null = length === 0 ? null : bytes.subarray(offset, offset + length);
+    return {
+      next: () => {
+        const chunk = rest;
+        rest = null;
+        return Promise.resolve(chunk);
+      },
+      cancel: () => {
+        rest = null;
+      },
+    };
+  };
+}
+
+/** Opens a body stored on its replicas, preferring this node and then reachable `holders`. */
+export function openStored(
+  context: OperationContext,
+  name: string,
+  body: RecordBody,
+  holders: readonly NodeId[],
+): OpenBody {
+  const { largeBodies, caller, options } = context;
+  return (range) =>
+    new RemoteBodyReader(
+      { caller, sleeper: largeBodies.sleeper, readAheadBudget: largeBodies.readAheadBudget },
+      options.streams,
+      {
+        name,
+        bodyId: body.bodyId,
+        size: body.size,
+        range,
+        isInFile: body.where === 'file',
+        holders: () => rankTargets(context, name, holders),
+      },
+    );
+}
+
+/**
+ * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. The probe
+ * also keeps a replaced body readable for a short time.
+ */
+export function locateBody(
+  context: OperationContext,
+  name: string,
+  record: LiveRecord,
+  holders: readonly NodeId[],
+  callTimeoutMs: number,
+): Promise<readonly NodeId[] | null> {
+  const { body } = record;
+  const { timers, options } = context;
+  return requestHedged(timers, rankTargets(context, name, holders), options.readHedgeDelayMs, async (target) => {
+    const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 1 } as const;
+    const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
+    if (
+      outcome.kind === 'reply' &&
+      outcome.reply.kind === 'body-fetch-reply' &&
+      outcome.reply.isHeld &&
+      target.nodeId !== null
+    ) {
+      return [target.nodeId, ...holders.filter((id) => id !== target.nodeId)];
+    }
+    return null;
+  });
+}
+
+/** Ranks the replicas: this node, known holders, other replicas, slow nodes, and finally unreachable nodes. */
+function rankTargets(context: OperationContext, name: string, holders: readonly NodeId[]): readonly PeerTarget[] {
+  const view = context.views.current();
+  if (view === null) return [];
+  const { layout } = view;
+  const { all } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+  const candidates = [...holders, ...all.filter((id) => !holders.includes(id))];
+  const getRank = (id: NodeId): number =>
+    view.unreachable.has(id) ? 4 : view.overload.slow.has(id) ? 3 : id === view.self ? 0 : holders.includes(id) ? 1 : 2;
+  return candidates.toSorted((a, b) => getRank(a) - getRank(b)).flatMap((nodeId) => resolveTarget(view, nodeId));
+}
+
+function resolveTarget({ layout }: ClusterView, nodeId: NodeId): readonly PeerTarget[] {
+  const member = findMember(layout, nodeId);
+  return member === undefined ? [] : [{ nodeId, advertise: member.advertise }];
+}

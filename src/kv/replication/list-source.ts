@@ -1,0 +1,178 @@
+/**
+ * Replica side of a listing: returns this replica's keys in order, including tombstones. The coordinator counts the
+ * replies toward quorums, so they are fenced by epoch and wait until all earlier changes are durable.
+ *
+ * Keys that this node no longer replicates are omitted, except that the last scanned key is returned to mark the scan
+ * position. With a delimiter, only the first few keys of each common prefix are returned and the rest are skipped by a
+ * seek. Source: protocol R1, R3.
+ */
+import { equalBallots } from '../../common/domain/ballot.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { getKeyPosition } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import {
+  MAX_DESCRIBE_REPLY_BYTES,
+  measureDescribedRecord,
+  MAX_LIST_REPLY_BYTES,
+  measureListedEntry,
+} from '../../rpc/protocol/list-messages.ts';
+import type {
+  DescribeReply,
+  DescribeRequest,
+  ListedEntry,
+  ListReply,
+  ListRequest,
+  StaleEpochReply,
+} from '../../rpc/protocol/message.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { NamedEntry, RegisterStore } from '../../storage/register-store.ts';
+import type { StoreOperations } from '../../storage/store-operations.ts';
+import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
+
+export interface ListSourceDeps {
+  readonly store: Pick<RegisterStore, 'scanNames' | 'flushed' | 'head' | 'load'>;
+  readonly views: ViewSource;
+  readonly operations: StoreOperations;
+}
+
+export interface ListSourceOptions {
+  readonly entriesMax: number;
+  /** Maximum registers scanned per reply. Higher values need fewer replies but block the event loop longer. */
+  readonly scanLimit: number;
+}
+
+/**
+ * Bounds on the extra keys scanned per batch in the hope of reaching the next common prefix without a seek. A scanned
+ * key costs about 1 µs and a seek 3 µs. The count doubles after each batch that needed no seek, and resets after a
+ * seek.
+ */
+const MIN_EXTRA_SCAN = 1;
+const MAX_EXTRA_SCAN = 64;
+const LOAD_CONCURRENCY = 64;
+
+export class ListSource {
+  readonly #deps: ListSourceDeps;
+  readonly #options: ListSourceOptions;
+
+  constructor(deps: ListSourceDeps, options: ListSourceOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Returns the next keys, or `stale-epoch` if the epochs differ. */
+  async list(request: ListRequest): Promise<ListReply | StaleEpochReply> {
+    const { store, views, operations } = this.#deps;
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
+    const view = views.current();
+    if (view?.layout.epoch !== request.epoch) return buildStaleEpochReply(view?.layout ?? null, request.epoch);
+    const isReplicatedHere = ({ key }: NamedEntry): boolean =>
+      findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
+    const startedAt = operations.begin();
+    const page = this.#collect(request, isReplicatedHere);
+    await store.flushed();
+    operations.end('list', startedAt, true);
+    return { kind: 'list-reply', epoch: request.epoch, ...page };
+  }
+
+  /**
+   * Returns the records accepted at the given ballots, without their histories. Needs no epoch, because a ballot
+   * identifies one value. A replaced or unreadable record is returned as null, and the caller falls back to a quorum
+   * read.
+   */
+  async describe({ entries }: DescribeRequest): Promise<DescribeReply> {
+    const { store, views } = this.#deps;
+    const layout = views.current()?.layout;
+    if (layout === undefined) return { kind: 'describe-reply', records: [] };
+    const load = async ({ name, accepted }: DescribeRequest['entries'][number]): Promise<ObjectRecord | null> => {
+      const key = objectKey(name, layout.keyBits);
+      const head = store.head(key);
+      if (head === null || !equalBallots(head.accepted, accepted)) return null;
+      return (await store.load(key, head).catch(() => null))?.record ?? null;
+    };
+    const records: (ObjectRecord | null)[] = [];
+    let bytesLeft = MAX_DESCRIBE_REPLY_BYTES;
+    for (let offset = 0; offset < entries.length; offset += LOAD_CONCURRENCY) {
+      for (const record of await Promise.all(entries.slice(offset, offset + LOAD_CONCURRENCY).map(load))) {
+        const summary = record === null ? null : withoutHistory(record);
+        bytesLeft -= measureDescribedRecord(summary);
+        if (bytesLeft < 0) return { kind: 'describe-reply', records };
+        records.push(summary);
+      }
+    }
+    return { kind: 'describe-reply', records };
+  }
+
+  #collect(
+    { prefix, from, limit, grouping }: ListRequest,
+    isReplicatedHere: (entry: NamedEntry) => boolean,
+  ): Pick<ListReply, 'entries' | 'isLast'> {
+    const entriesMax = Math.min(Math.max(limit, 1), this.#options.entriesMax);
+    const entries: ListedEntry[] = [];
+    const group: { text: string | null; count: number } = { text: null, count: 0 };
+    let bytesLeft = MAX_LIST_REPLY_BYTES;
+    let scanBudget = this.#options.scanLimit;
+    /** The last omitted entry, or null if an entry was returned after it. */
+    let lastOmitted: NamedEntry | null = null;
+    let next: ListLowerBound = from;
+    let extraScan = MIN_EXTRA_SCAN;
+    for (;;) {
+      const batch = this.#deps.store.scanNames(
+        prefix,
+        next,
+        Math.min(scanBudget, grouping === null ? entriesMax - entries.length : grouping.namesMax + extraScan),
+      );
+      let isSkippingGroup = false;
+      for (const entry of batch.entries) {
+        scanBudget -= 1;
+        next = { name: entry.name, isInclusive: false };
+        isSkippingGroup =
+          grouping !== null &&
+          group.text !== null &&
+          group.count >= grouping.namesMax &&
+          entry.name.startsWith(group.text);
+        if (isSkippingGroup) continue;
+        if (!isReplicatedHere(entry)) {
+          lastOmitted = entry;
+          continue;
+        }
+        const listEntry = toListedEntry(entry);
+        bytesLeft -= measureListedEntry(listEntry);
+        if (bytesLeft < 0) return { entries, isLast: false };
+        entries.push(listEntry);
+        lastOmitted = null;
+        if (entries.length === entriesMax) return { entries, isLast: batch.isLast && entry === batch.entries.at(-1) };
+        const entryPrefix = findCommonPrefix(entry.name, prefix, grouping?.delimiter ?? null);
+        group.count = entryPrefix !== null && entryPrefix === group.text ? group.count + 1 : 1;
+        group.text = entryPrefix;
+      }
+      extraScan = isSkippingGroup ? MIN_EXTRA_SCAN : Math.min(2 * extraScan, MAX_EXTRA_SCAN);
+      if (isSkippingGroup && group.text !== null && !batch.isLast)
+        next = getResumeBound({ kind: 'prefix', text: group.text });
+      if (batch.isLast || next === null) return { entries, isLast: true };
+      if (scanBudget <= 0) break;
+    }
+    if (lastOmitted !== null && measureListedEntry(lastOmitted) <= bytesLeft) entries.push(toListedEntry(lastOmitted));
+    return { entries, isLast: false };
+  }
+}
+
+function withoutHistory(record: ObjectRecord): ObjectRecord {
+  return record.kind === 'object'
+    ? { ...record, ops: [], body: { ...record.body, chunkCrcs: [] } }
+    : { ...record, ops: [] };
+}
+
+function toListedEntry({ name, accepted, version, kind, size }: NamedEntry): ListedEntry {
+  return { name, accepted, version, recordKind: kind, size };
+}
+
+function buildStaleEpochReply(layout: Layout | null, epoch: Epoch): StaleEpochReply {
+  return {
+    kind: 'stale-epoch',
+    epoch: layout?.epoch ?? 0,
+    layout: layout !== null && layout.epoch > epoch ? layout : null,
+  };
+}

@@ -1,0 +1,114 @@
+/**
+ * An ordered stream of one node's object keys for a listing. It buffers one reply at a time.
+ *
+ * With a delimiter, the node returns only a sample of the keys under each common prefix. Once the sample is consumed,
+ * the caller must either skip the prefix or refill the stream.
+ */
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { ListedEntry, ListReply, ListRequest } from '../../rpc/protocol/message.ts';
+import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
+
+export interface NameSelection {
+  readonly prefix: string;
+  readonly delimiter: string | null;
+}
+
+/** Keys sampled per common prefix. One live key proves that the prefix exists, but the first may be a tombstone. */
+const KEYS_PER_PREFIX = 2;
+/** Margin over the node's expected share of the keys, so that random variation rarely costs another round trip. */
+const OVERFETCH_KEYS = 16;
+const OVERFETCH_FACTOR = 1.2;
+
+export class NameStream {
+  readonly nodeId: NodeId;
+  readonly #selection: NameSelection;
+  /** Fraction of the cluster's keys that the node holds, from 0 to 1. */
+  readonly #share: number;
+  #entries: readonly ListedEntry[] = [];
+  #index = 0;
+  #isLast = false;
+  /** Start position of the next request. */
+  #from: ListLowerBound;
+  #isGrouped: boolean;
+  /** The common prefix of the last consumed key, and the number of its keys consumed from this reply. */
+  #group: string | null = null;
+  #groupCount = 0;
+  /** Whether the reply may omit further keys of the current common prefix. */
+  #isGroupTruncated = false;
+
+  constructor(nodeId: NodeId, share: number, selection: NameSelection, from: ListLowerBound) {
+    this.nodeId = nodeId;
+    this.#share = share;
+    this.#selection = selection;
+    this.#from = from;
+    this.#isGrouped = selection.delimiter !== null;
+  }
+
+  get needsRefill(): boolean {
+    return this.#isGroupTruncated || (this.#index === this.#entries.length && !this.#isLast);
+  }
+
+  /** The next entry, or null if the stream has ended or needs a refill. */
+  get head(): ListedEntry | null {
+    return this.#isGroupTruncated ? null : (this.#entries[this.#index] ?? null);
+  }
+
+  /** Builds a request sized for this node's share of the next `keyCount` keys in the cluster. */
+  request(epoch: number, keyCount: number): ListRequest {
+    // If the sampled keys did not prove that the prefix exists, read it without sampling.
+    this.#isGrouped = this.#selection.delimiter !== null && !this.#isGroupTruncated;
+    const { prefix, delimiter } = this.#selection;
+    const grouping = this.#isGrouped && delimiter !== null ? { delimiter, namesMax: KEYS_PER_PREFIX } : null;
+    const limit = Math.ceil(Math.min(1, this.#share * OVERFETCH_FACTOR) * keyCount) + OVERFETCH_KEYS;
+    return {
+      kind: 'list',
+      epoch,
+      prefix,
+      from: this.#from,
+      limit: grouping === null ? limit : limit * KEYS_PER_PREFIX,
+      grouping,
+    };
+  }
+
+  /** Buffers the reply to `request`. Returns false if the reply is invalid, in which case the node must be dropped. */
+  fill({ entries, isLast }: ListReply): boolean {
+    let previous = this.#from;
+    for (const { name } of entries) {
+      const order = previous === null ? 1 : compareNames(name, previous.name);
+      if (!name.startsWith(this.#selection.prefix) || order < 0 || (order === 0 && previous?.isInclusive !== true))
+        return false;
+      previous = { name, isInclusive: false };
+    }
+    if (entries.length === 0 && !isLast) return false;
+    this.#entries = entries;
+    this.#index = 0;
+    this.#isLast = isLast;
+    this.#group = null;
+    this.#groupCount = 0;
+    this.#isGroupTruncated = false;
+    return true;
+  }
+
+  /** Consumes the head entry. */
+  take(): void {
+    const entry = this.head;
+    if (entry === null) return;
+    this.#index += 1;
+    this.#from = { name: entry.name, isInclusive: false };
+    if (!this.#isGrouped) return;
+    const group = findCommonPrefix(entry.name, this.#selection.prefix, this.#selection.delimiter);
+    this.#groupCount = group === this.#group ? this.#groupCount + 1 : 1;
+    this.#group = group;
+    this.#isGroupTruncated = group !== null && this.#groupCount >= KEYS_PER_PREFIX;
+  }
+
+  /** Skips all keys with the common prefix. The head must be within or after that prefix. */
+  skip(group: string): void {
+    while (this.#entries[this.#index]?.name.startsWith(group) === true) this.#index += 1;
+    this.#isGroupTruncated = false;
+    const next = getResumeBound({ kind: 'prefix', text: group });
+    if (next === null) this.#isLast = true;
+    else if (this.#from === null || compareNames(next.name, this.#from.name) > 0) this.#from = next;
+  }
+}

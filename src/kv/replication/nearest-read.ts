@@ -1,0 +1,72 @@
+/**
+ * Read at `consistency=one`: returns one replica's value, preferring the local replica. It succeeds as long as any
+ * replica is reachable, and the result is marked as possibly stale. Source: protocol#reads.
+ */
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import type { GetOutcome } from '../../common/domain/object-operation.ts';
+import type { ReadRequest } from '../../rpc/protocol/message.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
+import { locateBody, openBytes, openStored } from './large-body.ts';
+import { exchangeLayouts } from './layout-exchange.ts';
+import { rankReplicas, getBodySourceDeps, getRemainingMs, type OperationContext } from './operation-context.ts';
+
+/** Maximum passes over the replicas. Each pass tries them in sequence, using the latest layout. */
+const MAX_PASSES = 3;
+
+export async function readNearest(
+  context: OperationContext,
+  name: string,
+  wantBody: boolean,
+  deadline: MonotonicMs,
+): Promise<GetOutcome> {
+  const { caller, views, options } = context;
+  for (let pass = 0; pass < MAX_PASSES; pass++) {
+    const view = views.current();
+    if (view === null)
+      return { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
+    const { layout, self } = view;
+    const order = rankReplicas(view, findReplicaSets(layout, getNamePosition(name, layout.keyBits)));
+    const nearestFirst = order.includes(self) ? [self, ...order.filter((id) => id !== self)] : order;
+    const request: ReadRequest = { kind: 'read', epoch: layout.epoch, name, wantBody };
+    for (const nodeId of nearestFirst) {
+      const timeoutMs = Math.min(options.callTimeoutMs, getRemainingMs(context, deadline));
+      if (timeoutMs === 0) return buildUnavailableOutcome();
+      const target = { advertise: findMember(layout, nodeId)?.advertise ?? '', nodeId };
+      const outcome = await caller.call<'read'>(target, request, timeoutMs);
+      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      if (
+        reply?.kind === 'stale-epoch' &&
+        (await exchangeLayouts(context, layout.epoch, target, reply)) === 'superseded'
+      )
+        break;
+      if (reply?.kind !== 'read-reply') continue;
+      const record = reply.accepted?.record ?? null;
+      if (record?.kind !== 'object') return { kind: 'absent' };
+      const open = openStored(context, name, record.body, [nodeId]);
+      if (!wantBody) return { kind: 'found', record, body: null, open, isStalePossible: true };
+      if (record.body.where === 'file') {
+        const holders = await locateBody(context, name, record, [nodeId], timeoutMs);
+        if (holders === null) continue;
+        return {
+          kind: 'found',
+          record,
+          body: null,
+          open: openStored(context, name, record.body, holders),
+          isStalePossible: true,
+        };
+      }
+      const inlineBytes = reply.body ?? Buffer.alloc(0);
+      const body = matchesBody(record.body, inlineBytes)
+        ? inlineBytes
+        : await fetchBody(getBodySourceDeps(context), layout, name, record.body, nearestFirst, timeoutMs);
+      if (body !== null) return { kind: 'found', record, body, open: openBytes(body), isStalePossible: true };
+    }
+  }
+  return buildUnavailableOutcome();
+}
+
+function buildUnavailableOutcome(): GetOutcome {
+  return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'no replica of the object replied' };
+}

@@ -1,0 +1,143 @@
+/**
+ * Dependencies and timeouts shared by all operations. They are passed as one context object to keep per-operation
+ * allocation low.
+ */
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type { HybridClock } from '../register/hybrid-clock.ts';
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import { JointQuorum } from '../register/joint-quorum.ts';
+import type { ReadAheadBudget, RemoteBodyReaderOptions } from '../bodies/body-reader.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { BodySourceDeps } from '../bodies/small-body-source.ts';
+import type { AcceptedBallots } from './accepted-ballots.ts';
+import type { OperationTimers } from './operation-timers.ts';
+import type { RetryBudget, RetryBudgetOptions } from './retry-budget.ts';
+
+export interface OperationOptions {
+  /** Overall timeout of an operation. A write that exceeds it ends as not applied or unknown. */
+  readonly operationDeadlineMs: number;
+  /**
+   * Timeout per RPC. Higher values tolerate slow replicas; lower values recover sooner from a lost message. A dead
+   * replica causes no delay while a quorum replies.
+   */
+  readonly callTimeoutMs: number;
+  /** Upper bound of the first backoff after a rejection. Doubles up to `backOffMaxMs`. */
+  readonly backOffMinMs: number;
+  readonly backOffMaxMs: number;
+  readonly retries: RetryBudgetOptions;
+  /** How long a read waits for slow replicas before it queries other replicas or starts a read repair. */
+  readonly readHedgeDelayMs: number;
+  /** Shorter timeout that applies when a quorum is unreachable and nothing has been proposed. */
+  readonly unreachableDeadlineMs: number;
+  readonly bodies: BodyLimits;
+  /** Options for streaming large bodies to clients. */
+  readonly streams: RemoteBodyReaderOptions;
+}
+
+/**
+ * The `op` label of the retry metric. `identity` is the label for a write-back, which re-proposes the current value.
+ */
+export type RetriedOp = 'put' | 'delete' | 'identity' | 'get' | 'list';
+/**
+ * The `result` label of the write metric. `full`: applied and acknowledged by all replicas. `quorum`: applied, but some
+ * replicas never acknowledged it. `not_applied`: definitely changed nothing, including failed preconditions. `unknown`:
+ * may have been applied. Deletes of absent keys are not counted.
+ */
+export const WRITE_COUNTS = ['full', 'quorum', 'not_applied', 'unknown'] as const;
+export type WriteCount = (typeof WRITE_COUNTS)[number];
+
+export const RETRIED_OPS: readonly RetriedOp[] = ['put', 'delete', 'identity', 'get', 'list'];
+
+/** State shared by all client transfers of large bodies. */
+export interface LargeBodies {
+  readonly sleeper: Sleeper;
+  readonly readAheadBudget: ReadAheadBudget;
+}
+
+/** Callbacks that report replica divergence to the repair subsystem. They must be fast and must not throw. */
+export interface RepairListener {
+  /** Reports that a replica did not accept a chosen write, or that a read found it stale. */
+  readonly onMissedWrite: (nodeId: NodeId, name: string, accepted: Ballot, cause: 'write' | 'read') => void;
+  /** Reports the result of a write-back triggered by a read. */
+  readonly onReadRepair: (isOk: boolean) => void;
+}
+
+export interface OperationContext {
+  readonly repair: RepairListener;
+  readonly caller: PeerCaller;
+  readonly views: ViewSource;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly rules: Rules;
+  readonly ballots: HybridClock;
+  readonly acceptedBallots: AcceptedBallots;
+  readonly timers: OperationTimers;
+  readonly largeBodies: LargeBodies;
+  readonly retries: RetryBudget;
+  readonly onRetry: (op: RetriedOp) => void;
+  /** Called once for each client write. */
+  readonly onWrite: (result: WriteCount) => void;
+  readonly options: OperationOptions;
+}
+
+export function getBodySourceDeps({ caller, timers, options }: OperationContext): BodySourceDeps {
+  return { caller, clock: timers, hedgeDelayMs: options.readHedgeDelayMs };
+}
+
+/** Orders the replicas as healthy, slow, then unreachable, keeping preference order within each group. */
+export function rankReplicas(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
+  const { unreachable, overload } = view;
+  if (unreachable.size + overload.slow.size === 0) return sets.all;
+  const getRank = (id: NodeId): number => (unreachable.has(id) ? 2 : overload.slow.has(id) ? 1 : 0);
+  return sets.all.toSorted((a, b) => getRank(a) - getRank(b));
+}
+
+/** Returns whether so many replicas are too full for client uploads that no quorum remains. */
+export function isTooFull({ overload }: ClusterView, sets: ReplicaSets, alsoFull: readonly NodeId[]): boolean {
+  if (overload.full.size + alsoFull.length === 0) return false;
+  const quorum = new JointQuorum(sets);
+  for (const id of sets.all) if (overload.full.has(id) || alsoFull.includes(id)) quorum.fail(id);
+  return quorum.isImpossible();
+}
+
+/**
+ * Returns the delay in milliseconds after the given attempt (starting at 1): exponential backoff with full jitter, plus
+ * any wait for the retry budget. Consumes a retry token, so call it once per retry. Source: [Backoff].
+ */
+export function nextBackoffMs(context: OperationContext, attempt: number, op: RetriedOp): number {
+  const { backOffMinMs, backOffMaxMs } = context.options;
+  context.onRetry(op);
+  const bound = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(attempt - 1, 20));
+  return bound * context.random.float() + context.retries.take(context.clock.monotonicNow());
+}
+
+/** Returns the milliseconds until the deadline, or 0 if it has passed or the node is shutting down. */
+export function getRemainingMs(context: OperationContext, deadline: MonotonicMs): number {
+  return context.timers.isStopped ? 0 : Math.max(0, elapsedMs(context.clock.monotonicNow(), deadline));
+}
+
+/**
+ * Returns an earlier deadline if a quorum is impossible because requests could not be sent to the `unsent` replicas.
+ * Use it only if the operation has proposed nothing, because only then is it safe to fail early.
+ */
+export function shortenDeadlineIfUnreachable(
+  context: OperationContext,
+  unsent: readonly NodeId[],
+  sets: ReplicaSets,
+  startedAt: MonotonicMs,
+  deadline: MonotonicMs,
+): MonotonicMs {
+  const quorum = new JointQuorum(sets);
+  for (const id of unsent) quorum.fail(id);
+  if (!quorum.isImpossible()) return deadline;
+  const shortDeadline = plusMs(startedAt, context.options.unreachableDeadlineMs);
+  return shortDeadline < deadline ? shortDeadline : deadline;
+}

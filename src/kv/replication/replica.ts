@@ -1,0 +1,440 @@
+/**
+ * Replica-side handlers for PREPARE, ACCEPT, READ, body fetches and `inspect`.
+ *
+ * Each Paxos handler first awaits `views.layoutBarrier()`, which is pending while a new cluster layout is being
+ * persisted. It then checks the epoch, decides and applies the change in one synchronous step, and replies once the
+ * reported state is durable. After any other await, such as fetching a missing body, it starts over from the epoch
+ * check. While a large body is downloading, the replica replies `body-pulling`.
+ *
+ * As the volume fills up, the replica first rejects bodies from clients and then also bodies from other replicas. It
+ * never rejects a request without a body for lack of space. Source: protocol#overload, R1, R3, R5, R6, R14; [CASPaxos]
+ * "Acceptor".
+ */
+import { createHash } from 'node:crypto';
+import { assertNever } from '../../common/domain/assert.ts';
+import { maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type {
+  AcceptReply,
+  AcceptRequest,
+  BallotsReply,
+  BallotsRequest,
+  BodyFetchReply,
+  BodyFetchRequest,
+  FaultReply,
+  HistoryReply,
+  HistoryRequest,
+  InspectReply,
+  InspectRequest,
+  PrepareReply,
+  PrepareRequest,
+  ReadReply,
+  ReadRequest,
+  StaleEpochReply,
+} from '../../rpc/protocol/message.ts';
+import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
+import type { AcceptedValue } from '../register/read-decision.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { RegisterSummary, RegisterStore } from '../../storage/register-store.ts';
+import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { BodyDownloads } from '../bodies/download.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { fetchBody } from '../bodies/small-body-source.ts';
+import type { UploadSessions } from '../bodies/upload-sessions.ts';
+import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
+import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
+import { toFaultReply } from '../bodies/rejection.ts';
+
+export interface ReplicaDeps {
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly caller: PeerCaller;
+  readonly rules: Rules;
+  readonly sleeper: Sleeper;
+  readonly staging: UploadSessions;
+  readonly downloads: BodyDownloads;
+  readonly operations: StoreOperations;
+  /** Called when a record could not be accepted because its body could not be downloaded. */
+  readonly onMissingBody: (name: string) => void;
+}
+
+export interface ReplicaOptions {
+  /** Maximum size of a body that is sent inline in a frame. */
+  readonly inlineBytesMax: number;
+  /** Timeout for fetching a missing body from one replica. */
+  readonly bodyFetchTimeoutMs: number;
+  /** Delay before a hedged fetch goes to the next replica. */
+  readonly bodyHedgeDelayMs: number;
+  readonly pendingDownloads: PendingDownloadsOptions;
+  readonly hotKeys: HotKeyHistoryOptions;
+}
+
+const NO_NODES: readonly NodeId[] = [];
+/** For an ACCEPT that is re-evaluated in the background, with no caller waiting. */
+const NO_DEADLINE = 0;
+
+const ADMITTED = { kind: 'admitted' } as const;
+
+/** The register that a request addresses, resolved in the request's epoch. */
+interface LocalRegister {
+  readonly kind: 'admitted';
+  readonly layout: Layout;
+  readonly key: ObjectKey;
+  readonly head: RegisterSummary | null;
+  readonly state: AcceptorState;
+}
+
+export class Replica {
+  readonly #deps: ReplicaDeps;
+  readonly #options: ReplicaOptions;
+  readonly #pendingDownloads: PendingDownloads;
+  readonly #hotKeyHistory: HotKeyHistory;
+
+  constructor(deps: ReplicaDeps, options: ReplicaOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
+    this.#pendingDownloads = new PendingDownloads(
+      { ...deps, retryAccept: (request) => this.accept(request, NO_DEADLINE) },
+      options.pendingDownloads,
+    );
+  }
+
+  /**
+   * Paxos phase 1. Stages the inline body in the same log batch as the promise.
+   *
+   * @param remainingMs - The caller's remaining timeout, as in the other handlers.
+   */
+  async prepare(request: PrepareRequest, remainingMs: number): Promise<PrepareReply | StaleEpochReply | FaultReply> {
+    const { store, views, rules } = this.#deps;
+    const staged =
+      request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
+    const register = this.#resolveRegister(request.epoch, request.name);
+    if (register.kind !== 'admitted') return register;
+    // Only client writes carry a body in PREPARE. If the other replicas choose the record, this one can still fetch the
+    // body on ACCEPT.
+    const rejection = staged === null ? null : store.checkCapacity(register.key, 'client');
+    if (rejection !== null) return toFaultReply(rejection);
+    const { key, head, state } = register;
+    const isPromised = decidePrepare(state, request.ballot, rules) === 'promise';
+    // Stage the body even if the PREPARE is rejected, because the retry will need it (R5).
+    const durable = isPromised
+      ? store.promise(key, request.name, request.ballot, staged)
+      : staged === null
+        ? store.whenDurable(key)
+        : store.stage(key, staged.bodyId, staged.bytes);
+    const accepted = await this.#load(key, request.name, head, durable);
+    if (accepted === 'unreadable') return buildUnreadableFault();
+    return {
+      kind: 'prepare-reply',
+      epoch: request.epoch,
+      state: isPromised ? 'promised' : 'rejected',
+      promised: isPromised ? request.ballot : state.promised,
+      accepted,
+      watermark: state.watermark,
+      isStaged: staged !== null,
+    };
+  }
+
+  /** Paxos phase 2. Fetches the body first if it is missing (R6). */
+  async accept(request: AcceptRequest, remainingMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
+    const { store, views, rules } = this.#deps;
+    const body = request.record.kind === 'object' ? request.record.body : null;
+    let wasFetched = false;
+    for (;;) {
+      while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
+      const register = this.#resolveRegister(request.epoch, request.name);
+      if (register.kind !== 'admitted') return register;
+      const { key, layout, state } = register;
+      const isHeld = body === null || !rules.acceptNeedsBody || store.hasBody(key, body.bodyId);
+      const decision = decideAccept(state, request.ballot, isHeld, rules);
+      switch (decision) {
+        case 'reject':
+          await this.#waitDurable(store.whenDurable(key));
+          return buildAcceptReply(request.epoch, 'rejected', getBallotToExceed(state));
+        case 'repeat':
+          // A body that was fetched again is unreferenced and would expire, so rewrite the record to reference it.
+          await this.#waitDurable(
+            wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.whenDurable(key),
+          );
+          return buildAcceptReply(request.epoch, 'accepted', state.promised);
+        case 'accept':
+          await this.#store(key, request);
+          return buildAcceptReply(request.epoch, 'accepted', request.ballot);
+        case 'fetch-body': {
+          const rejection = store.checkCapacity(key, 'replica');
+          if (rejection !== null) return toFaultReply(rejection);
+          if (body?.where === 'file') {
+            if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
+            const holders = this.#listPeers(
+              request.holders,
+              findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all,
+            );
+            const pulledBytes = await this.#pendingDownloads.waitForBody(key, request, body, holders, remainingMs);
+            if (pulledBytes !== null)
+              return { ...buildAcceptReply(request.epoch, 'body-pulling', state.promised), pulledBytes };
+            wasFetched = true;
+            break;
+          }
+          const bytes =
+            body === null || wasFetched
+              ? null
+              : await this.#fetchInlineBody(layout, request.name, body, request.holders, remainingMs);
+          if (body === null || bytes === null) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
+          wasFetched = true;
+          // The log is ordered, so the body becomes durable before the record that references it.
+          await store.stage(key, body.bodyId, bytes);
+          break;
+        }
+        default:
+          return assertNever(decision);
+      }
+    }
+  }
+
+  async read(request: ReadRequest, remainingMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {
+    const { store, views, operations } = this.#deps;
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
+    const register = this.#resolveRegister(request.epoch, request.name);
+    if (register.kind !== 'admitted') return register;
+    const { key, head, state } = register;
+    const startedAt = operations.begin();
+    const wantsBody =
+      request.wantBody && head?.kind === 'object' && head.bodyId !== null && head.size <= this.#options.inlineBytesMax;
+    const body =
+      wantsBody && head.bodyId !== null ? store.readBody(key, head.bodyId, 0, head.size).catch(() => null) : null;
+    const accepted = await this.#load(key, request.name, head, store.whenDurable(key));
+    if (accepted === 'unreadable') {
+      operations.end('read', startedAt, false);
+      return buildUnreadableFault();
+    }
+    const isInline = accepted?.record.kind === 'object' && accepted.record.body.where === 'inline';
+    const bytes = body === null ? null : await body;
+    operations.end('read', startedAt, body === null || bytes !== null);
+    return {
+      kind: 'read-reply',
+      epoch: request.epoch,
+      promised: state.promised,
+      accepted,
+      watermark: state.watermark,
+      body: isInline ? (bytes?.bytes ?? null) : null,
+    };
+  }
+
+  /** Returns accepted ballots from the in-memory index, for reads that get the record from another replica. */
+  async ballots(
+    { epoch, keys }: BallotsRequest,
+    remainingMs: number,
+  ): Promise<BallotsReply | StaleEpochReply | FaultReply> {
+    const { store, views, rules } = this.#deps;
+    while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
+    const accepted: (Ballot | null)[] = [];
+    for (const key of keys) {
+      const fence = this.#checkFence(epoch, key);
+      if (fence.kind === 'stale-epoch') return fence;
+      const isKnown = fence.kind === 'admitted' && (!rules.replyAfterFsync || store.isKeyDurable(key));
+      accepted.push(isKnown ? (store.head(key)?.accepted ?? ZERO_BALLOT) : null);
+    }
+    return { kind: 'ballots-reply', epoch, accepted };
+  }
+
+  /** Returns the extended operation history of a hot key. */
+  history(request: HistoryRequest): HistoryReply {
+    return { kind: 'history-reply', ops: this.#hotKeyHistory.getHistory(request.name) };
+  }
+
+  /** Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. */
+  async bodyFetch(request: BodyFetchRequest): Promise<BodyFetchReply> {
+    const { store, views } = this.#deps;
+    const layout = views.current()?.layout;
+    if (layout === undefined) return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
+    // Do not check `hasBody`: a body that was just replaced must remain readable until its readers finish.
+    const key = objectKey(request.name, layout.keyBits);
+    const stored = await store
+      .readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES))
+      .catch(() => null);
+    return { kind: 'body-fetch-reply', isHeld: stored !== null, size: stored?.size ?? 0, body: stored?.bytes ?? null };
+  }
+
+  /**
+   * Reports the local state of a key in any epoch, with a digest computed from the stored bytes. The digest is omitted
+   * if computing it exceeds the deadline.
+   */
+  async inspect(request: InspectRequest, remainingMs: number): Promise<InspectReply | FaultReply> {
+    const { store, views } = this.#deps;
+    const layout = views.current()?.layout;
+    if (layout === undefined) return buildFault('DHT_ERR_NOT_READY', 'this node has no layout yet');
+    const key = objectKey(request.name, layout.keyBits);
+    const head = store.head(key);
+    const accepted = await this.#load(key, request.name, head, store.whenDurable(key));
+    if (accepted === 'unreadable') return buildUnreadableFault();
+    const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
+    return {
+      kind: 'inspect-reply',
+      epoch: layout.epoch,
+      promised: head?.promised ?? ZERO_BALLOT,
+      accepted,
+      sha256: body === null ? null : await this.#computeDigest(key, body, remainingMs),
+      isDurable: accepted !== null,
+    };
+  }
+
+  async #computeDigest(key: ObjectKey, { bodyId, size }: RecordBody, remainingMs: number): Promise<string | null> {
+    const {
+      store,
+      sleeper: { clock },
+    } = this.#deps;
+    const startedAt = clock.monotonicNow();
+    const digest = createHash('sha256');
+    for (let offset = 0; offset < size; offset += MAX_FRAME_BODY_BYTES) {
+      const stored = await store
+        .readBody(key, bodyId, offset, Math.min(MAX_FRAME_BODY_BYTES, size - offset))
+        .catch(() => null);
+      if (stored === null || elapsedMs(startedAt, clock.monotonicNow()) > remainingMs) return null;
+      digest.update(stored.bytes);
+    }
+    return digest.digest('hex');
+  }
+
+  /**
+   * Waits until no new layout is being persisted. The caller must check again, because another layout may arrive before
+   * it resumes. Resolves to false if the deadline has passed.
+   */
+  async #waitForBarrier(remainingMs: number): Promise<boolean> {
+    const {
+      views,
+      sleeper: { clock },
+    } = this.#deps;
+    const startedAt = clock.monotonicNow();
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
+    return remainingMs === NO_DEADLINE || elapsedMs(startedAt, clock.monotonicNow()) < remainingMs;
+  }
+
+  /** Epoch fence (R3): admits a request only if the epochs match and this node replicates the key. */
+  #checkFence(epoch: Epoch, key: ObjectKey): { readonly kind: 'admitted' } | StaleEpochReply | FaultReply {
+    const view = this.#deps.views.current();
+    if (view === null) return { kind: 'stale-epoch', epoch: 0, layout: null };
+    const { layout, self } = view;
+    if (this.#deps.rules.epochFence) {
+      if (layout.epoch !== epoch)
+        return { kind: 'stale-epoch', epoch: layout.epoch, layout: layout.epoch > epoch ? layout : null };
+      if (!findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(self))
+        return buildFault('DHT_ERR_CONFLICT', 'this node is not a replica of the key in this epoch');
+    }
+    return ADMITTED;
+  }
+
+  #resolveRegister(epoch: Epoch, name: string): LocalRegister | StaleEpochReply | FaultReply {
+    const { store, views, rules } = this.#deps;
+    const layout = views.current()?.layout;
+    if (layout === undefined) return { kind: 'stale-epoch', epoch: 0, layout: null };
+    const key = objectKey(name, layout.keyBits);
+    const fence = this.#checkFence(epoch, key);
+    if (fence.kind !== 'admitted') return fence;
+    const head = store.head(key);
+    const state = {
+      promised: maxBallot(
+        head?.promised ?? ZERO_BALLOT,
+        rules.enforcesPromiseCeiling ? store.recoveredPromiseCeiling : ZERO_BALLOT,
+      ),
+      accepted: head?.accepted ?? ZERO_BALLOT,
+      watermark: store.watermark(key),
+    };
+    return { kind: 'admitted', layout, key, head, state };
+  }
+
+  /** Loads the accepted record and waits for `durable`. */
+  async #load(
+    key: ObjectKey,
+    name: string,
+    head: RegisterSummary | null,
+    durable: Promise<void>,
+  ): Promise<AcceptedValue | null | 'unreadable'> {
+    if (head === null || head.kind === 'none') {
+      await this.#waitDurable(durable);
+      return null;
+    }
+    const loading = this.#deps.store.load(key, head).catch(() => null);
+    await this.#waitDurable(durable);
+    const loaded = await loading;
+    // Treat a collision of the 160-bit key hash as unreadable instead of returning another object's record.
+    if (loaded === null || loaded.name !== name) return 'unreadable';
+    return { ballot: head.accepted, record: loaded.record };
+  }
+
+  async #store(key: ObjectKey, { name, ballot, record }: AcceptRequest): Promise<void> {
+    const { store, operations } = this.#deps;
+    const startedAt = operations.begin();
+    let isOk = false;
+    try {
+      await this.#waitDurable(store.accept(key, name, ballot, record));
+      this.#hotKeyHistory.add(name, record.ops);
+      isOk = true;
+    } finally {
+      operations.end(record.kind === 'object' ? 'write' : 'delete', startedAt, isOk);
+    }
+  }
+
+  /** Waits for fsync (R1). A rejection means that the disk failed, and the store terminates the process. */
+  #waitDurable(change: Promise<void>): Promise<void> {
+    if (this.#deps.rules.replyAfterFsync) return change;
+    change.catch(() => undefined);
+    return Promise.resolve();
+  }
+
+  #fetchInlineBody(
+    layout: Layout,
+    name: string,
+    body: RecordBody,
+    holders: readonly NodeId[],
+    remainingMs: number,
+  ): Promise<Buffer | null> {
+    const timeoutMs = Math.min(this.#options.bodyFetchTimeoutMs, remainingMs);
+    const {
+      caller,
+      sleeper: { clock },
+    } = this.#deps;
+    return fetchBody(
+      { caller, clock, hedgeDelayMs: this.#options.bodyHedgeDelayMs },
+      layout,
+      name,
+      body,
+      this.#listPeers(holders, NO_NODES),
+      timeoutMs,
+    );
+  }
+
+  /** Lists the holders, then the remaining replicas, excluding this node. */
+  #listPeers(holders: readonly NodeId[], replicas: readonly NodeId[]): readonly NodeId[] {
+    const self = this.#deps.views.current()?.self;
+    return [...holders, ...replicas.filter((id) => !holders.includes(id))].filter((id) => id !== self);
+  }
+}
+
+function buildAcceptReply(epoch: Epoch, state: AcceptReply['state'], promised: Ballot): AcceptReply {
+  return { kind: 'accept-reply', epoch, state, pulledBytes: 0, promised };
+}
+
+function buildFault(code: ErrorCode, detail: string): FaultReply {
+  return { kind: 'fault', code, detail };
+}
+
+/** The caller has already timed out, so this reply is normally discarded. */
+function buildExpiredFault(): FaultReply {
+  return buildFault('DHT_ERR_NOT_READY', 'the request expired while queued');
+}
+
+function buildUnreadableFault(): FaultReply {
+  return buildFault('DHT_ERR_DATA_DAMAGED', 'the stored record for this key is unreadable');
+}

@@ -1,0 +1,185 @@
+/**
+ * Entry point of the replication subsystem. Builds the coordinator and the replica, owns their metrics and routes their
+ * RPCs.
+ */
+import type { Transfers } from '../bodies/transfers.ts';
+import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
+import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
+import { assertNever } from '../../common/domain/assert.ts';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { HotKeyHistoryOptions } from './hot-key-history.ts';
+import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
+import { ListSource, type ListSourceOptions } from './list-source.ts';
+import { RETRIED_OPS, WRITE_COUNTS, type RepairListener } from './operation-context.ts';
+import { Replica } from './replica.ts';
+
+export interface ReplicationDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly meter: Meter;
+  readonly rules: Rules;
+  readonly caller: PeerCaller;
+  readonly store: RegisterStore;
+  readonly views: ViewSource;
+  readonly operations: StoreOperations;
+  readonly transfers: Transfers;
+  /** Returns the callbacks that report divergence to the repair subsystem. */
+  readonly repair: () => RepairListener & {
+    /** Called when a record could not be accepted because its body could not be downloaded. */
+    readonly onMissingBody: (name: string) => void;
+  };
+}
+
+export interface ReplicationOptions {
+  readonly bodies: BodyLimits;
+  readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
+  readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
+  readonly pendingDownloads: PendingDownloadsOptions;
+  readonly hotKeys: HotKeyHistoryOptions;
+  readonly listing: ListSourceOptions;
+  /** Timeout for fetching a body from another replica. */
+  readonly transferTimeoutMs: number;
+}
+
+export type ReplicationRequest = RequestOf<
+  | 'prepare'
+  | 'accept'
+  | 'read'
+  | 'ballots'
+  | 'history'
+  | 'body-fetch'
+  | 'stage'
+  | 'stage-end'
+  | 'stage-abort'
+  | 'inspect'
+  | 'list'
+  | 'describe'
+>;
+
+export class Replication {
+  readonly coordinator: Coordinator;
+  readonly #replica: Replica;
+  readonly #staging: UploadSessions;
+  readonly #lists: ListSource;
+
+  constructor(deps: ReplicationDeps, options: ReplicationOptions) {
+    const { clock, random, meter, rules, caller, store, views, operations, transfers, repair } = deps;
+    const { bodies, transferTimeoutMs } = options;
+    const retries = meter.counter({
+      name: 'dht_gateway_replica_retries_total',
+      help: 'Replica rounds retried by operations that this node coordinated.',
+      labelNames: ['op'],
+      initial: RETRIED_OPS.map((op) => ({ op })),
+    });
+    const writes = meter.counter({
+      name: 'dht_replication_writes_total',
+      help:
+        'Client writes by result: acknowledged by all replicas, acknowledged by a quorum, not applied, or ' +
+        'unknown.',
+      labelNames: ['result'],
+      initial: WRITE_COUNTS.map((result) => ({ result })),
+    });
+    this.#staging = new UploadSessions(
+      { store, views, sleeper: transfers.sleeper },
+      { ...options.staging, chunkBytes: bodies.chunkBytes, progressTimeoutMs: bodies.progressTimeoutMs },
+    );
+    this.#replica = new Replica(
+      {
+        store,
+        views,
+        caller,
+        rules,
+        sleeper: transfers.sleeper,
+        staging: this.#staging,
+        downloads: transfers.downloads,
+        operations,
+        onMissingBody: (name) => {
+          repair().onMissingBody(name);
+        },
+      },
+      {
+        inlineBytesMax: bodies.inlineBytesMax,
+        bodyFetchTimeoutMs: transferTimeoutMs,
+        bodyHedgeDelayMs: options.operations.readHedgeDelayMs,
+        pendingDownloads: options.pendingDownloads,
+        hotKeys: options.hotKeys,
+      },
+    );
+    this.coordinator = new Coordinator(
+      {
+        caller,
+        views,
+        clock,
+        random,
+        rules,
+        repair: {
+          onMissedWrite: (...args) => {
+            repair().onMissedWrite(...args);
+          },
+          onReadRepair: (isOk) => {
+            repair().onReadRepair(isOk);
+          },
+        },
+        onRetry: (op) => {
+          retries.add(1, { op });
+        },
+        onWrite: (result) => {
+          writes.add(1, { result });
+        },
+      },
+      { ...options.operations, operationDeadlineMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.streams },
+    );
+    this.#lists = new ListSource({ store, views, operations }, options.listing);
+  }
+
+  handle(request: ReplicationRequest, remainingMs: number): PeerReply | Promise<PeerReply> {
+    switch (request.kind) {
+      case 'prepare':
+        return this.#replica.prepare(request, remainingMs);
+      case 'accept':
+        return this.#replica.accept(request, remainingMs);
+      case 'read':
+        return this.#replica.read(request, remainingMs);
+      case 'ballots':
+        return this.#replica.ballots(request, remainingMs);
+      case 'history':
+        return this.#replica.history(request);
+      case 'body-fetch':
+        return this.#replica.bodyFetch(request);
+      case 'inspect':
+        return this.#replica.inspect(request, remainingMs);
+      case 'stage':
+        return this.#staging.stage(request);
+      case 'stage-end':
+        return this.#staging.stageEnd(request);
+      case 'stage-abort':
+        return this.#staging.stageAbort(request);
+      case 'list':
+        return this.#lists.list(request);
+      case 'describe':
+        return this.#lists.describe(request);
+      default:
+        return assertNever(request);
+    }
+  }
+
+  /** Stops starting new rounds. Requests in flight may still complete. */
+  stop(): void {
+    this.coordinator.stop();
+  }
+
+  /** Closes all upload sessions and waits for their pending writes. */
+  close(): Promise<void> {
+    return this.#staging.stop();
+  }
+}

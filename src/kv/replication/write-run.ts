@@ -1,0 +1,451 @@
+/**
+ * Drives the Paxos state machine of one write (register/write-operation.ts) over the network. It sends each request to
+ * all of the key's replicas, feeds their replies to the state machine, and retries with a higher ballot after a
+ * randomized backoff.
+ *
+ * A round proceeds as soon as it has a quorum, and replies from earlier rounds are ignored. Every RPC has a timeout, so
+ * the write meets its deadline without a timer of its own.
+ *
+ * If a replica is still downloading a large body, the coordinator polls it and extends the deadline as long as it makes
+ * progress. The write aborts if no replica has the body, or if the client disconnects before anything is proposed.
+ * Source: protocol#writes, R2, R3, R9.
+ */
+import { assertNever } from '../../common/domain/assert.ts';
+import type { Ballot } from '../../common/domain/ballot.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { IsAwaited } from '../../common/domain/object-operation.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord, OpResult } from '../../common/domain/stored-object.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
+import { JointQuorum } from '../register/joint-quorum.ts';
+import type { WriteIntent } from '../register/proposal.ts';
+import { WriteOperation, type FirstSent, type WriteResult, type WriteStep } from '../register/write-operation.ts';
+import { DownloadProgress } from '../bodies/download-progress.ts';
+import { exchangeLayouts } from './layout-exchange.ts';
+import {
+  rankReplicas,
+  nextBackoffMs,
+  shortenDeadlineIfUnreachable,
+  isTooFull,
+  getRemainingMs,
+  type OperationContext,
+} from './operation-context.ts';
+import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
+
+/** The cluster view and accepting replicas of the final round, which are reported to the client. */
+export interface FinalRound {
+  readonly view: ClusterView;
+  readonly sets: ReplicaSets;
+  readonly position: Position;
+  readonly chosenBy: readonly NodeId[];
+}
+
+export interface WriteRequester {
+  readonly isAwaited: IsAwaited;
+  /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
+  readonly firstSent: FirstSent | null;
+}
+
+export type WriteRunResult =
+  | { readonly kind: 'settled'; readonly result: WriteResult; readonly round: FinalRound }
+  /**
+   * The write timed out, had no layout, lost its body, or was abandoned by the client before being proposed. If
+   * `isProposed` is true, it may still take effect.
+   */
+  | {
+      readonly kind: 'aborted';
+      readonly isProposed: boolean;
+      readonly reason: 'no-quorum' | 'no-layout' | 'body-lost' | 'abandoned';
+    }
+  /** Too many replicas are out of space. Nothing was proposed. */
+  | { readonly kind: 'rejected'; readonly rejection: WriteRejection };
+
+/** The bytes of an inline body, the nodes that already hold a large body (this list may grow), or null for no body. */
+export type WriteBody = Buffer | readonly NodeId[] | null;
+
+interface Round {
+  /** Whether no earlier round of this run sent an ACCEPT. */
+  readonly isFirstProposal: boolean;
+  readonly view: ClusterView;
+  readonly sets: ReplicaSets;
+  readonly position: Position;
+  readonly ballot: Ballot;
+  /** Replicas with which layouts were exchanged in this round. Each gets one exchange. */
+  layoutSentTo: NodeId[] | null;
+  /** Replicas to which the request could not be sent. */
+  unsent: NodeId[] | null;
+  /** Replicas whose ACCEPT failed. Hints are stored for them once the value is chosen. */
+  missed: NodeId[] | null;
+  isChosen: boolean;
+  acceptsInFlight: number;
+  ackCount: number;
+  fullReplicas: { readonly id: NodeId; readonly rejection: WriteRejection }[] | null;
+}
+
+export class WriteRun {
+  readonly #context: OperationContext;
+  readonly #name: string;
+  readonly #body: WriteBody;
+  readonly #startedAt: MonotonicMs;
+  #deadline: MonotonicMs;
+  readonly #operation: WriteOperation;
+  readonly #requester: WriteRequester;
+  readonly #done: (outcome: WriteRunResult) => void;
+  #round: Round | null = null;
+  /** Null until a replica reports the body missing. */
+  #downloadProgress: DownloadProgress | null = null;
+  #attempt = 0;
+  #isDone = false;
+  #isApplied = false;
+
+  /** @param done - Called exactly once. */
+  constructor(
+    context: OperationContext,
+    name: string,
+    intent: WriteIntent,
+    body: WriteBody,
+    deadline: MonotonicMs,
+    requester: WriteRequester,
+    done: (outcome: WriteRunResult) => void,
+  ) {
+    this.#context = context;
+    this.#name = name;
+    this.#body = body;
+    this.#startedAt = context.clock.monotonicNow();
+    this.#deadline = deadline;
+    this.#operation = new WriteOperation(intent, context.rules);
+    this.#requester = requester;
+    this.#done = done;
+  }
+
+  /** Starts a round with a ballot above `conflictingBallot`. */
+  begin(conflictingBallot: Ballot): void {
+    if (this.#isDone) return;
+    const { views, clock, ballots } = this.#context;
+    const view = views.current();
+    this.#round = null;
+    if (view === null || getRemainingMs(this.#context, this.#deadline) === 0) {
+      this.#end({
+        kind: 'aborted',
+        isProposed: this.#operation.hasProposed,
+        reason: view === null ? 'no-layout' : 'no-quorum',
+      });
+      return;
+    }
+    const isFirstProposal = !this.#operation.hasProposed;
+    if (this.#endIfAbandoned(isFirstProposal)) return;
+    const { layout } = view;
+    const position = getNamePosition(this.#name, layout.keyBits);
+    const sets = findReplicaSets(layout, position);
+    const hlc = Math.max(ballots.next(clock.wallNow(), conflictingBallot.hlc), this.#requester.firstSent?.hlc ?? 0);
+    const ballot = { epoch: layout.epoch, hlc, nodeId: view.self };
+    const round: Round = {
+      isFirstProposal,
+      view,
+      sets,
+      position,
+      ballot,
+      layoutSentTo: null,
+      unsent: null,
+      fullReplicas: null,
+      missed: null,
+      isChosen: false,
+      acceptsInFlight: 0,
+      ackCount: 0,
+    };
+    this.#round = round;
+    this.#attempt++;
+    this.#operation.begin(ballot, sets, view.unreachable, this.#requester.firstSent);
+    const { intent } = this.#operation;
+    const body = Buffer.isBuffer(this.#body) ? this.#body : null;
+    const staged =
+      intent.kind === 'put' && body !== null ? { bodyId: intent.body.bodyId, sha256: intent.body.sha256 } : null;
+    const request: PrepareRequest = { kind: 'prepare', epoch: layout.epoch, name: this.#name, ballot, staged, body };
+    for (const id of rankReplicas(view, sets)) this.#prepare(round, id, request);
+  }
+
+  #prepare(round: Round, id: NodeId, request: PrepareRequest): void {
+    const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
+    const onFailure = (): void => {
+      this.#executeStep(round, this.#operation.onPrepareFailure(id));
+    };
+    void this.#context.caller.call<'prepare'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
+      if (round !== this.#round) return;
+      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      if (reply?.kind === 'prepare-reply') this.#executeStep(round, this.#operation.onPrepareReply(id, reply));
+      else if (reply?.kind === 'stale-epoch')
+        this.#onStale(
+          round,
+          id,
+          reply,
+          () => {
+            this.#prepare(round, id, request);
+          },
+          onFailure,
+          () => undefined,
+        );
+      else {
+        if (outcome.kind === 'not-sent') round.unsent = [...(round.unsent ?? []), id];
+        const rejection = parseOutOfSpace(reply);
+        if (rejection !== null) round.fullReplicas = [...(round.fullReplicas ?? []), { id, rejection }];
+        onFailure();
+      }
+    });
+  }
+
+  #accept(round: Round, id: NodeId, request: AcceptRequest): void {
+    const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
+    const onFailure = (): void => {
+      this.#executeStep(round, this.#operation.onAcceptFailure(id));
+    };
+    round.acceptsInFlight++;
+    void this.#context.caller.call<'accept'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
+      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      round.acceptsInFlight--;
+      if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
+      if (round.isChosen) this.#recordWriteMetric(round);
+      if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
+      const willHold = reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-pulling');
+      // A replica in a different epoch may still be retried in this round, so it gets no hint yet.
+      if (!willHold && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#hintMissedWrite(round, id);
+      if (round !== this.#round) return;
+      if (reply?.kind === 'accept-reply') {
+        if (reply.state === 'body-pulling')
+          this.#onDownloading(
+            round,
+            id,
+            reply.pulledBytes,
+            () => {
+              this.#accept(round, id, request);
+            },
+            onFailure,
+          );
+        else this.#executeStep(round, this.#operation.onAcceptReply(id, reply.state, reply.promised));
+      } else if (reply?.kind === 'stale-epoch')
+        this.#onStale(
+          round,
+          id,
+          reply,
+          () => {
+            this.#accept(round, id, request);
+          },
+          onFailure,
+          () => {
+            this.#hintMissedWrite(round, id);
+          },
+        );
+      else onFailure();
+    });
+  }
+
+  #executeStep(round: Round, step: WriteStep): void {
+    switch (step.kind) {
+      case 'wait':
+        return;
+      case 'accept': {
+        if (this.#endIfAbandoned(round.isFirstProposal)) return;
+        const { epoch } = round.view.layout;
+        const request: AcceptRequest = {
+          kind: 'accept',
+          epoch,
+          name: this.#name,
+          ballot: round.ballot,
+          record: step.record,
+          holders: this.#listHolders(step.record, step.holders),
+        };
+        for (const id of rankReplicas(round.view, round.sets)) this.#accept(round, id, request);
+        return;
+      }
+      case 'fetch-history':
+        this.#fetchHistories(round);
+        return;
+      case 'retry': {
+        this.#round = null;
+        // Retrying cannot help if too many replicas are out of space.
+        const [fullReplica] = round.fullReplicas ?? [];
+        if (
+          fullReplica !== undefined &&
+          !this.#operation.hasProposed &&
+          isTooFull(
+            round.view,
+            round.sets,
+            (round.fullReplicas ?? []).map(({ id }) => id),
+          )
+        ) {
+          this.#end({
+            kind: 'rejected',
+            rejection: buildOutOfSpaceRejection(
+              findMember(round.view.layout, fullReplica.id)?.name ?? fullReplica.id,
+              fullReplica.rejection,
+            ),
+          });
+          return;
+        }
+        if (round.unsent !== null && !this.#operation.hasProposed) {
+          this.#deadline = shortenDeadlineIfUnreachable(
+            this.#context,
+            round.unsent,
+            round.sets,
+            this.#startedAt,
+            this.#deadline,
+          );
+        }
+        const delayMs = Math.min(
+          nextBackoffMs(this.#context, this.#attempt, this.#operation.intent.kind),
+          getRemainingMs(this.#context, this.#deadline),
+        );
+        this.#context.timers.after(delayMs, () => {
+          this.begin(step.conflictingBallot);
+        });
+        return;
+      }
+      case 'finished': {
+        const { view, sets, position } = round;
+        round.isChosen = true;
+        this.#isApplied = this.#operation.intent.kind !== 'identity' && step.result.kind === 'applied';
+        this.#context.retries.recordSuccess();
+        this.#recordWriteMetric(round);
+        for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
+        this.#end({
+          kind: 'settled',
+          result: step.result,
+          round: { view, sets, position, chosenBy: this.#operation.chosenBy },
+        });
+        return;
+      }
+      default:
+        assertNever(step);
+    }
+  }
+
+  /** Collects extended histories from a quorum, or from fewer replicas if the rest fail. */
+  #fetchHistories(round: Round): void {
+    const { all } = round.sets;
+    const responders = new JointQuorum(round.sets);
+    const histories: (readonly OpResult[])[] = [];
+    let outstanding = all.length;
+    for (const id of all) {
+      const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
+      void this.#context.caller
+        .call<'history'>(target, { kind: 'history', name: this.#name }, this.#getCallTimeoutMs())
+        .then((outcome) => {
+          outstanding--;
+          if (outcome.kind === 'reply' && outcome.reply.kind === 'history-reply') {
+            histories.push(outcome.reply.ops);
+            responders.add(id);
+          }
+          if (round === this.#round && (responders.isMet || outstanding === 0))
+            this.#executeStep(round, this.#operation.onHistories(histories));
+        });
+    }
+  }
+
+  /**
+   * Lists the nodes that hold the record's body: those that staged this run's upload, and those reported in this round.
+   */
+  #listHolders(record: ObjectRecord, reportedHolders: readonly NodeId[]): readonly NodeId[] {
+    const { intent } = this.#operation;
+    const isOwn = intent.kind === 'put' && record.kind === 'object' && record.body.bodyId === intent.body.bodyId;
+    if (!isOwn || this.#body === null || Buffer.isBuffer(this.#body)) return reportedHolders;
+    return [...this.#body, ...reportedHolders];
+  }
+
+  /** Stores a hint that the replica missed this write, or defers that until the value is chosen. */
+  #hintMissedWrite(round: Round, id: NodeId): void {
+    if (round.isChosen) this.#context.repair.onMissedWrite(id, this.#name, round.ballot, 'write');
+    else round.missed = [...(round.missed ?? []), id];
+  }
+
+  /** Updates the write metric once every ACCEPT has completed, which is usually after the client has its response. */
+  #recordWriteMetric(round: Round): void {
+    if (round.acceptsInFlight > 0 || !this.#isApplied) return;
+    this.#context.onWrite(round.ackCount === round.sets.all.length ? 'full' : 'quorum');
+  }
+
+  /** Runs even after the round has ended, because a late reply may show that no replica has the body. */
+  #onBodyMissing(round: Round, id: NodeId): void {
+    this.#downloadProgress ??= new DownloadProgress(this.#context.options.bodies.progressTimeoutMs);
+    this.#downloadProgress.onMissing(id);
+    this.#endIfBodyLost(round);
+  }
+
+  /** Polls a replica that is downloading the body. The replica delays each reply, so this is not a busy loop. */
+  #onDownloading(round: Round, id: NodeId, pulledBytes: number, resend: () => void, onFailure: () => void): void {
+    const { clock, timers, options } = this.#context;
+    const now = clock.monotonicNow();
+    this.#downloadProgress ??= new DownloadProgress(options.bodies.progressTimeoutMs);
+    const state = this.#downloadProgress.onDownloading(id, pulledBytes, now);
+    this.#endIfBodyLost(round);
+    if (round !== this.#round) return;
+    if (state === 'stalled') {
+      onFailure();
+      return;
+    }
+    const extendedDeadline = plusMs(now, options.bodies.progressTimeoutMs);
+    if (state === 'progress' && extendedDeadline > this.#deadline) this.#deadline = extendedDeadline;
+    timers.after(options.backOffMinMs, () => {
+      if (round === this.#round) resend();
+    });
+  }
+
+  /** Aborts the run if its body is missing from every node that staged it and from every current replica. */
+  #endIfBodyLost(round: Round): void {
+    if (this.#isDone || this.#body === null || Buffer.isBuffer(this.#body)) return;
+    if (
+      this.#downloadProgress?.isMissingOnAll(this.#body) === true &&
+      this.#downloadProgress.isMissingOnAll(round.sets.all)
+    ) {
+      this.#end({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
+    }
+  }
+
+  /**
+   * Aborts if the client disconnected before any ACCEPT was sent. The client may have issued a newer write through
+   * another node, which this one must not overwrite.
+   */
+  #endIfAbandoned(isFirstProposal: boolean): boolean {
+    if (!isFirstProposal || this.#requester.isAwaited()) return false;
+    this.#end({ kind: 'aborted', isProposed: false, reason: 'abandoned' });
+    return true;
+  }
+
+  #end(outcome: WriteRunResult): void {
+    this.#isDone = true;
+    this.#round = null;
+    this.#done(outcome);
+  }
+
+  /** Handles a `stale-epoch` reply. Calls `onNotResent` if the request will not be resent in this round. */
+  #onStale(
+    round: Round,
+    id: NodeId,
+    reply: StaleEpochReply,
+    resend: () => void,
+    onFailure: () => void,
+    onNotResent: () => void,
+  ): void {
+    const { layout } = round.view;
+    if (round.layoutSentTo?.includes(id) === true) {
+      onNotResent();
+      onFailure();
+      return;
+    }
+    round.layoutSentTo = [...(round.layoutSentTo ?? []), id];
+    const target = { advertise: findMember(layout, id)?.advertise ?? '', nodeId: id };
+    void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
+      if (outcome !== 'peer-updated' || round !== this.#round) onNotResent();
+      if (round !== this.#round) return;
+      if (outcome === 'superseded') this.begin(round.ballot);
+      else if (outcome === 'peer-updated') resend();
+      else onFailure();
+    });
+  }
+
+  #getCallTimeoutMs(): number {
+    return Math.max(1, Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
+  }
+}

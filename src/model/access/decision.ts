@@ -1,0 +1,227 @@
+/**
+ * The single authorization decision point. Every bucket and object operation takes an `Authorization`, and only
+ * `decide` issues one, so a route that skips authorization does not compile.
+ *
+ * Evaluation order: an administrator is always allowed; a policy Deny is final; the bucket owner is allowed; then the
+ * user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
+ */
+import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
+import { requiredPermission, type Action, type UserPermission } from './actions.ts';
+import {
+  evaluatePolicy,
+  isPublicPolicy,
+  type ConditionValues,
+  type Policy,
+  type PolicyRequest,
+  type PolicyResult,
+} from './policy.ts';
+import { getCanonicalId, isAdmin, type Principal } from './principal.ts';
+
+/** The Block Public Access settings, which override public ACLs and policies. */
+export interface PublicAccessBlock {
+  readonly blockPublicAcls: boolean;
+  readonly ignorePublicAcls: boolean;
+  readonly blockPublicPolicy: boolean;
+  readonly restrictPublicBuckets: boolean;
+}
+
+/** The bucket settings that affect authorization. */
+export interface BucketAccess {
+  /** Creation time in Unix milliseconds. Distinguishes a recreated bucket from an earlier one with the same name. */
+  readonly createdMs?: number;
+  readonly owner: string;
+  readonly acl: Acl;
+  readonly policy: Policy | null;
+  readonly publicAccessBlock: PublicAccessBlock | null;
+  /** False if Object Ownership has disabled ACLs. */
+  readonly hasAcls: boolean;
+  /** Versioning is enabled, so overwrites and deletes keep the previous version. */
+  readonly isVersioned: boolean;
+}
+
+export interface ObjectAccess {
+  readonly owner: string | null;
+  readonly acl: Acl;
+  /**
+   * Whether the writer was authorized by the bucket's ACL or policy, and so owns the object. Not recorded up to release
+   * 0.2.
+   */
+  readonly isWriterOwned: boolean;
+}
+
+/** What allowed the request. `implied` means that the mode was `unless-denied` and no policy denied it. */
+export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' | 'implied';
+
+export interface AccessRequest {
+  readonly principal: Principal;
+  readonly action: Action;
+  /** Null for a service-level action, or for a /v1 object name outside any bucket. */
+  readonly bucket: string | null;
+  /** Null for a bucket-level action. */
+  readonly key: string | null;
+  /** Null if the bucket does not exist. */
+  readonly settings: BucketAccess | null;
+  /** Null if the object does not exist; undefined if it has not been read yet. */
+  readonly object?: ObjectAccess | null;
+  /** A serialized snapshot of the object's owner, ACL and tags. Null and undefined as for `object`. */
+  readonly objectSnapshot?: string | null;
+  readonly conditionValues: ConditionValues;
+  readonly sharedBudget?: PolicyRequest['sharedBudget'];
+  /**
+   * If true, conditions with unknown values do not cause a denial. The caller must authorize again once they are known.
+   */
+  readonly isProvisional?: boolean;
+  /**
+   * Set for a secondary action of an already authorized request. With `upload-option`, the action sets the ACL, tags or
+   * lock of the object being uploaded. With `unless-denied`, the action is allowed unless a policy denies it.
+   */
+  readonly mode?: 'upload-option' | 'unless-denied';
+}
+
+class IssuedAuthorization {
+  readonly #isIssued = true;
+  /** Prevents use on another bucket of the same name. Undefined if the authorization is not tied to a bucket. */
+  readonly bucketCreatedMs: number | undefined;
+  readonly principal: Principal;
+  readonly action: Action;
+  readonly bucket: string | null;
+  readonly key: string | null;
+  /**
+   * The authorization holds only while the object matches this snapshot. Undefined if it does not depend on the object.
+   */
+  readonly objectSnapshot: string | null | undefined;
+  readonly source: AuthorizationSource;
+
+  constructor(
+    { principal, action, bucket, key, settings, objectSnapshot }: AccessRequest,
+    source: AuthorizationSource,
+  ) {
+    this.bucketCreatedMs = settings?.createdMs;
+    this.objectSnapshot = objectSnapshot;
+    this.source = source;
+    this.principal = principal;
+    this.action = action;
+    this.bucket = bucket;
+    this.key = key;
+  }
+
+  /** The full name of the resource: "bucket/key", or "bucket" for a bucket-level action. */
+  get name(): string {
+    if (this.bucket === null) return this.key ?? '';
+    return this.key === null ? this.bucket : `${this.bucket}/${this.key}`;
+  }
+
+  get isIssued(): boolean {
+    return this.#isIssued;
+  }
+}
+
+/** Proof that a principal may perform an action on a resource. Only `decide` can create one. */
+export type Authorization = IssuedAuthorization;
+
+export type Decision =
+  | { readonly kind: 'granted'; readonly authorization: Authorization }
+  | { readonly kind: 'denied' }
+  /** The decision depends on the object's ACL or tags. The caller must read the object and decide again. */
+  | { readonly kind: 'needs-object' };
+
+const DENIED: Decision = { kind: 'denied' };
+const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
+
+/** Always allowed for the bucket owner, so that a policy that denies everything can be removed. */
+const POLICY_ACTIONS: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
+
+const LISTINGS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
+
+/** Actions on the object being uploaded that WRITE in a bucket ACL also allows. */
+const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTagging'];
+
+/** Evaluates an access request. Performs no I/O. */
+export function decide(request: AccessRequest): Decision {
+  const { principal, action, settings } = request;
+  if (isAdmin(principal)) return allow(request, 'user');
+  const id = getCanonicalId(principal);
+  // Deny anonymous clients instead of returning a misleading empty list.
+  if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : allow(request, 'user');
+  if (action === 's3:CreateBucket' && principal.kind === 'user' && principal.mayCreateBuckets)
+    return allow(request, 'user');
+
+  const isBucketOwner = settings !== null && settings.owner === id;
+  const policyResult = evaluateBucketPolicy(request);
+  if (isBucketOwner && POLICY_ACTIONS.includes(action)) return allow(request, 'bucket-owner');
+  if (policyResult === 'deny') return DENIED;
+  if (policyResult === 'unknown') return NEEDS_OBJECT;
+  if (request.mode === 'unless-denied') return allow(request, 'implied');
+  if (isBucketOwner) return allow(request, 'bucket-owner');
+  if (hasGrant(request)) return allow(request, 'grant');
+  if (settings === null) return DENIED;
+  if (policyResult === 'allow' && !isPolicyRestricted(settings)) return allow(request, 'policy');
+  return settings.hasAcls ? decideByAcl(request, settings) : DENIED;
+}
+
+function allow(request: AccessRequest, source: AuthorizationSource): Decision {
+  return { kind: 'granted', authorization: new IssuedAuthorization(request, source) };
+}
+
+function evaluateBucketPolicy(request: AccessRequest): PolicyResult {
+  const { settings, bucket } = request;
+  const policy = settings?.policy ?? null;
+  if (policy === null || bucket === null) return 'none';
+  const isPartOfUpload = request.mode !== undefined && request.action.startsWith('s3:PutObject');
+  return evaluatePolicy(policy, { ...request, bucket, ...(isPartOfUpload && { primaryAction: 's3:PutObject' }) });
+}
+
+function isPolicyRestricted({ policy, publicAccessBlock }: BucketAccess): boolean {
+  return publicAccessBlock?.restrictPublicBuckets === true && policy !== null && isPublicPolicy(policy);
+}
+
+function decideByAcl(request: AccessRequest, settings: BucketAccess): Decision {
+  const { principal, action, key, object } = request;
+  const isPublicIgnored = settings.publicAccessBlock?.ignorePublicAcls === true;
+  const isUploadOption = request.mode === 'upload-option' && UPLOAD_OPTIONS.includes(action);
+  const bucketPermission = isUploadOption ? 'WRITE' : BUCKET_PERMISSIONS[action];
+  if (bucketPermission !== undefined)
+    return aclAllows(settings.acl, principal, bucketPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
+  const objectPermission = key === null ? undefined : OBJECT_PERMISSIONS[action];
+  if (objectPermission === undefined || object === null) return DENIED;
+  if (object === undefined) return NEEDS_OBJECT;
+  const isObjectOwner = object.owner !== null && object.owner === getCanonicalId(principal);
+  if (isObjectOwner && (object.isWriterOwned || mayWriteWithoutGrant(request, settings))) return allow(request, 'acl');
+  // Older releases recorded a user who wrote under a grant as the object's owner. Ignore that user's own ACL entries,
+  // so that revoking the grant revokes access.
+  const acl = isObjectOwner ? object.acl.filter(({ grantee }) => 'group' in grantee) : object.acl;
+  return aclAllows(acl, principal, objectPermission, isPublicIgnored) ? allow(request, 'acl') : DENIED;
+}
+
+/** Whether the bucket's policy or ACL allows the principal to upload this key under some conditions. */
+function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): boolean {
+  const conditionValues: ConditionValues = (key) => (key.startsWith('s3:') ? undefined : request.conditionValues(key));
+  const upload = { ...request, action: 's3:PutObject', conditionValues, isProvisional: true } as const;
+  if (evaluateBucketPolicy(upload) === 'allow' && !isPolicyRestricted(settings)) return true;
+  return decideByAcl(upload, settings).kind === 'granted';
+}
+
+/**
+ * A grant covers every key under its prefix, and listings within that prefix. `rights` is the stored name for
+ * permissions.
+ */
+function hasGrant(request: AccessRequest): boolean {
+  const { principal, action, bucket, key, conditionValues } = request;
+  if (principal.kind !== 'user') return false;
+  const keyOrPrefix = key ?? (LISTINGS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
+  const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
+  const covers = (permission: UserPermission): boolean =>
+    permission === 'backup' ? isBackupAction(request) : permission === requiredPermission(action);
+  return principal.grants.some((grant) => resource.startsWith(grant.resource) && grant.rights.some(covers));
+}
+
+/**
+ * Whether the action leaves every existing version intact. Without versioning, writes and deletes do not. Retagging is
+ * excluded because it could make a lifecycle rule expire the version.
+ */
+function isBackupAction({ action, settings, mode }: AccessRequest): boolean {
+  if (action === 's3:PutObject' || action === 's3:DeleteObject') return settings?.isVersioned === true;
+  if (action === 's3:PutObjectTagging') return mode === 'upload-option';
+  if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts') return true;
+  return requiredPermission(action) === 'list' || requiredPermission(action) === 'read';
+}

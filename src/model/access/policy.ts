@@ -1,0 +1,157 @@
+/**
+ * Evaluates bucket policies.
+ * Source: [IAM] "Policy evaluation logic"; [S3] "Blocking public access to your Amazon S3 storage".
+ */
+import type { Action } from './actions.ts';
+import { appliesTo, canonicalizeConditionKey, type ConditionValues } from './condition-keys.ts';
+import { ADDRESS_BITS, parseRange, type IpRange } from './ip-range.ts';
+import { isConditionMet, type Condition, type MatchContext } from './policy-condition.ts';
+import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
+import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts';
+import { matchesWildcard, type Budget, type Variable } from './wildcard.ts';
+
+export type { ConditionValues } from './condition-keys.ts';
+export { parsePolicy, parseStoredPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
+
+/** `unknown`: the result depends on a condition value that is not known yet. */
+export type PolicyResult = 'allow' | 'deny' | 'none' | 'unknown';
+
+export interface PolicyRequest {
+  readonly principal: Principal;
+  readonly action: Action;
+  /** The request's main action, if `action` is a secondary one. It determines which condition keys apply. */
+  readonly primaryAction?: Action;
+  readonly bucket: string;
+  readonly key: string | null;
+  readonly conditionValues: ConditionValues;
+  /**
+   * If true, conditions with unknown values do not cause a denial. The caller must authorize again once they are known.
+   */
+  readonly isProvisional?: boolean;
+  /** Limits the total cost of the evaluations that share it, in addition to the limit on each. */
+  readonly sharedBudget?: Budget | undefined;
+}
+
+/** CPU budget of one evaluation, about a millisecond. A step is roughly one compared character. */
+const MAX_EVALUATION_STEPS = 400_000;
+/** An aws:SourceIp range with a shorter prefix makes a policy public. */
+const MIN_IPV4_PREFIX = 8;
+const MIN_IPV6_PREFIX = 32;
+/** Stops a policy from covering the internet with many /8 ranges. */
+const MAX_IPV4_ADDRESSES = 2 ** 28;
+
+/** Evaluates a bucket policy for a request. Returns "deny" if the evaluation exceeds its CPU budget. */
+export function evaluatePolicy(policy: Policy, request: PolicyRequest): PolicyResult {
+  const { sharedBudget = { steps: Infinity } } = request;
+  const steps = Math.min(MAX_EVALUATION_STEPS, sharedBudget.steps);
+  const evaluation = new Evaluation(request, { steps });
+  const result = evaluateStatements(policy, request, evaluation);
+  sharedBudget.steps -= steps - evaluation.budget.steps;
+  return result;
+}
+
+function evaluateStatements(policy: Policy, request: PolicyRequest, evaluation: Evaluation): PolicyResult {
+  let result: PolicyResult = 'none';
+  for (const statement of policy) {
+    const applies = evaluation.applies(statement) ?? (request.isProvisional === true ? !statement.isDeny : undefined);
+    if (evaluation.budget.steps < 0) return 'deny';
+    if (applies === undefined) result = 'unknown';
+    else if (applies && statement.isDeny) return 'deny';
+    else if (applies && result === 'none') result = 'allow';
+  }
+  return result;
+}
+
+class Evaluation implements MatchContext {
+  readonly budget: Budget;
+  readonly #request: PolicyRequest;
+  readonly #action: string;
+  readonly #resource: string;
+  readonly #values = new Map<string, readonly string[] | undefined>();
+  #unknownReads = 0;
+
+  constructor(request: PolicyRequest, budget: Budget) {
+    this.budget = budget;
+    this.#request = request;
+    this.#action = request.action.toLowerCase();
+    this.#resource = `${ARN_PREFIX}${request.bucket}${request.key === null ? '' : `/${request.key}`}`;
+  }
+
+  /** Returns undefined if the result depends on an unknown value. */
+  applies(statement: Statement): boolean | undefined {
+    const { isDeny, principals, actions, isNotAction, resources, isNotResource, conditions } = statement;
+    const [id, name] = [getCanonicalId(this.#request.principal), getPrincipalName(this.#request.principal)];
+    if (!principals.some((candidate) => candidate === '*' || candidate === id || (isDeny && candidate === name)))
+      return false;
+    if (actions.some((pattern) => matchesWildcard(pattern, this.#action, this.budget)) === isNotAction) return false;
+    const tests = [
+      () =>
+        resources.some((pattern) => matchesWildcard(pattern, this.#resource, this.budget, this.resolve)) !==
+        isNotResource,
+      ...conditions.map((condition) => () => isConditionMet(condition, this.#getValues(condition.key), this)),
+    ];
+    let isKnown = true;
+    for (const test of tests) {
+      const unknownReads = this.#unknownReads;
+      const holds = test();
+      if (this.#unknownReads > unknownReads) isKnown = false;
+      else if (!holds) return false;
+    }
+    return isKnown ? true : undefined;
+  }
+
+  readonly resolve = ({ key, fallback }: Variable): string | null =>
+    this.#getValues(canonicalizeConditionKey(key) ?? key)[0] ?? fallback;
+
+  #getValues(key: string): readonly string[] {
+    if (!this.#values.has(key)) this.#values.set(key, getRequestValues(this.#request, key));
+    const values = this.#values.get(key);
+    if (values === undefined) this.#unknownReads++;
+    return values ?? [];
+  }
+}
+
+/** A key that does not apply to the action has no value, so an ignored header or parameter cannot satisfy it. */
+function getRequestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
+  const { principal, action, primaryAction, conditionValues } = request;
+  const name = getPrincipalName(principal);
+  if (key === 'aws:username') return name === null ? [] : [name];
+  if (key === 'aws:userid') return [getCanonicalId(principal) ?? 'anonymous'];
+  if (key === 'aws:PrincipalType') return [name === null ? 'Anonymous' : 'User'];
+  return appliesTo(key, primaryAction ?? action) ? conditionValues(key) : [];
+}
+
+/** A policy is public unless every Allow is limited to fixed users or to narrow IP ranges. */
+export function isPublicPolicy(policy: Policy): boolean {
+  let ipv4Addresses = 0;
+  for (const { isDeny, principals, conditions } of policy) {
+    if (isDeny || !principals.includes('*')) continue;
+    // Negated, IfExists and ForAllValues conditions also match requests that omit the key.
+    const limits = conditions.filter(
+      (candidate) => !candidate.isNegated && !candidate.isIfExists && candidate.setOperator !== 'ForAllValues',
+    );
+    if (limits.some(isLimitedToFixedUsers)) continue;
+    const ranges = limits.map(findNarrowRanges).find((found) => found !== null);
+    if (ranges === undefined) return true;
+    for (const { family, prefixLength } of ranges)
+      if (family === 'ipv4') ipv4Addresses += 2 ** (ADDRESS_BITS.ipv4 - prefixLength);
+  }
+  return ipv4Addresses > MAX_IPV4_ADDRESSES;
+}
+
+function isLimitedToFixedUsers({ operator, key, values }: Condition): boolean {
+  return (
+    (key === 'aws:username' || key === 'aws:userid') &&
+    operator.startsWith('String') &&
+    values.every((value) => !/[*?$]|^anonymous$/i.test(value))
+  );
+}
+
+/** Returns null unless the condition limits aws:SourceIp to narrow ranges. */
+function findNarrowRanges({ operator, key, values }: Condition): readonly IpRange[] | null {
+  if (operator !== 'IpAddress' || key !== 'aws:SourceIp') return null;
+  const ranges = values.flatMap((value) => parseRange(value) ?? []);
+  const isNarrow = ({ family, prefixLength }: IpRange): boolean =>
+    prefixLength >= (family === 'ipv4' ? MIN_IPV4_PREFIX : MIN_IPV6_PREFIX);
+  return ranges.every(isNarrow) ? ranges : null;
+}

@@ -1,0 +1,368 @@
+/**
+ * A storage node. Owns the lifecycle and exposes storage, membership, replication and repair as one `NodeService`. It
+ * implements no protocol rules itself.
+ *
+ * ```
+ *   start: open the store (fsync identity and incarnation) -> listen -> start timers
+ *     empty store:   bootstrap, or join through the seeds -> member -> serving
+ *     stored layout: a majority confirms the recovered log position (R16) -> serving, catch up on missed writes
+ *   leave: layout without this node -> all data acknowledged by the new replicas (R15) -> notify peers -> `left`
+ *   stop:  announce a planned restart to peers -> `stopped`
+ *   disk failure -> `failed`
+ *   the log has lost acknowledged state -> `identity-lost`
+ * ```
+ */
+import { must } from '../../common/domain/assert.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { assertLimits } from '../../common/domain/limits.ts';
+import { parseAddress } from '../../common/domain/node-address.ts';
+import type { ObjectService } from '../../common/domain/object-operation.ts';
+import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
+import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
+import type {
+  CapacityView,
+  ChangePreview,
+  ExplainView,
+  FilesPage,
+  HealthView,
+  JoinOutcome,
+  LeaveOutcome,
+  NodeService,
+  NodeView,
+  RecoverOutcome,
+  RepairView,
+  RingEventSource,
+  RingView,
+  ChangeRequest,
+} from '../status/node-service.ts';
+import { registerRepairGauges } from '../status/repair-gauges.ts';
+import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
+import { createClientOperations } from './client-operations.ts';
+import { isSoleMember, MembershipCommands } from './membership-commands.ts';
+import { assembleNode, type NodeParts } from './node-assembly.ts';
+import type { NodeContext } from './node-context.ts';
+import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
+import type { NodeEvents } from './node-events.ts';
+import { registerNodeGauges } from './node-gauges.ts';
+import { NodeMonitor } from './node-monitor.ts';
+import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
+import { getNodeDirectory } from './node-storage.ts';
+import { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
+import { StatusReporter } from './status-reporter.ts';
+import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
+
+export class DhtNode implements NodeService {
+  readonly objects: ObjectService;
+  /** Resolves when the node terminates. */
+  readonly ended: Promise<NodeTermination>;
+  readonly #deps: NodeDeps;
+  readonly #options: NodeOptions;
+  readonly #counters: NodeCounters;
+  readonly #layoutMetrics: JoinAndLayoutMetrics;
+  readonly #status: StatusReporter;
+  readonly #commands: MembershipCommands;
+  readonly #monitor: NodeMonitor;
+  /** Null during startup. */
+  #assembledParts: NodeParts | null = null;
+  readonly #resolveEnded: (end: NodeTermination) => void;
+  #termination: NodeTermination | null = null;
+  #stopPromise: Promise<void> | null = null;
+  #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
+
+  private constructor(deps: NodeDeps, options: NodeOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    const { promise, resolve } = Promise.withResolvers<NodeTermination>();
+    this.ended = promise;
+    this.#resolveEnded = resolve;
+    const context: NodeContext = { deps, options, parts: () => this.#parts, termination: () => this.#termination };
+    this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
+    this.#commands = new MembershipCommands(context, this.#status, () => {
+      this.#finish({ kind: 'left' });
+    });
+    this.objects = createClientOperations(context, this.#status);
+    const { meter, clock } = deps;
+    const whenAssembled = <T>(read: (parts: NodeParts) => T): (() => T | null) => {
+      return () => (this.#assembledParts === null ? null : read(this.#assembledParts));
+    };
+    registerRepairGauges(
+      meter,
+      whenAssembled(() => this.repair()),
+    );
+    registerMaintenanceMetrics(
+      meter,
+      whenAssembled(({ store }) => store.maintenanceStats()),
+    );
+    registerClusterHealthMetrics(
+      meter,
+      whenAssembled(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
+    );
+    this.#layoutMetrics = new JoinAndLayoutMetrics(
+      meter,
+      clock,
+      () => this.#assembledParts?.member.driver.current() ?? null,
+    );
+    this.#counters = registerNodeCounters(meter);
+    const startedAtMs = clock.wallNow();
+    registerNodeGauges(
+      meter,
+      whenAssembled(({ store }) => ({
+        node: this.view(),
+        ring: this.ring(),
+        space: this.#status.storage(),
+        totals: store.totals(),
+        diskUsedBytes: store.diskBytes(),
+        startedAtMs,
+      })),
+    );
+    this.#monitor = new NodeMonitor(context, this.#status, this.#counters, this.#layoutMetrics);
+  }
+
+  /**
+   * Opens the store, listens for peers, and starts joining or rejoining the cluster. Resolves before the node is ready
+   * to serve; see `readiness`.
+   *
+   * @param onBlocked - Called with the reason when startup is blocked, and with null when it resumes.
+   * @throws DhtError if the data directory is corrupt, locked, in a newer format or owned by another node, if the port
+   * is in use, or if the disk fails or stalls.
+   */
+  static async start(
+    deps: NodeDeps,
+    options: NodeOptions,
+    onBlocked: (detail: string | null) => void = () => {},
+  ): Promise<DhtNode> {
+    assertLimits();
+    const node = new DhtNode(deps, options);
+    const failure = node.ended.then((end) => {
+      const code = end.kind === 'failed' ? end.code : 'DHT_ERR_DISK_FAILED';
+      throw new DhtError(code, 'detail' in end ? end.detail : end.kind);
+    });
+    const events = node.#createEventHandlers(onBlocked);
+    node.#assembledParts = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
+    node.#startComponents();
+    return node;
+  }
+
+  #createEventHandlers(onBlocked: (detail: string | null) => void): NodeEvents {
+    return {
+      onStartupBlocked: onBlocked,
+      onEnd: (end) => {
+        this.#finish(end);
+      },
+      onLayout: (layout) => {
+        this.#onLayout(layout);
+      },
+      onView: () => {
+        this.#monitor.publishChanges();
+      },
+      onJoinAttempted: (result) => {
+        this.#layoutMetrics.recordJoinAttempt(result);
+      },
+      onJoined: () => {
+        this.#commands.settleJoin({ kind: 'joined' });
+      },
+      onJoinFailed: (code, detail) => {
+        this.#commands.settleJoin({ kind: 'failed', code, detail });
+      },
+      onLeft: () => {
+        this.#commands.onRemovedFromLayout();
+      },
+      onIdentityLost: (detail) => {
+        this.#finish({ kind: 'identity-lost', detail });
+      },
+      onDiskFailed: (error) => {
+        this.#finish({ kind: 'failed', code: 'DHT_ERR_DISK_FAILED', detail: String(error) });
+      },
+      onRecovered: ({ epoch }) => {
+        this.#commands.settleRecover({ kind: 'recovered', epoch });
+      },
+      onRecoveryRejected: (detail) => {
+        this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail });
+      },
+      onCleanupDone: () => {
+        this.#commands.finishLeaveIfDone();
+      },
+    };
+  }
+
+  get #parts(): NodeParts {
+    return must(this.#assembledParts, 'node components');
+  }
+
+  #startComponents(): void {
+    const { member, scrub, store, repair } = this.#parts;
+    member.start();
+    scrub.start();
+    const layout = store.layout();
+    this.#commands.joinAtStartup(layout);
+    if (layout !== null) repair.resume(layout);
+    this.#monitor.start();
+  }
+
+  /** The local store, exposed for the simulator's invariant checkers. */
+  get store(): RegisterStore & NodeStateStore {
+    return this.#parts.store;
+  }
+
+  /** Cluster events observed since this process started. */
+  get events(): RingEventSource {
+    return this.#parts.eventLog;
+  }
+
+  /** Returns the subset of `view()` that is cheap to compute. */
+  summary(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'> {
+    const { store, member } = this.#parts;
+    return {
+      nodeId: store.nodeId,
+      state: this.#status.state().state,
+      epoch: member.driver.current()?.layout.epoch ?? 0,
+    };
+  }
+
+  /** Records the gateway and admin ports once they are bound. */
+  setPorts(ports: Pick<NodeView, 'httpPort' | 'adminPort'>): void {
+    this.#ports = ports;
+  }
+
+  /** Whether this node is the only member of its cluster. */
+  get isAlone(): boolean {
+    const layout = this.#parts.member.driver.current()?.layout;
+    return layout !== undefined && isSoleMember(layout, this.#parts.store.nodeId);
+  }
+
+  view(): NodeView {
+    return this.#status.view(this.#ports);
+  }
+
+  files(cursor: string | null, limit: number): Promise<FilesPage> {
+    return this.#status.files(cursor, limit);
+  }
+
+  ring(): RingView {
+    return this.#status.ring();
+  }
+
+  repair(): RepairView {
+    return this.#status.repair();
+  }
+
+  explain(name: string): Promise<ExplainView> {
+    return this.#status.explain(name);
+  }
+
+  capacity(): Promise<CapacityView> {
+    return this.#status.capacity();
+  }
+
+  preview(request: ChangeRequest): Promise<ChangePreview> {
+    return this.#status.preview(request);
+  }
+
+  owns(name: string): boolean {
+    return this.#status.owns(name);
+  }
+
+  readiness(): HealthView {
+    return this.#status.readiness();
+  }
+
+  startup(): HealthView {
+    return this.#status.startup();
+  }
+
+  clusterHealth(): HealthView {
+    return this.#status.clusterHealth();
+  }
+
+  join(seeds: readonly string[]): Promise<JoinOutcome> {
+    return this.#commands.join(seeds);
+  }
+
+  leave(): Promise<LeaveOutcome> {
+    return this.#commands.leave();
+  }
+
+  remove(name: string): Promise<LeaveOutcome> {
+    return this.#commands.remove(name);
+  }
+
+  recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
+    return this.#commands.recover(acceptDataLoss);
+  }
+
+  /**
+   * Shuts down gracefully: announces a planned restart to peers and closes connections and the store. If the node
+   * has lost its identity, also generates a new one for the next start. Idempotent.
+   */
+  stop(): Promise<void> {
+    this.#stopPromise ??= this.#stop();
+    return this.#stopPromise;
+  }
+
+  async #stop(): Promise<void> {
+    if (this.#termination === null) {
+      this.#parts.member.driver.dispatch({ kind: 'stopping' });
+      await new Promise<void>((resolve) => {
+        this.#deps.clock.after(this.#options.tuning.restartAnnounceMs, resolve);
+      });
+    }
+    this.#finish({ kind: 'stopped' });
+    const layout = this.#parts.store.layout();
+    await this.#parts.close();
+    if (this.#termination?.kind !== 'identity-lost') return;
+    const peerAddresses =
+      layout?.members.filter((m) => m.nodeId !== this.#parts.store.nodeId).map((m) => m.advertise) ?? [];
+    const { disk, random, log } = this.#deps;
+    const directory = getNodeDirectory(this.#options.dataDirectory, this.#parts.address);
+    await renewIdentity({ disk, random: random.fork('renewal') }, directory, peerAddresses).catch((error: unknown) => {
+      log.error('Failed to renew the node identity; will retry on the next start', {
+        directory,
+        detail: String(error),
+      });
+    });
+  }
+
+  /** Lists all members with their downtime (null if not down), for comparison with the orchestrator's state. */
+  listMemberDowntimes(): readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[] {
+    const { driver, membership } = this.#parts.member;
+    const down = membership.downMembers;
+    return (driver.current()?.layout.members ?? []).map(({ nodeId, name }) => ({
+      host: parseAddress(name)?.host ?? name,
+      name,
+      downMs: down.get(nodeId)?.downForMs ?? null,
+    }));
+  }
+
+  /** Reports orphans: members that are down and that the orchestrator will not restart. */
+  reportOrphans(names: readonly string[]): void {
+    this.#parts.member.driver.dispatch({ kind: 'orphans', names });
+  }
+
+  /** Sets the source of the orchestrator's desired member count (null if unknown). It is read on each scrape. */
+  setExpectedMembers(getCount: () => number | null): void {
+    this.#layoutMetrics.setExpectedMembers(getCount);
+  }
+
+  #onLayout(layout: Layout): void {
+    this.#counters.onLayout(layout);
+    this.#layoutMetrics.recordLayoutChange();
+    this.#deps.log.info('Adopted layout', {
+      epoch: layout.epoch,
+      phase: layout.phase,
+      members: layout.members.length,
+      voters: layout.voters.length,
+    });
+    this.#parts.repair.onLayout(layout);
+  }
+
+  #finish(end: NodeTermination): void {
+    if (this.#termination !== null) return;
+    this.#termination = end;
+    this.#monitor.stop();
+    this.#commands.settleJoin({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
+    this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
+    this.#assembledParts?.halt();
+    this.#resolveEnded(end);
+  }
+}

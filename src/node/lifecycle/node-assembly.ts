@@ -1,0 +1,125 @@
+/**
+ * Connects the node core (the protocol components) to on-disk storage and peer connections. The core sends requests
+ * through the peer client, which passes requests for the local node back to the core. To break this cycle, the
+ * reference to the core is resolved lazily.
+ */
+import { must } from '../../common/domain/assert.ts';
+import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
+import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
+import type { Coordinator } from '../../kv/replication/coordinator.ts';
+import { buildCapacityReply } from '../status/capacity.ts';
+import { CapacityHistory } from '../status/capacity-history.ts';
+import { EventLog } from '../status/event-log.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
+import { Scrub } from '../../storage/scrub.ts';
+import type { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
+import { buildCore, type NodeCore } from './node-core.ts';
+import type { NodeEvents } from './node-events.ts';
+import type { NodeCounters } from './node-counters.ts';
+import type { NodeDeps, NodeOptions } from './node-options.ts';
+import { connectPeers } from './node-peers.ts';
+import { PendingRemovals } from './removals.ts';
+import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
+
+export interface NodeParts extends Omit<NodeCore, 'replication' | 'router'> {
+  readonly address: NodeAddress;
+  readonly store: LocalStore;
+  readonly diskMonitor: DiskMonitor;
+  readonly scrub: Scrub;
+  readonly coordinator: Coordinator;
+  readonly caller: PeerCaller;
+  readonly eventLog: EventLog;
+  readonly removals: PendingRemovals;
+  readonly history: CapacityHistory;
+  /** Closes all connections and the store. */
+  readonly close: () => Promise<void>;
+}
+
+export async function assembleNode(
+  deps: NodeDeps,
+  options: NodeOptions,
+  counters: NodeCounters,
+  events: NodeEvents,
+): Promise<NodeParts> {
+  const address = await resolveAddress(deps, options);
+  const names = { name: formatAddress(address), advertise: options.advertise ?? formatAddress(address) };
+  const meters = new PeerMeters(deps.meter);
+  const lazy: { core?: NodeCore } = {};
+
+  const onCorrupt = (key: ObjectKey): void => lazy.core?.repair.onCorruption(key);
+  const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
+  const { store, diskMonitor, operations } = storage;
+  const handler: RequestHandler = {
+    handle: (from, request, remainingMs, epoch) =>
+      must(lazy.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
+  };
+  const member = (): RingMember | null => lazy.core?.member ?? null;
+  const peers = connectPeers(deps, options, names, { meters, store, handler, member });
+  const { caller } = peers;
+  const { onCleanupDone } = events;
+  const directory = getNodeDirectory(options.dataDirectory, address);
+  const measure = (): Omit<CapacitySample, 'atMs'> => {
+    const { totalBytes, freeBytes } = store.spaceView();
+    return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
+  };
+  const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure });
+  const capacity = (): Promise<CapacityReply> =>
+    buildCapacityReply(store, must(lazy.core ?? null, 'node core').repair, history);
+  const core = buildCore({ ...deps, store, operations, caller, events, onCleanupDone, capacity }, options, names);
+  lazy.core = core;
+  const { replication, repair } = core;
+  const scrub = new Scrub(
+    {
+      disk: diskMonitor.disk,
+      clock: deps.clock,
+      store,
+      onVerified: counters.onScrubbed,
+      onCorrupt: repair.onCorruption,
+    },
+    { ...options.tuning.scrub, directory },
+  );
+
+  await peers.server.listen(options.listenHost, address.port).catch(async (error: unknown) => {
+    await closeStorage(storage);
+    throw error;
+  });
+  repair.start();
+  return {
+    ...core,
+    address,
+    store,
+    diskMonitor,
+    scrub,
+    caller,
+    coordinator: replication.coordinator,
+    eventLog: new EventLog(store.incarnation),
+    removals: new PendingRemovals(core.member.driver),
+    history,
+    close: async () => {
+      // On a full volume, the components stopped below may be blocked on a log write.
+      await store.abortSpaceWaits();
+      await Promise.all([caller.stop(), peers.server.stop(), replication.close()]);
+      await Promise.all([scrub.stop(), history.close()]);
+      await closeStorage(storage);
+    },
+  };
+}
+
+async function closeStorage({ store, diskMonitor }: NodeStorage): Promise<void> {
+  await store.close();
+  await diskMonitor.stop();
+}
+
+/** Resolves port 0 to a free port. The port is part of the node name, which is needed to open the store. */
+async function resolveAddress({ network }: NodeDeps, { address, listenHost }: NodeOptions): Promise<NodeAddress> {
+  if (address.port !== 0) return address;
+  const probe = await network.listen(listenHost, 0, (stream) => {
+    stream.destroy();
+  });
+  await probe.close();
+  return { host: address.host, port: probe.port };
+}

@@ -1,0 +1,74 @@
+/**
+ * The protocol components of a node, independent of how storage and transport are implemented. Production uses the
+ * on-disk log and TCP connections; simulations may use in-memory versions of both.
+ */
+import { Transfers } from '../../kv/bodies/transfers.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import {
+  RingMember,
+  type RingMemberDeps,
+  type RingMemberOptions,
+} from '../../cluster/membership/driver/ring-member.ts';
+import { Repair, type RepairDeps, type RepairStore } from '../../kv/repair/repair.ts';
+import { Replication } from '../../kv/replication/replication.ts';
+import type { CapacityReply } from '../../rpc/protocol/message.ts';
+import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { NodeTuning } from './node-tuning.ts';
+import { RequestRouter } from './request-router.ts';
+
+export interface NodeCoreDeps extends RingMemberDeps {
+  readonly store: RepairStore;
+  readonly operations: StoreOperations;
+  readonly onCleanupDone: () => void;
+  /** Returns this node's reply to a `capacity` request. */
+  readonly capacity: () => Promise<CapacityReply>;
+}
+
+export interface NodeCoreOptions extends RingMemberOptions {
+  readonly tuning: NodeTuning;
+}
+
+export interface NodeCore {
+  readonly member: RingMember;
+  readonly transfers: Transfers;
+  readonly replication: Replication;
+  readonly repair: Repair;
+  /** Handles incoming peer requests. */
+  readonly router: RequestRouter;
+  /** Stops all timers and background tasks. Requests in flight may still complete. */
+  readonly halt: () => void;
+}
+
+/**
+ * Builds the core. Replication and repair depend on each other: replication reports stale replicas to repair, and
+ * repair runs consensus rounds through the coordinator.
+ */
+export function buildCore(
+  deps: NodeCoreDeps,
+  options: NodeCoreOptions,
+  names: Pick<PeerIdentity, 'name' | 'advertise'>,
+): NodeCore {
+  const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, capacity } = deps;
+  const { tuning } = options;
+  const member = new RingMember(deps, options, names);
+  const shared = { clock, meter, rules, caller, store, views: member.driver };
+  const transfers = new Transfers(shared, tuning);
+  const replication = new Replication(
+    { ...shared, random: random.fork('coordinator'), operations, transfers, repair: () => repair },
+    tuning,
+  );
+  const { coordinator } = replication;
+  const onCaughtUp: RepairDeps['onCaughtUp'] = (epoch, rangeEnds) => {
+    member.driver.dispatch({ kind: 'caught', epoch, rangeEnds });
+  };
+  const repair: Repair = new Repair(
+    { ...shared, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },
+    tuning,
+  );
+  const router = new RequestRouter({ member, replication, repair, capacity });
+  const halt = (): void => {
+    transfers.sleeper.stop();
+    for (const part of [repair, member, replication]) part.stop();
+  };
+  return { member, transfers, replication, repair, router, halt };
+}

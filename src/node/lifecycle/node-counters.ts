@@ -1,0 +1,77 @@
+/** Node-level and cluster-level counters. Each component registers its own counters separately. */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { Counter, Meter } from '../../common/ports/meter.ts';
+import { TimeAtRisk } from '../status/time-at-risk.ts';
+
+export interface NodeCounters {
+  /** Detected corruptions, labeled by `stage`. */
+  readonly corruptions: Counter;
+  /** Records the result of scrubbing one object. */
+  readonly onScrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
+  /** Records the membership changes in a newly adopted layout. */
+  readonly onLayout: (layout: Layout) => void;
+  readonly timeAtRisk: TimeAtRisk;
+}
+
+export function registerNodeCounters(meter: Meter): NodeCounters {
+  const corruptions = meter.counter({
+    name: 'dht_storage_corruptions_total',
+    help: 'Corruptions detected in stored data.',
+    labelNames: ['stage'],
+    initial: ['read', 'scrub', 'startup'].map((stage) => ({ stage })),
+  });
+  const scrubResults = meter.counter({
+    name: 'dht_storage_scrubbed_objects_total',
+    help: 'Objects verified by the scrubber. All checkpoints together count as one object.',
+    labelNames: ['result'],
+    initial: ['ok', 'corrupt', 'error'].map((result) => ({ result })),
+  });
+  return {
+    corruptions,
+    onScrubbed: (result) => {
+      scrubResults.add(1, { result });
+      if (result === 'corrupt') corruptions.add(1, { stage: 'scrub' });
+    },
+    timeAtRisk: new TimeAtRisk(meter),
+    onLayout: registerLayoutCounters(meter),
+  };
+}
+
+const CHANGES = ['join', 'leave', 'replace', 'remove', 'recover'] as const;
+
+/** Counts each membership change once, when the layout that completes it is adopted. */
+function registerLayoutCounters(meter: Meter): (layout: Layout) => void {
+  const changes = meter.counter({
+    name: 'dht_ring_changes_total',
+    help:
+      'Membership changes in the layouts that this node adopted. "remove" means that the member was removed while ' +
+      'down.',
+    labelNames: ['change'],
+    initial: CHANGES.map((change) => ({ change })),
+  });
+  const layouts = meter.counter({
+    name: 'dht_ring_layouts_total',
+    help: 'Layouts adopted by this node since it started.',
+  });
+  let previous: Layout | null = null;
+  return (layout) => {
+    layouts.add(1);
+    if (previous !== null && layout.recoveries.length > previous.recoveries.length)
+      changes.add(1, { change: 'recover' });
+    if (previous !== null && previous.phase === 'moving' && layout.phase === 'stable') {
+      const { members } = previous;
+      const isStillMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
+      for (const { nodeId, name, state } of members) {
+        const isReplaced = members.some((other) => other.name === name && other.state === 'joining');
+        if (state === 'joining' && isStillMember(nodeId))
+          changes.add(1, {
+            change: members.some((other) => other.name === name && other.nodeId !== nodeId) ? 'replace' : 'join',
+          });
+        else if (state !== 'joining' && !isStillMember(nodeId) && !isReplaced)
+          changes.add(1, { change: state === 'lost' ? 'remove' : 'leave' });
+      }
+    }
+    previous = layout;
+  };
+}

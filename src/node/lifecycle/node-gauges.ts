@@ -1,0 +1,223 @@
+/**
+ * Gauges for cluster state, ownership, storage and rebalancing, computed on each scrape. A register is the Paxos state
+ * of one key, and the ballast is a file that reserves disk space.
+ */
+import type { Meter } from '../../common/ports/meter.ts';
+import { majoritySize } from '../../kv/register/joint-quorum.ts';
+import type { NodeState, NodeView, RingView, StorageView } from '../status/node-service.ts';
+import type { StoreTotals } from '../../storage/register-store.ts';
+
+export interface NodeGaugeSnapshot {
+  readonly node: NodeView;
+  readonly ring: RingView;
+  readonly space: StorageView;
+  readonly totals: StoreTotals;
+  readonly diskUsedBytes: number;
+  readonly startedAtMs: number;
+}
+
+interface Gauge {
+  readonly name: string;
+  readonly help: string;
+  readonly value: (snapshot: NodeGaugeSnapshot) => number;
+}
+
+/** A gauge with one series per label value. */
+interface LabeledGauge<T extends string> {
+  readonly name: string;
+  readonly help: string;
+  readonly label: string;
+  readonly values: readonly T[];
+  readonly value: (snapshot: NodeGaugeSnapshot, labelValue: T) => number;
+}
+
+const RING: readonly Gauge[] = [
+  {
+    name: 'dht_ring_epoch',
+    help: "Epoch of this node's latest durable layout.",
+    value: ({ node }) => node.epoch,
+  },
+  {
+    name: 'dht_ring_owned_ratio',
+    help: 'Fraction of the ring that this node owns, from 0 to 1.',
+    value: (snapshot) => findLocalMember(snapshot)?.ownedShare ?? 0,
+  },
+  {
+    name: 'dht_ring_replicated_ratio',
+    help: 'Fraction of the ring that this node replicates, from 0 to 1.',
+    value: (snapshot) => findLocalMember(snapshot)?.heldShare ?? 0,
+  },
+  {
+    name: 'dht_replication_factor',
+    help: 'Effective replication factor: the configured value, capped at the number of members.',
+    value: ({ ring }) => ring.replicationFactor,
+  },
+  {
+    name: 'dht_rebalance_active',
+    help: '1 while a rebalance is in progress.',
+    value: ({ ring }) => (ring.phase === 'moving' ? 1 : 0),
+  },
+  {
+    name: 'dht_rebalance_pending_objects',
+    help: 'Registers on this node awaiting catch-up or acknowledgment by their new replicas.',
+    // `moves` is the API's field name for rebalance progress.
+    value: ({ ring }) => ring.moves.keysLeft,
+  },
+];
+
+const STORE: readonly Gauge[] = [
+  {
+    name: 'dht_storage_objects',
+    help: 'Live objects in the local store.',
+    value: ({ totals }) => totals.objects,
+  },
+  {
+    name: 'dht_storage_registers',
+    help: 'Registers in the local index: objects, tombstones, and promises without a value.',
+    value: ({ totals }) => totals.registers,
+  },
+  {
+    name: 'dht_storage_tombstones',
+    help: 'Tombstones in the local store. Each is purged once all replicas have it and it is a day old.',
+    value: ({ totals }) => totals.tombstones,
+  },
+  {
+    name: 'dht_storage_objects_bytes',
+    help: 'Total size of the live objects in the local store.',
+    value: ({ totals }) => totals.bodyBytes,
+  },
+  {
+    name: 'dht_storage_log_bytes',
+    help: 'Size of the log on disk.',
+    value: ({ totals }) => totals.logBytes,
+  },
+  {
+    name: 'dht_storage_index_bytes',
+    help: 'Estimated memory used by the key index.',
+    value: ({ space }) => space.indexBytes,
+  },
+  {
+    name: 'dht_storage_index_max_bytes',
+    help:
+      'Memory limit of the key index. Client writes to new keys are rejected from 80%, and repair writes from ' +
+      '100%.',
+    value: ({ space }) => space.indexBytesMax,
+  },
+  {
+    name: 'dht_storage_scrub_last_success_timestamp_seconds',
+    help: 'Time at which the last full scrub finished, or the process start time if none has.',
+    value: ({ space, startedAtMs }) => Math.floor((space.scrub.lastPassAtMs ?? startedAtMs) / 1000),
+  },
+];
+
+const VOLUME: readonly Gauge[] = [
+  {
+    name: 'dht_storage_disk_capacity_bytes',
+    help: 'Size of the data volume.',
+    value: ({ space }) => space.totalBytes,
+  },
+  {
+    name: 'dht_storage_disk_available_bytes',
+    help: 'Space on the data volume available to an unprivileged process.',
+    value: ({ space }) => space.freeBytes,
+  },
+  {
+    name: 'dht_storage_inode_capacity',
+    help: 'Total inodes on the data volume; 0 if unlimited or unknown.',
+    value: ({ space }) => space.totalInodes,
+  },
+  {
+    name: 'dht_storage_inodes_available',
+    help: 'Free inodes on the data volume. Each object larger than 128 KiB uses one.',
+    value: ({ space }) => space.freeInodes,
+  },
+  {
+    name: 'dht_storage_disk_used_bytes',
+    help: 'Disk space used by the log, checkpoints, large bodies and ballast, excluding uploads in progress.',
+    value: ({ diskUsedBytes }) => diskUsedBytes,
+  },
+  {
+    name: 'dht_storage_ballast_bytes',
+    help: 'Space reserved on the data volume so that deletes can always be logged.',
+    value: ({ space }) => space.ballastBytes,
+  },
+  {
+    name: 'dht_storage_read_only',
+    help: '1 while writes are rejected because the volume is full.',
+    value: ({ space }) => (space.isReadOnly ? 1 : 0),
+  },
+];
+
+const STATE: LabeledGauge<NodeState> = {
+  name: 'dht_node_state',
+  help: '1 for the current state of this node, 0 for all other states.',
+  label: 'state',
+  values: ['starting', 'joining', 'serving', 'leaving', 'left', 'damaged', 'stopped'],
+  value: ({ node }, state) => (node.state === state ? 1 : 0),
+};
+
+const MEMBERS: LabeledGauge<RingView['members'][number]['liveness']> = {
+  name: 'dht_ring_members',
+  help: 'Cluster members by liveness, as seen by this node.',
+  label: 'state',
+  values: ['alive', 'restarting', 'suspect', 'down', 'unknown'],
+  value: ({ ring }, liveness) => ring.members.filter((member) => member.liveness === liveness).length,
+};
+
+const RANGES: LabeledGauge<'healthy' | 'degraded' | 'unavailable'> = {
+  name: 'dht_ring_ranges',
+  help: 'Token ranges by availability, as seen by this node.',
+  label: 'status',
+  values: ['healthy', 'degraded', 'unavailable'],
+  // `arcs` is the API's field name for token ranges.
+  value: ({ ring }, status) => ring.arcs[status],
+};
+
+const QUORUM: LabeledGauge<'read' | 'write'> = {
+  name: 'dht_replication_quorum',
+  help: 'Number of replicas in a quorum. Reads and writes both need a majority.',
+  label: 'op',
+  values: ['read', 'write'],
+  value: ({ ring }) => (ring.replicationFactor === 0 ? 0 : majoritySize(ring.replicationFactor)),
+};
+
+/** @param getSnapshot - Returns null until the node is assembled. */
+export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeGaugeSnapshot | null): void {
+  const refreshers = [
+    ...[...RING, ...STORE, ...VOLUME].map((gauge) => registerGauge(meter, gauge)),
+    registerLabeledGauge(meter, STATE),
+    registerLabeledGauge(meter, MEMBERS),
+    registerLabeledGauge(meter, RANGES),
+    registerLabeledGauge(meter, QUORUM),
+  ];
+  meter.onScrape(() => {
+    const snapshot = getSnapshot();
+    if (snapshot !== null) for (const refresh of refreshers) refresh(snapshot);
+  });
+}
+
+function registerGauge(meter: Meter, { name, help, value }: Gauge): (snapshot: NodeGaugeSnapshot) => void {
+  const gauge = meter.gauge({ name, help });
+  return (snapshot) => {
+    gauge.set(value(snapshot));
+  };
+}
+
+function registerLabeledGauge<T extends string>(
+  meter: Meter,
+  { name, help, label, values, value }: LabeledGauge<T>,
+): (snapshot: NodeGaugeSnapshot) => void {
+  const gauge = meter.gauge({
+    name,
+    help,
+    labelNames: [label],
+    initial: values.map((labelValue) => ({ [label]: labelValue })),
+  });
+  return (snapshot) => {
+    for (const labelValue of values) gauge.set(value(snapshot, labelValue), { [label]: labelValue });
+  };
+}
+
+function findLocalMember({ node, ring }: NodeGaugeSnapshot): RingView['members'][number] | undefined {
+  return ring.members.find((member) => member.nodeId === node.nodeId);
+}

@@ -1,0 +1,83 @@
+/**
+ * Configuration and dependencies of a node. There are no defaults here: production derives the values from the
+ * settings, and the simulator supplies its own.
+ */
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { NodeAddress } from '../../common/domain/node-address.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import type { ByteNetwork } from '../../common/ports/byte-network.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
+import type { NodeTuning } from './node-tuning.ts';
+
+export interface NodeDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly network: ByteNetwork;
+  readonly disk: Disk;
+  readonly log: Log;
+  readonly meter: Meter;
+  /** Returns the p99 event-loop delay since the previous call. */
+  readonly loopDelayMs: () => number;
+  /** Must authorize this node before it bootstraps a cluster. Null if no authorization is required. */
+  readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
+  /** Always `ALL_RULES`, except in tests. */
+  readonly rules: Rules;
+}
+
+export interface RingOptions {
+  /** The hash ring has 2^keyBits positions. */
+  readonly keyBits: number;
+  /** Replication factor. */
+  readonly replicas: number;
+  readonly tokensPerNode: number;
+  readonly candidatesPerToken: number;
+}
+
+export interface NodeOptions {
+  /** Also serves as the node name. Port 0 selects a free port. */
+  readonly address: NodeAddress;
+  /** The `host:port` that peers dial. Null means `address`. */
+  readonly advertise: string | null;
+  /** Network interface to listen on. */
+  readonly listenHost: string;
+  /** The node stores its files in `<dataDirectory>/<host>_<port>/`. */
+  readonly dataDirectory: string;
+  /** Seed addresses as `host:port`. Without seeds, an empty node bootstraps its own cluster. */
+  readonly join: readonly string[];
+  /** The first `bootstrapExpect` nodes in `join` bootstrap the cluster together. */
+  readonly bootstrapExpect: number;
+  /** Wait for an explicit join command instead of bootstrapping a cluster. */
+  readonly isAutoJoinDisabled: boolean;
+  readonly ring: RingOptions;
+  readonly zone: string;
+  readonly weight: number;
+  /** How long a member may be down before it is removed automatically. Null disables automatic removal. */
+  readonly outAfterMs: number | null;
+  /** Export per-peer metrics, which adds n² series in a cluster of n nodes. */
+  readonly metricsPerPeer: boolean;
+  readonly transport: 'tls-psk' | 'plaintext';
+  /** Supported peer protocol versions. */
+  readonly versions: VersionSpan;
+  readonly tuning: NodeTuning;
+}
+
+/** The reason why a node terminated. */
+export type NodeTermination =
+  /** Graceful shutdown. The node remains a member. */
+  | { readonly kind: 'stopped' }
+  /** The node left the cluster after handing off all data. */
+  | { readonly kind: 'left' }
+  /**
+   * The log lost acknowledged writes (R16), or another process is running with the same node ID. On shutdown the log is
+   * archived, and on the next start the node joins under a new ID.
+   */
+  | { readonly kind: 'identity-lost'; readonly detail: string }
+  /** The disk failed a write or returned corrupt data. */
+  | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };

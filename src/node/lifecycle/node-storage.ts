@@ -1,0 +1,99 @@
+/** Opens the node's store and monitors its data volume for failures and stalls. */
+import type { NodeAddress } from '../../common/domain/node-address.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
+import { getDiskErrorCode, formatDiskError } from '../../storage/bodies/disk-errors.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
+import { StoreOperations } from '../../storage/store-operations.ts';
+import { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
+import type { NodeEvents } from './node-events.ts';
+import type { NodeCounters } from './node-counters.ts';
+import type { NodeDeps, NodeOptions } from './node-options.ts';
+import { openNodeStore } from './open-store.ts';
+
+export interface NodeStorageDeps {
+  readonly counters: NodeCounters;
+  readonly events: NodeEvents;
+  readonly meters: PeerMeters;
+  /** Called when an object's stored data is corrupt. */
+  readonly onCorrupt: (key: ObjectKey) => void;
+}
+
+export interface NodeStorage {
+  readonly store: LocalStore;
+  readonly diskMonitor: DiskMonitor;
+  readonly operations: StoreOperations;
+}
+
+export async function openStorage(
+  deps: NodeDeps,
+  options: NodeOptions,
+  address: NodeAddress,
+  { counters, events, meters, onCorrupt }: NodeStorageDeps,
+): Promise<NodeStorage> {
+  const directory = getNodeDirectory(options.dataDirectory, address);
+  const operations = new StoreOperations(deps.meter, deps.clock);
+  const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
+  const { disk } = diskMonitor;
+  const { onStartupBlocked } = events;
+  const context = { deps, options, address, directory, disk, meters, counters, onFailure, onCorrupt, onStartupBlocked };
+  const store = await openNodeStore(context).catch(async (error: unknown) => {
+    await diskMonitor.stop();
+    throw error;
+  });
+  diskMonitor.enableProbe(directory);
+  return { store, diskMonitor, operations };
+}
+
+/** Returns the node's `<host>_<port>` subdirectory of the data directory. */
+export function getNodeDirectory(dataDirectory: string, address: NodeAddress): string {
+  return `${dataDirectory}/${address.host.replaceAll(':', '-')}_${address.port}`;
+}
+
+/** Starts the disk monitor. The returned `onFailure` callback terminates the node after a fatal disk error. */
+function startDiskMonitor(
+  { disk, clock, log, meter }: NodeDeps,
+  { tuning }: NodeOptions,
+  directory: string,
+  operations: StoreOperations,
+  events: NodeEvents,
+): { readonly diskMonitor: DiskMonitor; readonly onFailure: (error: unknown) => void } {
+  const onFailure = (error: unknown): void => {
+    const detail = `data directory ${directory} is no longer usable: ${formatDiskError(error)}`;
+    const isInUse = getDiskErrorCode(error) === 'DHT_ERR_DATA_DIR_IN_USE';
+    events.onEnd({ kind: 'failed', code: isInUse ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
+  };
+  const stallMessage = `I/O on data directory ${directory} is stalled; check its volume`;
+  const diskMonitor = new DiskMonitor(
+    {
+      disk,
+      clock,
+      onFailure,
+      onSync: (durationMs, isOk) => {
+        operations.observe('fsync', durationMs, isOk);
+      },
+      onStall: (stall) => {
+        events.onStartupBlocked(stall === null ? null : stallMessage);
+        if (stall === null) {
+          log.info('Data directory I/O resumed', { directory });
+          return;
+        }
+        const exitAfterMs = tuning.diskMonitor.stallTimeoutMs;
+        log.warn('Data directory I/O is stalled; check its volume', {
+          directory,
+          waitsFor: stall.path,
+          endsAfterMs: exitAfterMs,
+        });
+      },
+    },
+    tuning.diskMonitor,
+  );
+  const stalledSeconds = meter.gauge({
+    name: 'dht_storage_stalled_seconds',
+    help: 'How long pending I/O on the data volume has made no progress; 0 if it is not stalled.',
+  });
+  meter.onScrape(() => {
+    stalledSeconds.set((diskMonitor.stall?.durationMs ?? 0) / 1000);
+  });
+  return { diskMonitor, onFailure };
+}

@@ -1,0 +1,197 @@
+/**
+ * Internal sizes and timeouts, deliberately not exposed as settings. The simulator uses smaller sizes so that short
+ * runs still roll over segments, paginate and exhaust pools.
+ */
+import type { HotKeyHistoryOptions } from '../../kv/replication/hot-key-history.ts';
+import type { BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
+import { BODY_LIMITS, type BodyLimits } from '../../common/domain/body-limits.ts';
+import { MEMBERSHIP_TIMES, type MembershipTimes } from '../../cluster/membership/membership-options.ts';
+import type { PeerOptions } from '../../rpc/peer/peer-options.ts';
+import type { AntiEntropyOptions } from '../../kv/repair/anti-entropy.ts';
+import type { CorruptionRepairOptions } from '../../kv/repair/corruption-repair.ts';
+import type { RangeSyncOptions } from '../../kv/repair/range-sync.ts';
+import type { HintStoreOptions } from '../../kv/repair/hint-store.ts';
+import type { HintSenderOptions } from '../../kv/repair/hint-sender.ts';
+import type { KeyRepairOptions } from '../../kv/repair/key-repair.ts';
+import type { TombstoneGcOptions } from '../../kv/repair/tombstone-gc.ts';
+import type { UploadSessionsOptions } from '../../kv/bodies/upload-sessions.ts';
+import type { CoordinatorOptions } from '../../kv/replication/coordinator.ts';
+import type { PendingDownloadsOptions } from '../../kv/bodies/pending-downloads.ts';
+import type { ListSourceOptions } from '../../kv/replication/list-source.ts';
+import type { DiskMonitorOptions } from '../../storage/volume/disk-monitor.ts';
+import type { LocalStoreOptions } from '../../storage/local-store.ts';
+import type { ScrubTuning } from '../../storage/scrub.ts';
+import type { BodyDownloadOptions } from '../../kv/bodies/download.ts';
+import type { RemoteBodyReaderOptions } from '../../kv/bodies/body-reader.ts';
+import type { CorruptLogStartupOptions } from './corrupt-log-startup.ts';
+import type { LockWaitOptions } from './lock-wait.ts';
+
+export type StoreTuning = Pick<
+  LocalStoreOptions,
+  'segmentBytes' | 'recordCacheBytes' | 'bodyCacheBytes' | 'stagedBodiesMax' | 'indexBytesMax' | 'maintenance' | 'space'
+>;
+
+export interface NodeTuning extends BackgroundRateOptions {
+  readonly hotKeys: HotKeyHistoryOptions;
+  readonly diskMonitor: DiskMonitorOptions;
+  readonly lockWait: LockWaitOptions;
+  readonly corruptLogStartup: CorruptLogStartupOptions;
+  readonly scrub: ScrubTuning;
+  readonly corruptions: CorruptionRepairOptions;
+  /** Inline and chunk sizes, shared by storage, replication and repair. */
+  readonly bodies: BodyLimits;
+  readonly store: StoreTuning;
+  readonly peer: PeerOptions;
+  readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
+  readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
+  readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
+  readonly pendingDownloads: PendingDownloadsOptions;
+  readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
+  readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
+  /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
+  readonly tickMs: number;
+  readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
+  /** Index entries per page when streaming a token range. Each takes 92 bytes. */
+  readonly pageEntriesMax: number;
+  /** Keys per `records` request. */
+  readonly recordKeysMax: number;
+  readonly listing: ListSourceOptions;
+  /**
+   * After a rebalance, a previous replica re-proposes the records that the new replicas lack. This limits the number
+   * per cleanup pass, to prevent a burst of Paxos rounds.
+   */
+  readonly minorityRecordsMax: number;
+  readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
+  readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
+  /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
+  readonly rangeConcurrency: number;
+  /** Timeout of one streaming request. */
+  readonly transferTimeoutMs: number;
+  /** Delay before retrying failed token ranges or missing acknowledgments. */
+  readonly repairRetryMs: number;
+  /** Delay between attempts to have peers confirm that this node's log lost no writes in a restart (R16). */
+  readonly confirmRetryMs: number;
+  /** How often, at most, a peer's reported log position is persisted (R16). Limits the log growth caused by pings. */
+  readonly peerPositionSaveIntervalMs: number;
+  /** Timeout of POST /v1/node/join. */
+  readonly joinTimeoutMs: number;
+  /** A process pause longer than this (three ping intervals) means that the node may have missed writes. */
+  readonly stallMs: number;
+  /** How long a stopping node waits for its restart announcement to reach its peers. */
+  readonly restartAnnounceMs: number;
+  /** Maximum peer requests in flight on this node. */
+  readonly peerRequestsMax: number;
+}
+
+export const NODE_TUNING: NodeTuning = {
+  hotKeys: { entriesPerKeyMax: 1_000, totalMax: 50_000 },
+  diskMonitor: {
+    slowMs: 1_000,
+    recoveryMs: 10_000,
+    syncTimeoutMs: 10_000,
+    checkIntervalMs: 500,
+    probeMs: 5_000,
+    stallMs: 3_000,
+    stallTimeoutMs: 60_000,
+  },
+  lockWait: { waitMs: 30_000, retryMs: 250 },
+  corruptLogStartup: { waitMs: 20_000, retryMs: 500, callTimeoutMs: 2_000 },
+  scrub: { passDurationMs: 14 * 24 * 60 * 60_000, chunkDelayMs: 50, saveIntervalMs: 60_000 },
+  corruptions: { pendingMax: 10_000, delayMinMs: 1_000, delayMaxMs: 600_000 },
+  bodies: BODY_LIMITS,
+  store: {
+    segmentBytes: 64 * 1024 * 1024,
+    recordCacheBytes: 8 * 1024 * 1024,
+    bodyCacheBytes: 16 * 1024 * 1024,
+    stagedBodiesMax: 100_000,
+    // Suits a 1 GiB container. Production derives the value from the settings.
+    indexBytesMax: 512 * 1024 * 1024,
+    maintenance: { checkpointBytes: 256 * 1024 * 1024, minLiveFraction: 0.5, bytesPerSecond: 64 * 1024 * 1024 },
+    space: {
+      sampleMs: 2_000,
+      ballastBytes: 256 * 1024 * 1024,
+      ballastChunkBytes: 1024 * 1024,
+      ballastPauseMs: 250,
+      ballastDelayMs: 60_000,
+      retryMs: 1_000,
+    },
+  },
+  peer: {
+    dialTimeoutMs: 2_000,
+    dialBackoffMinMs: 50,
+    dialBackoffMaxMs: 800,
+    dataConnectionsMax: 8,
+    bodyConnectionsMax: 4,
+    spreadCallsMin: 64,
+    callsPerConnectionMax: 4_096,
+    queuedBytesMax: 64 * 1024 * 1024,
+    unresponsiveMs: 5_000,
+    stallMs: 10_000,
+    idleMs: 60_000,
+    acceptedConnectionsMax: 2_048,
+    requestsInFlightMax: 1_024,
+    bodyRequestsInFlightMax: 32,
+    requestBytesInFlightMax: 64 * 1024 * 1024,
+    sweepIntervalMs: 2_500,
+  },
+  operations: {
+    callTimeoutMs: 2_000,
+    backOffMinMs: 4,
+    backOffMaxMs: 500,
+    // Retries are limited to 10% of the successful operations. The burst allows five seconds' worth of retries, because
+    // one node failure makes all operations in flight retry at once.
+    retries: { share: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
+    readHedgeDelayMs: 20,
+    operationsMax: 4_096,
+    keyWaitingMax: 256,
+    listingsMax: 32,
+    resolver: { pendingMax: 10_000, delayMinMs: 1_000, delayMaxMs: 60_000 },
+    unreachableDeadlineMs: 10_000,
+    fanOutsMax: 256,
+    fanOutBytesMax: 32 * 1024 * 1024,
+    readAheadBytesMax: 32 * 1024 * 1024,
+    senderRetryTimeoutMs: 10_000,
+    senderRetryMs: 100,
+  },
+  staging: { sessionsMax: 1_024, awaitedIdleMs: 2_000 },
+  downloads: { downloadsMax: 8, waitingMax: 10_000 },
+  pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
+  // The maximum backoff equals the anti-entropy interval, because anti-entropy would retry the repair by then.
+  keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
+  // Hints use at most 50 MiB. Beyond these limits, anti-entropy is cheaper than hinted handoff.
+  hints: { entriesMax: 200_000, ageMaxMs: 3_600_000, intervalMs: 500 },
+  tickMs: 100,
+  membership: MEMBERSHIP_TIMES,
+  pageEntriesMax: 512,
+  recordKeysMax: 256,
+  listing: { entriesMax: 4_096, scanLimit: 8_192 },
+  minorityRecordsMax: 64,
+  // The minimum rate re-replicates 10 GiB per hour. The maximum is effectively unlimited.
+  pacing: {
+    rateMin: 3 * 2 ** 20,
+    rateStart: 64 * 2 ** 20,
+    rateMax: 16 * 2 ** 30,
+    burstBytes: 8 * 2 ** 20,
+    waitMsMax: 1_000,
+  },
+  clientLatency: { samplesMax: 2_000, samplesMin: 20, noiseFloorMs: 5 },
+  antiEntropy: { intervalMs: 600_000, retryMs: 500, retryMaxMs: 30_000 },
+  tombstoneGc: {
+    ageMs: 24 * 3_600_000,
+    minSinceAcceptMs: 60_000,
+    staggerMs: 3_600_000,
+    passDurationMs: 600_000,
+    stepMs: 50,
+    scanBatchSize: 512,
+    reconciledPerPass: 256,
+  },
+  rangeConcurrency: 8,
+  transferTimeoutMs: 3_000,
+  repairRetryMs: 500,
+  confirmRetryMs: 500,
+  peerPositionSaveIntervalMs: 1_000,
+  joinTimeoutMs: 30_000,
+  stallMs: 1_500,
+  restartAnnounceMs: 100,
+  peerRequestsMax: 4_096,
+};

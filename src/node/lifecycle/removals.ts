@@ -1,0 +1,42 @@
+/**
+ * Tracks member removals that an operator requested on this node. The nodes that vote on membership changes drop a
+ * removal request unless it is repeated, so it is resent until the member is marked as leaving or the request times
+ * out.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { MembershipDriver } from '../../cluster/membership/driver/membership-driver.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
+
+/** Allows for several voting rounds, even with one voter down. */
+const REMOVAL_TIMEOUT_MS = 60_000;
+
+export class PendingRemovals {
+  readonly #driver: Pick<MembershipDriver, 'current' | 'dispatch'>;
+  readonly #requestedAt = new Map<NodeId, MonotonicMs>();
+
+  constructor(driver: Pick<MembershipDriver, 'current' | 'dispatch'>) {
+    this.#driver = driver;
+  }
+
+  /**
+   * Starts a removal. Returns false if another removal is pending, since the caller's safety checks assume only one.
+   */
+  begin(nodeId: NodeId, now: MonotonicMs): boolean {
+    if ([...this.#requestedAt.keys()].some((other) => other !== nodeId)) return false;
+    this.#requestedAt.set(nodeId, now);
+    this.resend(now);
+    return true;
+  }
+
+  /** Resends pending removals. Call about once per second. */
+  resend(now: MonotonicMs): void {
+    const layout = this.#driver.current()?.layout ?? null;
+    for (const [nodeId, requestedAt] of this.#requestedAt) {
+      const isMember = layout !== null && findMember(layout, nodeId)?.state === 'member';
+      if (isMember && elapsedMs(requestedAt, now) < REMOVAL_TIMEOUT_MS)
+        this.#driver.dispatch({ kind: 'remove', nodeId });
+      else this.#requestedAt.delete(nodeId);
+    }
+  }
+}

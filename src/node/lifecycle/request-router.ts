@@ -1,0 +1,114 @@
+/**
+ * Routes each peer request to the component that handles it. The request kinds are the wire protocol's names: for
+ * example, `caught` reports catch-up progress, `receipts` requests acknowledgments, and `erase` purges tombstones.
+ */
+import { assertNever } from '../../common/domain/assert.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
+import type {
+  CapacityReply,
+  PeerReply,
+  PeerRequest,
+  ReplyOf,
+  RequestKind,
+  RequestOf,
+} from '../../rpc/protocol/message.ts';
+import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import type { Repair } from '../../kv/repair/repair.ts';
+import type { Replication } from '../../kv/replication/replication.ts';
+
+export interface RequestRouterDeps {
+  readonly member: RingMember;
+  readonly replication: Replication;
+  readonly repair: Repair;
+  readonly capacity: () => Promise<CapacityReply>;
+}
+
+export class RequestRouter implements RequestHandler {
+  readonly #deps: RequestRouterDeps;
+
+  constructor(deps: RequestRouterDeps) {
+    this.#deps = deps;
+  }
+
+  // The request kind determines the reply kind, but the compiler cannot infer that through a switch.
+  handle<K extends RequestKind>(
+    from: PeerIdentity,
+    request: RequestOf<K> & { readonly kind: K },
+    remainingMs: number,
+    epoch: Epoch,
+  ): Promise<ReplyOf<K>> {
+    return this.#dispatchOrFault(from, request, remainingMs, epoch) as Promise<ReplyOf<K>>;
+  }
+
+  /**
+   * Converts a DhtError, such as a storage failure, to a `fault` reply. Any other exception is a bug and propagates.
+   */
+  async #dispatchOrFault(
+    from: PeerIdentity,
+    request: PeerRequest,
+    remainingMs: number,
+    epoch: Epoch,
+  ): Promise<PeerReply> {
+    try {
+      return await this.#dispatch(from, request, remainingMs, epoch);
+    } catch (error) {
+      if (!(error instanceof DhtError)) throw error;
+      return { kind: 'fault', code: error.code, detail: error.message };
+    }
+  }
+
+  #dispatch(
+    from: PeerIdentity,
+    request: PeerRequest,
+    remainingMs: number,
+    epoch: Epoch,
+  ): PeerReply | Promise<PeerReply> {
+    const { member, replication, repair, capacity } = this.#deps;
+    switch (request.kind) {
+      case 'ping':
+      case 'probe':
+      case 'who-are-you':
+      case 'find-successor':
+      case 'join':
+      case 'leave':
+      case 'notify':
+      case 'layout-fetch':
+      case 'layout-announce':
+      case 'layout-prepare':
+      case 'layout-accept':
+      case 'recover-prepare':
+      case 'recover-adopt':
+      case 'caught':
+      case 'position-check':
+        return member.handle(from, request, epoch);
+      case 'prepare':
+      case 'accept':
+      case 'read':
+      case 'ballots':
+      case 'history':
+      case 'body-fetch':
+      case 'stage':
+      case 'stage-end':
+      case 'stage-abort':
+      case 'inspect':
+      case 'list':
+      case 'describe':
+        return replication.handle(request, remainingMs);
+      case 'page':
+      case 'records':
+      case 'receipts':
+      case 'digests':
+      case 'missed':
+      case 'tombstones':
+      case 'erase':
+        return repair.handle(from.nodeId, request);
+      case 'capacity':
+        return capacity();
+      default:
+        return assertNever(request);
+    }
+  }
+}

@@ -1,0 +1,225 @@
+/**
+ * Dry run of adding or removing a node. Reports how much data would move, how long that would take, and the effect of
+ * one more node failure, or else why the change would be rejected. It uses the same planner as a real change.
+ *
+ * Byte counts are estimates that assume keys are uniformly distributed over the ring. In the public field names, `arcs`
+ * counts token ranges, `refusal` is the reason for a rejection, and `isPaceMeasured` refers to the streaming rate.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { parseAddress } from '../../common/domain/node-address.ts';
+import { isAtLeast, computeSpaceLevel } from '../../common/domain/space-level.ts';
+import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
+import { hasLiveMajorities, planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
+import { getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getRangeShare, computeRingShares } from '../../cluster/ring/shares.ts';
+import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
+
+/** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
+export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
+
+export type PlannedChange =
+  | { readonly kind: 'add'; readonly joiningNode: JoiningNode }
+  | { readonly kind: 'remove'; readonly member: LayoutMember };
+
+export interface ChangePreviewInput {
+  readonly layout: Layout;
+  readonly isUp: (nodeId: NodeId) => boolean;
+  /** Capacity of the members that replied. */
+  readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
+}
+
+/** ID of the hypothetical node to be added. */
+const PLACEHOLDER_NODE_ID = '0'.repeat(32) as NodeId;
+
+const EMPTY_PREVIEW: Omit<ChangePreview, 'name' | 'refusal'> = {
+  arcs: 0,
+  bytes: 0,
+  receivers: [],
+  seconds: 0,
+  isPaceMeasured: false,
+  bytesPerSecond: DEFAULT_STREAM_BYTES_PER_SECOND,
+  risks: [],
+};
+
+/** @throws DhtError if the address to add is invalid or the member to remove does not exist. */
+export function planChange({ kind, name }: ChangeRequest, { members }: Layout): PlannedChange {
+  if (kind === 'add') {
+    if ((parseAddress(name)?.port ?? 0) === 0)
+      throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid node address "${name}"; expected host:port.`);
+    return {
+      kind,
+      joiningNode: { nodeId: PLACEHOLDER_NODE_ID, name, advertise: name, zone: members[0]?.zone ?? '', weight: 1 },
+    };
+  }
+  const member = members.find((candidate) => candidate.name === name);
+  if (member === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
+  return { kind, member };
+}
+
+export function previewChange(change: PlannedChange, input: ChangePreviewInput): ChangePreview {
+  const { name } = change.kind === 'add' ? change.joiningNode : change.member;
+  const reject = (reason: string): ChangePreview => ({ ...EMPTY_PREVIEW, name, refusal: reason });
+  const rejection =
+    change.kind === 'add' ? validateAdd(change.joiningNode, input) : validateRemove(change.member, input);
+  if (rejection !== null) return reject(rejection);
+  const transitional = planTransitionalLayout(change, input);
+  if (transitional === null)
+    return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
+
+  const { capacity } = input;
+  const { rangeCount, receivers } = computeReceivers(transitional, estimateLogicalBytes(input));
+  const full = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
+    const volume = capacity.get(nodeId);
+    return volume !== undefined && wouldBeFull(volume, bytes) ? [receiver] : [];
+  });
+  if (full.length > 0)
+    return reject(`${full.join(', ')} would run out of space. Expand the volume or add a node first.`);
+
+  const rates = [...capacity.values()].map((member) => member.copyBytesPerSecond).filter((rate) => rate > 0);
+  const bytesPerSecond = rates.length === 0 ? DEFAULT_STREAM_BYTES_PER_SECOND : Math.min(...rates);
+  return {
+    name,
+    refusal: null,
+    arcs: rangeCount,
+    bytes: receivers.reduce((sum, { bytes }) => sum + bytes, 0),
+    receivers: receivers.map(({ nodeId: _, ...receiver }) => receiver),
+    // Nodes stream concurrently, so the node that receives the most data determines the duration.
+    seconds: Math.max(0, ...receivers.map(({ bytes }) => bytes)) / bytesPerSecond,
+    isPaceMeasured: rates.length > 0,
+    bytesPerSecond,
+    risks: describeRisks(change, transitional, input),
+  };
+}
+
+function validateAdd({ name }: JoiningNode, { layout }: ChangePreviewInput): string | null {
+  if (layout.members.some((member) => member.name === name)) return `${name} is already a member.`;
+  if (layout.members.length >= MAX_MEMBERS) return `The cluster already has the maximum of ${MAX_MEMBERS} members.`;
+  return layout.phase === 'moving' ? 'A rebalance is in progress. A new node cannot join until it finishes.' : null;
+}
+
+function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePreviewInput): string | null {
+  const others = layout.members.filter(({ nodeId }) => nodeId !== leavingMember.nodeId);
+  if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
+  if (others.length < layout.replicas)
+    return (
+      `Only ${others.length} ${others.length === 1 ? 'node' : 'nodes'} would remain, but the replication factor ` +
+      `is ${layout.replicas}. Add a node first.`
+    );
+  const down = others.filter(({ nodeId }) => !isUp(nodeId)).map(({ name }) => name);
+  return down.length > 0 && isUp(leavingMember.nodeId)
+    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. Restart or remove the down nodes first.`
+    : null;
+}
+
+/** Returns the layout that would apply during the rebalance, or null if the change cannot proceed. */
+function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangePreviewInput): Layout | null {
+  const live = new Set(layout.members.map(({ nodeId }) => nodeId).filter(isUp));
+  if (change.kind === 'add') live.add(change.joiningNode.nodeId);
+  const input: LayoutPlanInput = {
+    joins: change.kind === 'add' ? [change.joiningNode] : [],
+    leaves: new Set(change.kind === 'remove' ? [change.member.nodeId] : []),
+    removals: new Set(),
+    live,
+    seen: new Map(layout.members.map(({ nodeId }) => [nodeId, layout.epoch])),
+    caughtUp: new Map(),
+    layoutAgeMs: 0,
+    caughtUpForMs: 0,
+  };
+  return planNextLayout(layout, input, { abortAfterMs: Infinity, catchUpWaitMs: 0 });
+}
+
+function estimateLogicalBytes({ layout, capacity }: ChangePreviewInput): number {
+  const sharesByNode = computeRingShares(layout);
+  let bytes = 0;
+  let replicas = 0;
+  for (const [nodeId, { bodyBytes }] of capacity) {
+    bytes += bodyBytes;
+    replicas += sharesByNode.get(nodeId)?.heldShare ?? 0;
+  }
+  return replicas === 0 ? 0 : bytes / replicas;
+}
+
+interface Receiver {
+  readonly nodeId: NodeId;
+  readonly name: string;
+  arcs: number;
+  bytes: number;
+}
+
+/** Counts the token ranges that gain a replica, and the ranges and bytes that each node receives. */
+function computeReceivers(
+  transitional: Layout,
+  logicalBytes: number,
+): { readonly rangeCount: number; readonly receivers: Receiver[] } {
+  const receivers = new Map<NodeId, Receiver>();
+  let rangeCount = 0;
+  for (const sets of getAllReplicaSets(transitional)) {
+    const newReplicas = sets.new.filter((nodeId) => !sets.old.includes(nodeId));
+    if (newReplicas.length > 0) rangeCount += 1;
+    for (const nodeId of newReplicas) {
+      const name = transitional.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
+      const receiver = receivers.get(nodeId) ?? { nodeId, name, arcs: 0, bytes: 0 };
+      receiver.arcs += 1;
+      receiver.bytes += getRangeShare(sets, transitional.keyBits) * logicalBytes;
+      receivers.set(nodeId, receiver);
+    }
+  }
+  return { rangeCount, receivers: [...receivers.values()] };
+}
+
+/** Whether the volume would reject client writes after receiving `bytes` more. */
+function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): boolean {
+  return (
+    totalBytes > 0 &&
+    isAtLeast(computeSpaceLevel('bytes', { total: totalBytes, free: freeBytes - bytes }, 'ample'), 'full')
+  );
+}
+
+function describeRisks(
+  change: PlannedChange,
+  transitional: Layout,
+  { layout, isUp }: ChangePreviewInput,
+): readonly string[] {
+  const sets = getAllReplicaSets(transitional);
+  const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
+  const risks = [
+    `During the rebalance, each object has at least ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}` +
+      (replicas < Math.min(layout.replicas, layout.members.length) ? ', below the replication factor.' : '.'),
+  ];
+  const isUpDuringChange = (nodeId: NodeId): boolean =>
+    isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiningNode.nodeId);
+  const worst = countWorstCaseUnavailable(sets, isUpDuringChange);
+  risks.push(
+    worst === 0
+      ? 'If one more node fails during the rebalance, all data remains available.'
+      : `If one more node fails during the rebalance, up to ${Math.ceil((worst / sets.length) * 100)}% of the ` +
+          'data is unavailable until it returns.',
+  );
+  const nodeCount = layout.members.length + (change.kind === 'add' ? 1 : -1);
+  if (nodeCount < layout.replicas)
+    risks.push(`Afterward, ${nodeCount} nodes hold ${nodeCount} replicas, below the replication factor.`);
+  else if (nodeCount === layout.replicas)
+    risks.push(
+      `Afterward, ${nodeCount} nodes hold ${nodeCount} replicas. ` +
+        'If one fails, there is no spare node to re-replicate to.',
+    );
+  return risks;
+}
+
+/** Returns the worst-case number of token ranges without a quorum after one more node fails. */
+function countWorstCaseUnavailable(sets: readonly ReplicaSets[], isUp: (nodeId: NodeId) => boolean): number {
+  const unavailableByFailedNode = new Map<NodeId, number>();
+  let unavailableCount = 0;
+  for (const range of sets) {
+    const live = range.all.filter(isUp);
+    if (!hasLiveMajorities(range, new Set(live))) unavailableCount++;
+    else
+      for (const failedNode of live)
+        if (!hasLiveMajorities(range, new Set(live.filter((nodeId) => nodeId !== failedNode))))
+          unavailableByFailedNode.set(failedNode, (unavailableByFailedNode.get(failedNode) ?? 0) + 1);
+  }
+  return unavailableCount + Math.max(0, ...unavailableByFailedNode.values());
+}

@@ -1,0 +1,42 @@
+/**
+ * Bounded buffer of recent cluster events, with subscriptions. An event ID combines the process incarnation with a
+ * sequence number. A client can therefore resume from its last ID, and receives all buffered events after a node
+ * restart.
+ *
+ * Listeners are called synchronously and must not throw. The caller must limit their number.
+ */
+import type { RingEvent, RingEventSource } from './node-service.ts';
+import type { RingChange } from './ring-events.ts';
+
+/** Typically several hours of events. */
+const MAX_EVENTS = 256;
+
+export class EventLog implements RingEventSource {
+  readonly #incarnation: number;
+  readonly #events: RingEvent[] = [];
+  readonly #listeners = new Set<(event: RingEvent) => void>();
+  #count = 0;
+
+  constructor(incarnation: number) {
+    this.#incarnation = incarnation;
+  }
+
+  add(change: RingChange, atMs: number): void {
+    this.#count += 1;
+    const event: RingEvent = { id: `${this.#incarnation}-${this.#count}`, at: new Date(atMs).toISOString(), ...change };
+    this.#events.push(event);
+    if (this.#events.length > MAX_EVENTS) this.#events.shift();
+    for (const listener of [...this.#listeners]) listener(event);
+  }
+
+  after(lastId: string | null): readonly RingEvent[] {
+    return this.#events.slice(this.#events.findIndex(({ id }) => id === lastId) + 1);
+  }
+
+  subscribe(listener: (event: RingEvent) => void): () => void {
+    this.#listeners.add(listener);
+    return () => {
+      this.#listeners.delete(listener);
+    };
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. In the public field
+ * names, `key` is the object's ring position, `arc` is its token range, and `holds` is a replica's stored state.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import { formatBallot } from '../../common/domain/ballot.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { InspectReply } from '../../rpc/protocol/message.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findNextOwner, findOwner } from '../../cluster/ring/owner.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { ExplainView, Liveness } from './node-service.ts';
+
+export interface ExplainDeps {
+  readonly caller: PeerCaller;
+  readonly view: ClusterView;
+  readonly liveness: (nodeId: NodeId) => Liveness;
+  /** SHA-256 of the object key in hex. `position` is the corresponding ring position. */
+  readonly hash: string;
+  readonly position: Position;
+}
+
+export interface ExplainOptions {
+  readonly callTimeoutMs: number;
+}
+
+export async function explain(deps: ExplainDeps, options: ExplainOptions, name: string): Promise<ExplainView> {
+  const { view, caller, position } = deps;
+  const sets = findReplicaSets(view.layout, position);
+  const findMemberName = (nodeId: NodeId | null): string | null =>
+    nodeId === null ? null : (findMember(view.layout, nodeId)?.name ?? nodeId);
+  const preferenceList = await Promise.all(
+    sets.all.map(async (nodeId) => {
+      const member = findMember(view.layout, nodeId);
+      const outcome = await caller.call<'inspect'>(
+        { nodeId, advertise: member?.advertise ?? '' },
+        { kind: 'inspect', name },
+        options.callTimeoutMs,
+      );
+      const reply = outcome.kind === 'reply' && outcome.reply.kind === 'inspect-reply' ? outcome.reply : null;
+      return {
+        node: member?.name ?? nodeId,
+        nodeId,
+        reason: explainPlacement(sets, nodeId, deps.liveness(nodeId)),
+        liveness: deps.liveness(nodeId),
+        holds: reply === null ? null : toReplicaState(reply),
+      };
+    }),
+  );
+  return {
+    name,
+    hash: deps.hash,
+    key: position,
+    arc: { from: sets.from, to: sets.end },
+    epoch: view.layout.epoch,
+    owner: findMemberName(findOwner(view, position)),
+    preferenceList,
+    nextOwner: findMemberName(findNextOwner(view, position)),
+    repairsPending: countPendingRepairs(preferenceList),
+  };
+}
+
+function toReplicaState(reply: InspectReply): NonNullable<ExplainView['preferenceList'][number]['holds']> {
+  const record = reply.accepted?.record ?? null;
+  return {
+    version: record === null ? null : formatBallot(record.version),
+    kind: record?.kind ?? 'none',
+    size: record?.kind === 'object' ? record.body.size : 0,
+    sha256: reply.sha256,
+    durable: reply.isDurable,
+  };
+}
+
+/** Counts the responding replicas whose version differs from the most common one. */
+function countPendingRepairs(list: ExplainView['preferenceList']): number {
+  const versions = list
+    .map((replica) => replica.holds)
+    .filter((holds) => holds !== null)
+    .map((holds) => holds.version ?? '');
+  const counts = new Map<string, number>();
+  for (const version of versions) counts.set(version, (counts.get(version) ?? 0) + 1);
+  return versions.length - Math.max(0, ...counts.values());
+}
+
+function explainPlacement(sets: ReplicaSets, nodeId: NodeId, liveness: Liveness): string {
+  const rank = sets.old.indexOf(nodeId);
+  const placement =
+    rank === 0
+      ? 'owner: first node clockwise from the key'
+      : rank > 0
+        ? `replica ${rank + 1}: next distinct node clockwise`
+        : 'gains the token range when the rebalance finishes';
+  const movementNote =
+    sets.isMoving && rank >= 0 && !sets.new.includes(nodeId)
+      ? '; loses the token range when the rebalance finishes'
+      : '';
+  const livenessNote = liveness === 'alive' ? '' : `; ${liveness}, skipped for ownership until it returns`;
+  return `${placement}${movementNote}${livenessNote}`;
+}

@@ -1,0 +1,74 @@
+/**
+ * Lists the live objects on this node, under the field names of the Chord API. `files` are the objects for which this
+ * node is the first live replica, and `backUpFiles` are the others. Pages follow index order. Object names are read
+ * from the log, because the index stores only their hashes.
+ *
+ * Source: protocol#liveness.
+ */
+import { isReservedName } from '../../common/domain/reserved-name.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { findOwner } from '../../cluster/ring/owner.ts';
+import { findRangesHeldBy } from '../../cluster/ring/replicated-ranges.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
+import type { FilesPage } from './node-service.ts';
+
+const RECORD_LOAD_CONCURRENCY = 64;
+
+/** Returns the page after `cursor`, which is null or the cursor of the previous page. */
+export async function listFilesPage(
+  store: RegisterStore,
+  view: ClusterView,
+  cursor: string | null,
+  limit: number,
+): Promise<FilesPage> {
+  const { layout, self } = view;
+  // The cursor holds an index into this node's token ranges, which are always visited in the same order.
+  const entries: ScanEntry[] = [];
+  let next: ObjectKey | null = null;
+  let resume = parseCursor(cursor);
+  for (const [i, range] of findRangesHeldBy(layout, self).entries()) {
+    if (i < resume.rangeIndex) continue;
+    let after = i === resume.rangeIndex ? resume.after : null;
+    for (;;) {
+      const page = store.scan(range, after, limit - entries.length);
+      entries.push(...page.entries);
+      after = page.entries.at(-1)?.key ?? after;
+      if (page.isLast) break;
+      if (entries.length >= limit) {
+        next = after;
+        break;
+      }
+    }
+    resume = { rangeIndex: i, after: next };
+    if (next !== null) break;
+    if (entries.length >= limit) {
+      resume = { rangeIndex: i + 1, after: null };
+      break;
+    }
+  }
+  const hasMore =
+    next !== null || (entries.length >= limit && resume.rangeIndex < findRangesHeldBy(layout, self).length);
+  const files: string[] = [];
+  const backUpFiles: string[] = [];
+  for (let offset = 0; offset < entries.length; offset += RECORD_LOAD_CONCURRENCY) {
+    const objects = await Promise.all(
+      entries.slice(offset, offset + RECORD_LOAD_CONCURRENCY).map(async (entry) => {
+        const record = entry.kind === 'object' ? await store.load(entry.key, entry) : null;
+        return record === null ? null : { name: record.name, key: entry.key };
+      }),
+    );
+    for (const object of objects) {
+      if (object === null || isReservedName(object.name)) continue;
+      const isOwner = findOwner(view, getKeyPosition(object.key, layout.keyBits)) === self;
+      (isOwner ? files : backUpFiles).push(object.name);
+    }
+  }
+  return { files, backUpFiles, cursor: hasMore ? `${resume.rangeIndex}.${resume.after ?? ''}` : null };
+}
+
+function parseCursor(cursor: string | null): { rangeIndex: number; after: ObjectKey | null } {
+  const match = /^(\d{1,6})\.([0-9a-f]{40})?$/.exec(cursor ?? '0.');
+  if (match === null) return { rangeIndex: 0, after: null };
+  return { rangeIndex: Number(match[1]), after: (match[2] ?? null) as ObjectKey | null };
+}

@@ -1,0 +1,91 @@
+/** User-facing status messages about down members, node removal and recoveries. */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
+import { isMajority } from '../../cluster/layout/next-layout.ts';
+import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+
+export type DownMembers = ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }>;
+
+/** Describes how long a member has been down and whether it will be removed automatically. */
+export function describeDownMember({
+  downForMs,
+  decision,
+}: DownMember & { readonly decision: RemovalDecision }): string {
+  return `down for ${formatDuration(downForMs)}; ${describeAutomaticRemoval(decision)}`;
+}
+
+function describeAutomaticRemoval(decision: RemovalDecision): string {
+  switch (decision.kind) {
+    case 'due':
+      return 'is being removed from the cluster';
+    case 'scheduled':
+      return `will be removed in ${formatDuration(decision.remainingMs)} unless it returns`;
+    case 'blocked':
+      return `will not be removed: ${describeRemovalGuard(decision.reason)}`;
+  }
+}
+
+/** Reports whether this node can be removed permanently without loss of data or availability, with an explanation. */
+export function assessRemoval(
+  layout: Layout,
+  self: NodeId,
+  isUp: (nodeId: NodeId) => boolean,
+  underReplicatedObjects: number,
+): { readonly isRemovable: boolean; readonly removal: string } {
+  const others = layout.members.filter((member) => member.nodeId !== self && member.state === 'member');
+  const reject = (reason: string): { isRemovable: boolean; removal: string } => ({
+    isRemovable: false,
+    removal: `No: ${reason}.`,
+  });
+  if (!layout.members.some((member) => member.nodeId === self))
+    return { isRemovable: true, removal: 'Yes: this node is not a member.' };
+  if (others.length === 0) return reject('this is the last member and holds the only replica of all data');
+  if (layout.phase === 'moving') return reject('a rebalance is in progress');
+  if (underReplicatedObjects > 0) return reject(`${underReplicatedObjects} objects are under-replicated`);
+  const isOtherNodeUp = (nodeId: NodeId): boolean => nodeId !== self && isUp(nodeId);
+  const down = others.filter((member) => !isUp(member.nodeId)).map((member) => member.name);
+  const keepsQuorum =
+    getAllReplicaSets(layout).every((sets) => isMajority(sets.old, isOtherNodeUp)) &&
+    isMajority(layout.voters, isOtherNodeUp);
+  if (down.length > 0)
+    return reject(
+      `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} not ` +
+        `up${keepsQuorum ? '' : ', and some token ranges would lose their quorum'}`,
+    );
+  const replicaWarning =
+    others.length < layout.replicas
+      ? ` Each object will then have only ${others.length === 1 ? 'one replica' : `${others.length} replicas`}.`
+      : '';
+  const stopWarning = keepsQuorum ? '' : ' Do not simply stop the node: its token ranges would lose their quorum.';
+  return {
+    isRemovable: true,
+    removal: `Yes, with "dht leave", which hands off its data first.${replicaWarning}${stopWarning}`,
+  };
+}
+
+export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): string[] {
+  const warnings: string[] = [];
+  const last = layout.recoveries.at(-1);
+  if (last !== undefined) {
+    warnings.push(
+      `This cluster was recovered with possible data loss at ${new Date(last.atMs).toISOString()} by ` +
+        `${last.by}, which removed ${last.lost.join(', ')} (epoch ${last.fromEpoch} to ${last.epoch}).`,
+    );
+  }
+  if (fork !== null) {
+    warnings.push(
+      `Split brain: ${fork.members.join(', ')} ${fork.members.length === 1 ? 'is' : 'are'} in another cluster ` +
+        `(epoch ${fork.epoch}) that was recovered from the same members. Both accepted writes and will not merge ` +
+        'automatically. See docs/operations/recovery.md.',
+    );
+  }
+  return warnings;
+}
+
+function formatDuration(ms: number): string {
+  const seconds = Math.ceil(ms / 1000);
+  if (seconds < 120) return `${seconds} s`;
+  return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
+}

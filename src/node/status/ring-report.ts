@@ -1,0 +1,226 @@
+/**
+ * Builds the cluster status as seen by one node: members, ownership, token range availability, rebalance progress and a
+ * health summary. In the public field names, `arcs` counts token ranges, `moves` is rebalance progress, `trouble`
+ * describes a down member, `M` is the number of key bits, and `key` is a ring position.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { Overload } from '../../cluster/ring/cluster-view.ts';
+import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { computeRingShares } from '../../cluster/ring/shares.ts';
+import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
+import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
+import type { Liveness, RepairView, RingView } from './node-service.ts';
+
+export interface RingReportInput {
+  readonly layout: Layout | null;
+  readonly keyBits: number;
+  readonly self: NodeId;
+  readonly liveness: (nodeId: NodeId) => Liveness;
+  readonly down: DownMembers;
+  readonly fork: ClusterFork | null;
+  readonly overload: Overload;
+  /** Description of a problem with the local disk, or null. */
+  readonly storageProblem: string | null;
+  readonly moves: RingView['moves'];
+  readonly repair: RepairView;
+}
+
+export type TokenRangeHealth = 'healthy' | 'degraded' | 'unavailable';
+
+export function buildRingReport({
+  layout,
+  keyBits,
+  self,
+  liveness,
+  down: downMembers,
+  fork,
+  overload,
+  storageProblem,
+  moves,
+  repair,
+}: RingReportInput): RingView {
+  if (layout === null) return buildEmptyReport(keyBits, moves, repair);
+  const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
+  const ranges = countRangesByHealth(layout, isUp);
+  const { isSafe, safety } = summarizeHealth(layout, ranges, isUp, repair);
+  const { isRemovable, removal } = assessRemoval(layout, self, isUp, repair.underReplicatedObjects);
+  return {
+    clusterId: layout.clusterId,
+    epoch: layout.epoch,
+    phase: layout.phase,
+    M: layout.keyBits,
+    replicas: layout.replicas,
+    replicationFactor: getEffectiveReplicas(layout),
+    members: buildMemberViews({ layout, liveness, down: downMembers, overload }),
+    voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
+    arcs: ranges,
+    moves,
+    repair,
+    isSafe,
+    safety,
+    isRemovable,
+    removal,
+    recoveries: layout.recoveries,
+    warnings: [
+      ...listReplicationWarnings(layout, isUp),
+      ...listRecoveryWarnings(layout, fork),
+      ...listOverloadWarnings(layout, overload),
+      ...(storageProblem === null
+        ? []
+        : [`${layout.members.find(({ nodeId }) => nodeId === self)?.name ?? 'This node'}: ${storageProblem}`]),
+    ],
+  };
+}
+
+function buildEmptyReport(keyBits: number, moves: RingView['moves'], repair: RepairView): RingView {
+  return {
+    clusterId: null,
+    epoch: 0,
+    phase: 'none',
+    M: keyBits,
+    replicas: 0,
+    replicationFactor: 0,
+    members: [],
+    voters: [],
+    arcs: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
+    moves,
+    repair,
+    isSafe: false,
+    safety: 'Unavailable: this node has not joined a cluster yet.',
+    isRemovable: true,
+    removal: 'Yes: this node is not a member.',
+    recoveries: [],
+    warnings: [],
+  };
+}
+
+function buildMemberViews({
+  layout,
+  liveness,
+  down,
+  overload,
+}: Pick<RingReportInput, 'liveness' | 'down' | 'overload'> & { readonly layout: Layout }): RingView['members'] {
+  const share = computeRingShares(layout);
+  return layout.members.map((m) => {
+    const downMember = down.get(m.nodeId);
+    return {
+      nodeId: m.nodeId,
+      name: m.name,
+      advertise: m.advertise,
+      key: m.tokens[0] ?? 0,
+      tokens: m.tokens,
+      zone: m.zone,
+      weight: m.weight,
+      state: m.state,
+      liveness: liveness(m.nodeId),
+      downForMs: downMember?.downForMs ?? 0,
+      trouble: downMember === undefined ? null : describeDownMember(downMember),
+      disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
+      isVoter: layout.voters.includes(m.nodeId),
+      ownedShare: share.get(m.nodeId)?.ownedShare ?? 0,
+      heldShare: share.get(m.nodeId)?.heldShare ?? 0,
+    };
+  });
+}
+
+/** Whether a node with this liveness counts as up for placement decisions. */
+export function isLive(liveness: Liveness): boolean {
+  return liveness === 'alive' || liveness === 'restarting';
+}
+
+/**
+ * A token range is healthy if all replicas are up, degraded if each replica set has a quorum, and otherwise
+ * unavailable.
+ */
+export function classifyRangeHealth(sets: ReplicaSets, isUp: (nodeId: NodeId) => boolean): TokenRangeHealth {
+  if (sets.all.every(isUp)) return 'healthy';
+  return hasMajority(sets.old, isUp) && hasMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
+}
+
+function countRangesByHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean): RingView['arcs'] {
+  const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
+  for (const sets of getAllReplicaSets(layout)) {
+    count.total += 1;
+    count[classifyRangeHealth(sets, isUp)] += 1;
+  }
+  return count;
+}
+
+function hasMajority(set: readonly NodeId[], isUp: (nodeId: NodeId) => boolean): boolean {
+  return set.filter(isUp).length > set.length / 2;
+}
+
+/** Returns a summary that starts with the status: Healthy, Degraded, At risk or Unavailable. */
+function summarizeHealth(
+  layout: Layout,
+  ranges: RingView['arcs'],
+  isUp: (nodeId: NodeId) => boolean,
+  repair: RepairView,
+): Pick<RingView, 'isSafe' | 'safety'> {
+  const unsafe = (safety: string): Pick<RingView, 'isSafe' | 'safety'> => ({ isSafe: false, safety });
+  const downCount = layout.members.filter(({ nodeId }) => !isUp(nodeId)).length;
+  const outage = `${downCount} of ${layout.members.length} nodes ${downCount === 1 ? 'is' : 'are'} down`;
+  if (ranges.unavailable > 0)
+    return unsafe(
+      `Unavailable: ${outage}. ${ranges.unavailable} of ${ranges.total} token ranges ` +
+        `${ranges.unavailable === 1 ? 'has' : 'have'} no quorum. Requests for the affected objects fail with 503.`,
+    );
+  if (ranges.degraded > 0)
+    return unsafe(`Degraded: ${outage}. All data is available with ${formatLiveReplicas(layout, isUp)}.`);
+  if (repair.underReplicatedObjects > 0 || repair.comparisonsLeft > 0)
+    return unsafe(`Degraded: all nodes are up and all data is available. ${repair.summary}`);
+  const replicas = getEffectiveReplicas(layout);
+  if (replicas === 1) return unsafe('At risk: each object has only one replica. A single disk failure can lose data.');
+  if (replicas < layout.replicas)
+    return unsafe(`At risk: each object has only ${replicas} of ${layout.replicas} replicas.`);
+  if (layout.phase === 'moving')
+    return { isSafe: true, safety: 'Healthy: a rebalance is in progress. All data remains fully replicated.' };
+  return { isSafe: true, safety: 'Healthy: all nodes are up and all data is fully replicated.' };
+}
+
+/** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */
+function formatLiveReplicas(layout: Layout, isUp: (nodeId: NodeId) => boolean): string {
+  const counts = getAllReplicaSets(layout)
+    .flatMap((sets) => [sets.old, sets.new])
+    .map((set) => ({ live: set.filter(isUp).length, total: set.length }));
+  const worst = counts.reduce((min, count) => (count.live < min.live ? count : min));
+  const qualifier = counts.some(({ live }) => live > worst.live) ? 'at least ' : '';
+  return `${qualifier}${worst.live} of ${worst.total} replicas`;
+}
+
+function listReplicationWarnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {
+  const messages: string[] = [];
+  const replicas = getEffectiveReplicas(layout);
+  if (replicas === 1) messages.push('All data has only one replica. Add two nodes.');
+  if (replicas === 2)
+    messages.push(
+      'With two replicas, a quorum needs both, so one node failure makes its data unavailable. Add a node.',
+    );
+  if (layout.replicas % 2 === 0 && replicas === layout.replicas && replicas > 2)
+    messages.push('An even replication factor tolerates no more failures than the next lower odd one.');
+  if (!hasMajority(layout.voters, isUp))
+    messages.push(
+      'The layout voters have no quorum, so nodes cannot join or leave. If the down voters are permanently ' +
+        'lost, see docs/operations/recovery.md.',
+    );
+  return messages;
+}
+
+function listOverloadWarnings(layout: Layout, overload: Overload): string[] {
+  const messages: string[] = [];
+  const formatNames = (nodes: ReadonlySet<NodeId>): string =>
+    layout.members
+      .filter(({ nodeId }) => nodes.has(nodeId))
+      .map(({ name }) => name)
+      .join(', ');
+  const full = formatNames(overload.full);
+  const slow = formatNames(overload.slow);
+  if (full !== '')
+    messages.push(
+      `Nearly full: ${full}. Writes are rejected if too many of their replicas are full; reads and deletes ` +
+        'still work. Expand the volumes or add a node.',
+    );
+  if (slow !== '') messages.push(`Slow disks: ${slow}. Reads prefer other replicas. Check these volumes.`);
+  return messages;
+}

@@ -1,0 +1,73 @@
+/** Builds the storage status of a node, with a description and remedy for each disk or index memory problem. */
+import type { SpaceLevel } from '../../common/domain/space-level.ts';
+import type { IndexMemory } from '../../storage/index/index-budget.ts';
+import { formatFreeSpace, type SpaceView } from '../../storage/volume/space-guard.ts';
+import type { StorageView } from './node-service.ts';
+
+const LEVEL_MESSAGES: Readonly<Record<SpaceLevel, string>> = {
+  ample: '',
+  low: 'The volume is low on space',
+  full:
+    'The volume is nearly full (writes fail with 507 if too many of their replicas are full; reads and deletes ' +
+    'still work)',
+  'read-only': 'The volume is full (writes are rejected; reads and deletes still work)',
+};
+const REMEDIES = {
+  bytes: 'Expand the volume, add a node, or delete objects.',
+  inodes: 'Delete large objects, add a node, or use a filesystem with more inodes.',
+} as const;
+const SLOW_MESSAGE = 'Disk writes are taking more than a second, so reads prefer other replicas. Check the volume.';
+const STALLED_MESSAGE =
+  'The volume is out of space even for the log. Only reads work. Expand the volume or delete unrelated files ' +
+  'from it; the node then resumes automatically.';
+
+const INDEX_FULL_MESSAGE =
+  'The key index is nearly out of memory. Writes to new keys fail with 507 if too many of their replicas are ' +
+  'affected; reads, overwrites and deletes still work. Raise --index-memory, add a node, or delete objects.';
+
+export function buildStorageView(
+  space: SpaceView,
+  index: IndexMemory,
+  isSlow: boolean,
+  scrub: StorageView['scrub'],
+): StorageView {
+  const {
+    totalBytes,
+    freeBytes,
+    totalInodes,
+    freeInodes,
+    level,
+    limitingResource,
+    isStalled,
+    ballastBytes,
+    lastRejection,
+  } = space;
+  const problems = [
+    ...(isStalled
+      ? [STALLED_MESSAGE]
+      : level === 'ample'
+        ? []
+        : [`${LEVEL_MESSAGES[level]}: ${formatFreeSpace(space)}. ${REMEDIES[limitingResource]}`]),
+    ...(lastRejection === null ? [] : [`A recent write ran out of space: ${lastRejection}.`]),
+    ...(index.isFull ? [INDEX_FULL_MESSAGE] : []),
+    ...(isSlow ? [SLOW_MESSAGE] : []),
+    // `unhealed` is the API's field name for corrupt objects not yet repaired.
+    ...(scrub.unhealed > 0
+      ? [`${scrub.unhealed} corrupt objects are being repaired from other replicas. Check the volume.`]
+      : []),
+  ];
+  return {
+    totalBytes,
+    freeBytes,
+    totalInodes,
+    freeInodes,
+    ballastBytes,
+    indexBytes: index.usedBytes,
+    indexBytesMax: index.budgetBytes,
+    level,
+    isReadOnly: level === 'read-only',
+    isSlow,
+    scrub,
+    detail: problems.length === 0 ? 'ok' : problems.join(' '),
+  };
+}

@@ -1,0 +1,161 @@
+/**
+ * A pod's interface to its Kubernetes installation (one StatefulSet and its shared Secret). It provides the cluster
+ * secret, authorizes bootstrap, verifies the cluster ID, chooses the action on SIGTERM and detects orphaned members.
+ *
+ * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving; only fetching the
+ * initial secret, bootstrapping and leaving are delayed or skipped.
+ */
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { ClusterInfo, DesiredNodes, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { ClusterAgreement } from './cluster-agreement.ts';
+import { parseOrdinal } from './ordinal.ts';
+import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
+import { decideShutdown, type LeavePolicy, type ShutdownDecision } from './shutdown-decision.ts';
+
+export interface InstallationDeps {
+  readonly info: ClusterInfo;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export interface InstallationOptions {
+  readonly podName: string;
+  readonly statefulSet: string;
+  readonly leavePolicy: LeavePolicy;
+  readonly reapAfterMs: number;
+}
+
+const MAX_BOOTSTRAP_NODES = 3;
+const MAX_SHUTDOWN_READ_ATTEMPTS = 3;
+/** If all attempts fail, the node falls back to --bootstrap-expect. */
+const MAX_STARTUP_READ_ATTEMPTS = 5;
+const RETRY_DELAY_MS = 500;
+
+export class Installation {
+  readonly #deps: InstallationDeps;
+  readonly #options: InstallationOptions;
+  readonly #agreement: ClusterAgreement;
+  #uidAtStart: string | null = null;
+  /** The previous read of the StatefulSet. A member counts as orphaned only if two consecutive reads agree. */
+  #previousRead: DesiredNodes | null = null;
+  #timer: Timer | null = null;
+  #desiredMembers: number | null = null;
+
+  constructor(deps: InstallationDeps, options: InstallationOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#agreement = new ClusterAgreement(deps);
+  }
+
+  /** Returns the cluster secret, waiting until it is recorded. */
+  ensureSecret(): Promise<string> {
+    return this.#agreement.ensureSecret();
+  }
+
+  /** Returns the gateway tokens, waiting until they are recorded. */
+  ensureTokens(allowLegacyAnonymous: boolean): Promise<string> {
+    return this.#agreement.ensureTokens(allowLegacyAnonymous);
+  }
+
+  /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */
+  async readBootstrapCount(): Promise<number | null> {
+    const desired = await this.#readWithRetry(MAX_STARTUP_READ_ATTEMPTS);
+    if (desired.kind !== 'known') return null;
+    this.#uidAtStart = desired.uid;
+    return Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desired.replicas));
+  }
+
+  /** Requests permission to bootstrap a cluster. The new cluster's ID is `nodeId`. */
+  claimBootstrap(nodeId: string): Promise<BootstrapAuthorization> {
+    return this.#agreement.claimBootstrap(nodeId, this.#uidAtStart);
+  }
+
+  /** Returns null if `clusterId` matches the ID in the Secret. Otherwise returns a description of the mismatch. */
+  async checkClusterId(clusterId: string): Promise<string | null> {
+    const recordedId = await this.#agreement.recordMember(clusterId, this.#uidAtStart);
+    return recordedId === clusterId
+      ? null
+      : `the data on this volume belongs to cluster ${clusterId}, but the Secret records cluster ${recordedId}; ` +
+          'either the volume or the Secret belongs to another installation';
+  }
+
+  /**
+   * The desired replica count at the last read, or null if that read failed. Refreshed once a minute by orphan
+   * detection.
+   */
+  get desiredMembers(): number | null {
+    return this.#desiredMembers;
+  }
+
+  /** Decides whether to leave the cluster or restart, based on a fresh read of the StatefulSet. */
+  async decide(ring: {
+    readonly isEveryRangeAvailable: boolean;
+    readonly memberCount: number;
+  }): Promise<ShutdownDecision> {
+    const { podName, statefulSet, leavePolicy } = this.#options;
+    const desired =
+      leavePolicy === 'auto'
+        ? await this.#readWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
+        : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
+    return decideShutdown({
+      policy: leavePolicy,
+      ordinal: parseOrdinal(podName, statefulSet),
+      uidAtStart: this.#uidAtStart,
+      desired,
+      ...ring,
+    });
+  }
+
+  /** Periodically reports orphans (members that are down and whose pods were scaled away) until `stop` is called. */
+  watchOrphans(members: () => OrphanCheckInput['members'], onOrphans: (names: readonly string[]) => void): void {
+    this.#timer = this.#deps.clock.after(ORPHAN_CHECK_INTERVAL_MS, () => {
+      void this.#checkForOrphans(members, onOrphans).then(() => {
+        if (this.#timer !== null) this.watchOrphans(members, onOrphans);
+      });
+    });
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  async #checkForOrphans(
+    members: () => OrphanCheckInput['members'],
+    onOrphans: (names: readonly string[]) => void,
+  ): Promise<void> {
+    const { statefulSet, reapAfterMs } = this.#options;
+    const latestRead = await this.#readDesired();
+    const orphans = findOrphanMembers({
+      statefulSet,
+      reapAfterMs,
+      latestRead,
+      previousRead: this.#previousRead,
+      uidAtStart: this.#uidAtStart,
+      members: members(),
+    });
+    this.#previousRead = latestRead;
+    if (latestRead.kind === 'known') this.#uidAtStart ??= latestRead.uid;
+    if (orphans.length > 0) onOrphans(orphans);
+  }
+
+  async #readDesired(): Promise<DesiredNodes> {
+    const desired = await this.#deps.info.desired();
+    this.#desiredMembers = desired.kind === 'known' ? desired.replicas : null;
+    return desired;
+  }
+
+  async #readWithRetry(maxAttempts: number): Promise<DesiredNodes> {
+    for (let attempt = 1; ; attempt++) {
+      const desired = await this.#readDesired();
+      if (desired.kind !== 'unknown' || attempt >= maxAttempts) return desired;
+      this.#deps.log.warn('Cannot read the desired replica count', { detail: desired.detail });
+      await new Promise<void>((resolve) => {
+        this.#deps.clock.after(RETRY_DELAY_MS, resolve);
+      });
+    }
+  }
+}

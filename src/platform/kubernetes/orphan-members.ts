@@ -1,0 +1,43 @@
+/**
+ * Detects orphans: members that are down and whose ordinal is beyond the StatefulSet's replica count.
+ *
+ * A pod that is killed, evicted or partitioned during a scale-down cannot leave the cluster and never returns, so it
+ * would count as a lost replica forever. The other nodes remove it after a delay, based on two fresh reads at least a
+ * minute apart. Members within the replica count are subject to ordinary automatic removal. Source: protocol L11.
+ */
+import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
+import { parseOrdinal } from './ordinal.ts';
+
+/** Minimum interval between the two reads. */
+export const ORPHAN_CHECK_INTERVAL_MS = 60_000;
+
+export interface OrphanCheckInput {
+  readonly statefulSet: string;
+  readonly reapAfterMs: number;
+  readonly latestRead: DesiredNodes;
+  /** At least ORPHAN_CHECK_INTERVAL_MS older than `latestRead`. Null if there has been only one read. */
+  readonly previousRead: DesiredNodes | null;
+  readonly uidAtStart: string | null;
+  readonly members: readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[];
+}
+
+/** Returns the names of the members that may be removed now. */
+export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
+  const { latestRead, previousRead, uidAtStart, statefulSet, reapAfterMs, members } = input;
+  const ordinalLimits = [latestRead, previousRead].map((desired) => {
+    if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
+    if (uidAtStart !== null && desired.uid !== uidAtStart) return null;
+    return desired.firstOrdinal + desired.replicas;
+  });
+  return members
+    .filter(({ host, downMs }) => {
+      const ordinal = parseOrdinal(host, statefulSet);
+      return (
+        ordinal !== null &&
+        downMs !== null &&
+        downMs >= reapAfterMs &&
+        ordinalLimits.every((limit) => limit !== null && ordinal >= limit)
+      );
+    })
+    .map(({ name }) => name);
+}

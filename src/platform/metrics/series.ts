@@ -1,0 +1,43 @@
+/**
+ * Stores the series of one metric in a tree with one level per label. A lookup costs one map access per label and
+ * allocates nothing.
+ */
+import type { Labels, MetricOptions } from '../../common/ports/meter.ts';
+
+const NO_LABELS: Labels = {};
+
+interface Branch<T> {
+  byValue: Map<string | undefined, Branch<T>> | null;
+  series: T | null;
+}
+
+export class Series<T extends object> {
+  readonly #labelNames: readonly string[];
+  readonly #create: (labels: Labels) => T;
+  readonly #root: Branch<T> = { byValue: null, series: null };
+  readonly #all: T[] = [];
+
+  constructor({ labelNames = [], initial = [] }: MetricOptions, create: (labels: Labels) => T) {
+    this.#labelNames = labelNames;
+    this.#create = create;
+    if (labelNames.length === 0) this.getOrCreate();
+    for (const labels of initial) this.getOrCreate(labels);
+  }
+
+  /** Returns the series for these labels, creating it if necessary. */
+  getOrCreate(labels = NO_LABELS): T {
+    let branch = this.#root;
+    for (const name of this.#labelNames) {
+      const byValue = (branch.byValue ??= new Map<string | undefined, Branch<T>>());
+      let next = byValue.get(labels[name]);
+      if (next === undefined) byValue.set(labels[name], (next = { byValue: null, series: null }));
+      branch = next;
+    }
+    if (branch.series === null) this.#all.push((branch.series = this.#create(labels)));
+    return branch.series;
+  }
+
+  all(): readonly T[] {
+    return this.#all;
+  }
+}

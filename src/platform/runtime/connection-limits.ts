@@ -1,0 +1,59 @@
+/**
+ * Divides the process's file descriptor limit among the listening ports. A share is reserved for disk I/O and outgoing
+ * peer connections, so clients cannot starve them.
+ */
+export interface ConnectionLimits {
+  readonly gateway: number;
+  readonly admin: number;
+  readonly console: number;
+  readonly probes: number;
+  /** Authenticated connections from other nodes. */
+  readonly peers: number;
+  /** Connections to the peer port that have not completed the TLS handshake. */
+  readonly handshakes: number;
+}
+
+/** Minimum descriptors reserved for log segments, object data files and outgoing peer connections. */
+const MIN_RESERVED_DESCRIPTORS = 96;
+const MIN_GATEWAY_CONNECTIONS = 8;
+
+/** Returns the configured limits, reduced to fit within `filesMax` descriptors. */
+export function fitConnectionLimits(filesMax: number, configured: ConnectionLimits): ConnectionLimits {
+  const allocate = (divisor: number, max: number): number => Math.max(1, Math.min(max, Math.floor(filesMax / divisor)));
+  const admin = allocate(16, configured.admin);
+  const consoleLimit = allocate(16, configured.console);
+  const probes = allocate(32, configured.probes);
+  const peers = allocate(6, configured.peers);
+  const handshakes = allocate(12, configured.handshakes);
+  const reserved = Math.max(MIN_RESERVED_DESCRIPTORS, Math.floor(filesMax / 4));
+  return {
+    gateway: Math.min(
+      configured.gateway,
+      Math.max(MIN_GATEWAY_CONNECTIONS, filesMax - reserved - admin - consoleLimit - probes - peers - handshakes),
+    ),
+    admin,
+    console: consoleLimit,
+    probes,
+    peers,
+    handshakes,
+  };
+}
+
+/**
+ * Caps concurrent requests at 75% of the connection limit. Some connections are then always idle, so the server can
+ * close one to admit a new client.
+ */
+export function capConcurrentRequests(connections: number, configured: number): number {
+  return Math.max(1, Math.min(configured, Math.floor(connections * 0.75)));
+}
+
+/** Returns the soft limit on open files (ulimit -n). */
+export function getOpenFileLimit(): number {
+  // Without this, generating the report performs slow DNS lookups.
+  const report = Object.assign(process.report, { excludeNetwork: true });
+  const { userLimits } = report.getReport() as {
+    readonly userLimits?: { readonly open_files?: { readonly soft?: unknown } };
+  };
+  const soft = userLimits?.open_files?.soft;
+  return typeof soft === 'number' ? soft : Number.MAX_SAFE_INTEGER;
+}

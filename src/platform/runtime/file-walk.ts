@@ -1,0 +1,111 @@
+/**
+ * Lists the files under a directory recursively, sorted within each directory. Skipped entries are reported with a
+ * reason. Node data directories are always skipped, because a cluster that stores its own data grows until its disks
+ * are full.
+ */
+import { isUtf8 } from 'node:buffer';
+import * as fs from 'node:fs/promises';
+import * as path from 'node:path';
+import type { FoundFile, SkippedFile } from '../../common/ports/local-files.ts';
+import { isPartName } from './part-file.ts';
+
+const NODE_DATA_REASON = "it belongs to a node's data directory";
+/** Matches the start of `node.json` (storage/volume/identity-file.ts). */
+const IDENTITY_PATTERN = /^\{"format":\d+,"name":.*"logSalt":"/;
+
+export async function* walkFiles(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
+  try {
+    const root = await fs.realpath(directory);
+    if (await hasNodeIdentity(root)) yield { path: directory, skipped: NODE_DATA_REASON, isMissing: true };
+    else yield* walkDirectory(directory, [], root);
+  } catch (error) {
+    yield { path: directory, skipped: getMessage(error), isMissing: true };
+  }
+}
+
+async function* walkDirectory(
+  directory: string,
+  parentSegments: readonly string[],
+  root: string,
+): AsyncGenerator<FoundFile | SkippedFile> {
+  const names = await fs.readdir(directory, { encoding: 'buffer' }).catch(getMessage);
+  if (typeof names === 'string') {
+    yield { path: directory, skipped: names, isMissing: true };
+    return;
+  }
+  const nodeEntries = await findNodeEntries(directory, names.map(String));
+  if (nodeEntries.size > 0 && nodeEntries.size === names.length) {
+    // `isMissing` marks a skipped path that the user expected to be included, such as the top-level directory.
+    yield { path: directory, skipped: NODE_DATA_REASON, isMissing: parentSegments.length === 0 };
+    return;
+  }
+  for (const bytes of names.sort((a, b) => Buffer.compare(a, b))) {
+    const name = String(bytes);
+    const file = path.join(directory, name);
+    if (!isUtf8(bytes)) yield { path: file, skipped: 'its name is not UTF-8; rename it', isMissing: true };
+    else if (nodeEntries.has(name)) yield { path: file, skipped: NODE_DATA_REASON, isMissing: false };
+    else yield* visitEntry(file, [...parentSegments, name], root);
+  }
+}
+
+async function* visitEntry(
+  file: string,
+  segments: readonly string[],
+  root: string,
+): AsyncGenerator<FoundFile | SkippedFile> {
+  try {
+    const isLink = (await fs.lstat(file)).isSymbolicLink();
+    const stat = await fs.stat(file);
+    if (stat.isFile() && isPartName(path.basename(file)))
+      yield { path: file, skipped: 'it is a partial download from dht get', isMissing: false };
+    else if (stat.isFile()) yield { path: file, segments, size: stat.size };
+    else if (!stat.isDirectory()) yield { path: file, skipped: 'it is not a regular file', isMissing: true };
+    else if (!isLink) yield* walkDirectory(file, segments, root);
+    // If the link's target is inside the root, the walk lists its files anyway, so nothing is omitted.
+    else
+      yield {
+        path: file,
+        skipped: 'it is a symlink to a directory',
+        isMissing: !isWithinDirectory(await fs.realpath(file), root),
+      };
+  } catch (error) {
+    yield { path: file, skipped: getMessage(error), isMissing: true };
+  }
+}
+
+/** Returns the entries that are node directories, plus the cluster secret and logs that `dht dev` stores with them. */
+async function findNodeEntries(directory: string, names: readonly string[]): Promise<ReadonlySet<string>> {
+  const entries = new Set<string>();
+  for (const name of names) if (await hasNodeIdentity(path.join(directory, name))) entries.add(name);
+  if (entries.size === 0) return entries;
+  const logs = names.includes('logs') ? await fs.readdir(path.join(directory, 'logs')).catch(() => null) : null;
+  if (logs?.every((log) => log.endsWith('.log') && entries.has(path.parse(log).name)) === true) entries.add('logs');
+  if (names.includes('cluster-secret')) entries.add('cluster-secret');
+  return entries;
+}
+
+/** Also checks the identity file, because other programs may use the same directory layout. */
+async function hasNodeIdentity(directory: string): Promise<boolean> {
+  if (!(await isNodeDirectory(directory))) return false;
+  const file = path.join(directory, 'node.json');
+  try {
+    return (await fs.stat(file)).isFile() && IDENTITY_PATTERN.test(await fs.readFile(file, 'utf8'));
+  } catch {
+    return false;
+  }
+}
+
+/** Checks only the layout (`HOST_PORT` containing an identity file and a log), so a corrupt directory also matches. */
+export async function isNodeDirectory(directory: string): Promise<boolean> {
+  if (!/_\d+$/.test(directory)) return false;
+  const names = await fs.readdir(directory).catch((): string[] => []);
+  return names.includes('node.json') && names.some((name) => /^log(-[0-9a-f]{32})?$/.test(name));
+}
+
+export function isWithinDirectory(file: string, directory: string): boolean {
+  return file === directory || file.startsWith(directory.endsWith(path.sep) ? directory : directory + path.sep);
+}
+
+function getMessage(error: unknown): string {
+  return (error as NodeJS.ErrnoException).message;
+}

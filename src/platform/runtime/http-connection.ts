@@ -1,0 +1,164 @@
+/**
+ * One client connection of an HTTP server. Pipelined requests ([RFC 9112] "Pipelining") are served sequentially, and
+ * reading is paused while any are queued. A connection therefore uses one slot regardless of how many requests it
+ * sends.
+ *
+ * The parser emits all requests from one socket read at once. Queued requests consume memory before authentication, so
+ * the server limits their total across all connections.
+ */
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { ConnectionSlot } from './connection-slots.ts';
+
+export interface HttpExchange {
+  readonly req: IncomingMessage;
+  readonly res: ServerResponse;
+}
+
+/** Counts the queued pipelined requests across all connections of a server. */
+export class PipelinedRequests {
+  readonly #max: number;
+  #count = 0;
+
+  constructor(max: number) {
+    this.#max = max;
+  }
+
+  get isFull(): boolean {
+    return this.#count >= this.#max;
+  }
+
+  add(count: number): void {
+    this.#count += count;
+  }
+}
+
+/**
+ * Tracks requests whose response was sent before their body finished arriving. The parser keeps each in memory until
+ * its body ends, and no other limit counts them. Any anonymous client can cause this by sending an upload that is
+ * denied.
+ */
+export class DiscardedBodies {
+  readonly #max: number;
+  /** Oldest first. */
+  readonly #requests = new Map<Socket, IncomingMessage>();
+
+  constructor(max: number) {
+    this.#max = max;
+  }
+
+  /** Registers a request whose response has closed. Over the limit, disconnects the oldest incomplete request. */
+  add(req: IncomingMessage): void {
+    if (req.complete || req.socket.destroyed) return;
+    this.#requests.delete(req.socket);
+    this.#requests.set(req.socket, req);
+    for (const [socket, oldest] of this.#requests) {
+      if (this.#requests.size <= this.#max) return;
+      this.#requests.delete(socket);
+      if (!oldest.complete) socket.destroy();
+    }
+  }
+
+  delete(socket: Socket): void {
+    this.#requests.delete(socket);
+  }
+}
+
+/** Returns how much a queued request counts toward the limit: 1, plus 1 for each 4 KiB of its URL and headers. */
+function getQueueWeight({ req: { url = '', rawHeaders } }: HttpExchange): number {
+  const stringOverheadBytes = 64;
+  return 1 + Math.floor(rawHeaders.reduce((sum, text) => sum + text.length + stringOverheadBytes, url.length) / 4096);
+}
+
+/**
+ * Aborts the HTTP parser through a private Node field, because no public API can. Node otherwise parses the rest of a
+ * read after the socket is destroyed, and retains those requests (thousands per read) until the close event. An
+ * integration test fails if Node changes this field.
+ */
+function stopParsing(socket: Socket): void {
+  const { parser } = socket as Socket & { parser?: { onIncoming: () => number } | null };
+  if (parser) parser.onIncoming = () => -1;
+}
+
+export class HttpConnection {
+  readonly socket: Socket;
+  readonly slot: ConnectionSlot;
+  readonly #serve: RequestListener;
+  readonly #pipelined: PipelinedRequests;
+  readonly #queue: HttpExchange[] = [];
+  #exchange: HttpExchange | null = null;
+  #errorResponse: Buffer | null = null;
+
+  constructor(socket: Socket, slot: ConnectionSlot, serve: RequestListener, pipelined: PipelinedRequests) {
+    this.socket = socket;
+    this.slot = slot;
+    this.#serve = serve;
+    this.#pipelined = pipelined;
+    // The parser resumes the socket after each request.
+    socket.on('resume', () => {
+      if (this.#queue.length > 0 || this.#errorResponse !== null) socket.pause();
+    });
+    // After a TLS error, Node leaves the socket open and buffers all further input without limit. The server's
+    // "clientError" event is no substitute: it does not report socket errors that follow a parse error.
+    socket.on('error', () => socket.destroy());
+    socket.on('close', () => {
+      for (const exchange of this.#queue.splice(0)) pipelined.add(-getQueueWeight(exchange));
+    });
+  }
+
+  /** The request being served, or null between requests. */
+  get exchange(): HttpExchange | null {
+    return this.#exchange;
+  }
+
+  /** Serves the request, or queues it behind the current one. */
+  enqueue(exchange: HttpExchange): void {
+    if (this.socket.destroyed) return stopParsing(this.socket);
+    if (this.#exchange === null) {
+      this.#begin(exchange);
+    } else if (this.#pipelined.isFull) {
+      this.socket.destroy();
+    } else {
+      this.#queue.push(exchange);
+      this.#pipelined.add(getQueueWeight(exchange));
+      this.socket.pause();
+    }
+  }
+
+  /** Sends a raw error response for unparsable input and closes the connection, after serving earlier requests. */
+  endWith(response: Buffer): void {
+    const { res, req } = this.#exchange ?? {};
+    if (req?.complete === true) {
+      this.#errorResponse = response;
+      this.socket.pause();
+      return;
+    }
+    // The parse error is in the current request's body. Do not write into a response that has already started.
+    if (this.socket.writable && res?.headersSent !== true) this.socket.write(response);
+    this.socket.destroySoon();
+  }
+
+  #begin(exchange: HttpExchange): void {
+    this.#exchange = exchange;
+    this.slot.setBusy(true);
+    // The parse error was in this request's body.
+    if (this.#errorResponse !== null && !exchange.req.complete) return this.endWith(this.#errorResponse);
+    exchange.res.on('close', this.#onResponseClose);
+    this.#serve(exchange.req, exchange.res);
+  }
+
+  readonly #onResponseClose = (): void => {
+    this.#exchange = null;
+    // After "Connection: close", the next response would get no socket and never emit the event that frees its memory.
+    if (this.socket.destroyed || this.socket.writableEnded) return;
+    const next = this.#queue.shift();
+    if (next !== undefined) {
+      this.#pipelined.add(-getQueueWeight(next));
+      if (this.#queue.length === 0) this.socket.resume();
+      this.#begin(next);
+      return;
+    }
+    this.slot.setBusy(false);
+    if (this.#errorResponse !== null) this.endWith(this.#errorResponse);
+  };
+}

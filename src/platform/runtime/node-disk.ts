@@ -1,0 +1,318 @@
+/**
+ * Implements the Disk port with positional reads and vectored writes. It completes partial writes, syncs each level of
+ * a new directory, distinguishes descriptor or memory exhaustion from disk failure, and locks the data directory.
+ *
+ * The lock is a Unix socket in the directory, because Node has no flock and PID files do not work across containers. A
+ * socket that accepts no connections is stale and is renamed; if its holder turns out to be alive (two concurrent
+ * starts), it is restored. Socket paths are limited to 108 bytes on Linux and 104 elsewhere, so long paths go through
+ * /proc/self/fd.
+ *
+ * Volumes without Unix sockets (exFAT, SMB) or without directory fsync are rejected. Two nodes sharing a directory, or
+ * a log file lost in a power failure, would lose data.
+ */
+import { constants } from 'node:fs';
+import * as fs from 'node:fs/promises';
+import * as net from 'node:net';
+import * as path from 'node:path';
+import { isPageAligned, PAGE_BYTES } from '../../common/domain/body-memory.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
+import { getErrnoCode } from './error-code.ts';
+import { makeDirectory } from './make-directory.ts';
+import { retryOnShortage, toShortageError } from './resource-shortage.ts';
+
+const LOCK_NAME = 'lock';
+const STALE_LOCK_NAME = 'lock.stale';
+/** A socket path length that all platforms support. */
+const MAX_SOCKET_PATH_BYTES = 100;
+/** The kernel accepts connections on behalf of the lock holder, so even a busy process responds within this time. */
+const LOCK_PROBE_TIMEOUT_MS = 2000;
+/** Error codes that file systems return for unsupported operations. */
+const UNSUPPORTED_CODES: readonly unknown[] = ['EPERM', 'EIO', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];
+
+const OPEN_FLAGS = {
+  create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL,
+  read: constants.O_RDONLY,
+  update: constants.O_RDWR,
+} as const;
+
+class NodeDiskFile implements DiskFile {
+  readonly #path: string;
+  readonly #handle: fs.FileHandle;
+  /** O_DSYNC descriptor, opened on first use. */
+  #syncHandle: fs.FileHandle | null = null;
+  /** O_DIRECT descriptor, opened on first use. Resolves to null if the volume or platform does not support it. */
+  #directHandle: Promise<fs.FileHandle | null> | undefined;
+
+  constructor(file: string, handle: fs.FileHandle) {
+    this.#path = file;
+    this.#handle = handle;
+  }
+
+  async read(position: number, length: number): Promise<Buffer> {
+    const buffer = Buffer.allocUnsafe(length);
+    let filled = 0;
+    while (filled < length) {
+      const { bytesRead } = await retryOnShortage(() =>
+        this.#handle.read(buffer, filled, length - filled, position + filled),
+      );
+      if (bytesRead === 0) break;
+      filled += bytesRead;
+    }
+    return filled === length ? buffer : buffer.subarray(0, filled);
+  }
+
+  async write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
+    const firstUnaligned = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !isPageAligned(chunk)) : 0;
+    const written =
+      firstUnaligned === 0
+        ? 0
+        : await this.#writeDirect(position, firstUnaligned < 0 ? chunks : chunks.slice(0, firstUnaligned));
+    const rest = skipBytes(chunks, written);
+    if (rest.length > 0) await retryOnShortage(() => writeAll(this.#handle, position + written, rest));
+  }
+
+  /**
+   * Writes with O_DIRECT and returns the number of bytes written. Copying to the page cache would dominate the cost of
+   * a large body.
+   */
+  async #writeDirect(position: number, chunks: readonly Uint8Array[]): Promise<number> {
+    const directHandle = await (this.#directHandle ??= openDirect(this.#path));
+    if (directHandle === null) return 0;
+    const written = await directHandle.writev(chunks, position).catch(() => null);
+    if (written !== null) return written.bytesWritten;
+    // Assume that O_DIRECT is unsupported. Any other problem surfaces in the buffered write that follows.
+    this.#directHandle = directHandle.close().then(
+      () => null,
+      () => null,
+    );
+    return 0;
+  }
+
+  /** Must not be called concurrently. */
+  async writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
+    const syncHandle = (this.#syncHandle ??= await retryOnShortage(() =>
+      fs.open(this.#path, constants.O_WRONLY | constants.O_DSYNC),
+    ));
+    await retryOnShortage(() => writeAll(syncHandle, position, chunks));
+  }
+
+  sync(): Promise<void> {
+    return syncOnce(() => this.#handle.datasync());
+  }
+
+  truncate(length: number): Promise<void> {
+    return retryOnShortage(() => this.#handle.truncate(length));
+  }
+
+  async size(): Promise<number> {
+    return (await this.#handle.stat()).size;
+  }
+
+  async close(): Promise<void> {
+    await this.#syncHandle?.close();
+    await (await this.#directHandle)?.close();
+    await this.#handle.close();
+  }
+}
+
+async function openDirect(file: string): Promise<fs.FileHandle | null> {
+  // O_DIRECT exists only on Linux.
+  if (!Object.hasOwn(constants, 'O_DIRECT')) return null;
+  return fs.open(file, constants.O_WRONLY | constants.O_DIRECT).catch(() => null);
+}
+
+/** Never retries: after a failed fsync the kernel may mark dirty pages clean, so a retry would falsely succeed. */
+async function syncOnce(sync: () => Promise<void>): Promise<void> {
+  try {
+    await sync();
+  } catch (error) {
+    throw toShortageError(error) ?? error;
+  }
+}
+
+/** Writes all chunks, continuing after partial writes. */
+async function writeAll(handle: fs.FileHandle, position: number, chunks: readonly Uint8Array[]): Promise<void> {
+  let remaining = chunks.filter((chunk) => chunk.length > 0);
+  let offset = position;
+  while (remaining.length > 0) {
+    const { bytesWritten } = await handle.writev(remaining, offset);
+    offset += bytesWritten;
+    remaining = skipBytes(remaining, bytesWritten);
+  }
+}
+
+function skipBytes(chunks: readonly Uint8Array[], byteCount: number): Uint8Array[] {
+  let skip = byteCount;
+  const remaining: Uint8Array[] = [];
+  for (const chunk of chunks) {
+    if (skip < chunk.length) remaining.push(skip === 0 ? chunk : chunk.subarray(skip));
+    skip = Math.max(0, skip - chunk.length);
+  }
+  return remaining;
+}
+
+export class NodeDisk implements Disk {
+  async makeDirectory(directory: string): Promise<void> {
+    const firstCreated = await retryOnShortage(() => makeDirectory(directory));
+    if (firstCreated === null) return;
+    let current = path.resolve(directory);
+    const top = path.dirname(firstCreated);
+    while (current !== top) {
+      current = path.dirname(current);
+      await this.syncDirectory(current);
+    }
+  }
+
+  async list(directory: string): Promise<string[]> {
+    try {
+      return (await retryOnShortage(() => fs.readdir(directory))).sort();
+    } catch (error) {
+      if (getErrnoCode(error) === 'ENOENT') return [];
+      throw error;
+    }
+  }
+
+  async open(file: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
+    return new NodeDiskFile(file, await retryOnShortage(() => fs.open(file, OPEN_FLAGS[mode], 0o640)));
+  }
+
+  rename(from: string, to: string): Promise<void> {
+    return retryOnShortage(() => fs.rename(from, to));
+  }
+
+  remove(file: string): Promise<void> {
+    return retryOnShortage(() => fs.unlink(file));
+  }
+
+  async syncDirectory(directory: string): Promise<void> {
+    const handle = await retryOnShortage(() => fs.open(directory, constants.O_RDONLY));
+    try {
+      await syncOnce(() => handle.sync());
+    } catch (error) {
+      // Here EIO indicates a disk failure rather than an unsupported operation.
+      if (getErrnoCode(error) === 'EIO' || !UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
+      throw createUnsupportedVolumeError(
+        directory,
+        'does not support fsync, so a power failure could lose new files',
+        error,
+      );
+    } finally {
+      await handle.close();
+    }
+  }
+
+  async space(directory: string): Promise<DiskSpace> {
+    const { blocks, bavail, bsize, files, ffree } = await retryOnShortage(() => fs.statfs(directory));
+    return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, totalInodes: files, freeInodes: ffree };
+  }
+
+  async lock(directory: string): Promise<DiskLock> {
+    const directoryHandle = await fs.open(directory, constants.O_RDONLY);
+    try {
+      const socketDir = getSocketDirectory(directory, directoryHandle.fd);
+      const server = await lockBySocket(directory, socketDir);
+      if (server === null) throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is in use by another process`);
+      return {
+        release: async () => {
+          await new Promise<void>((resolve) => {
+            server.close(() => {
+              resolve();
+            });
+          });
+          await directoryHandle.close();
+        },
+      };
+    } catch (error) {
+      await directoryHandle.close();
+      throw error;
+    }
+  }
+}
+
+/** Returns a path to the directory that is short enough to hold a Unix socket. */
+function getSocketDirectory(directory: string, fd: number): string {
+  const relative = path.relative(process.cwd(), directory);
+  for (const socketDir of [directory, relative]) {
+    if (Buffer.byteLength(path.join(socketDir, STALE_LOCK_NAME)) <= MAX_SOCKET_PATH_BYTES) return socketDir;
+  }
+  if (process.platform === 'linux') return `/proc/self/fd/${fd}`;
+  throw new DhtError(
+    'DHT_ERR_SETTING_INVALID',
+    `the data directory path is too long for its lock socket; use a shorter --data-dir: ${directory}`,
+  );
+}
+
+/** Returns null if a running process holds the lock. */
+async function lockBySocket(directory: string, socketDir: string): Promise<net.Server | null> {
+  try {
+    return (await listenOn(path.join(socketDir, LOCK_NAME))) ?? (await replaceStale(directory, socketDir));
+  } catch (error) {
+    if (!UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
+    throw createUnsupportedVolumeError(directory, 'cannot be locked because it does not support Unix sockets', error);
+  }
+}
+
+/** Builds the error for a volume that lacks a feature required for durability. */
+function createUnsupportedVolumeError(directory: string, problem: string, cause: unknown): DhtError {
+  const code = String(getErrnoCode(cause));
+  const detail = `the directory ${problem} (${code}); move --data-dir from ${directory} to another volume`;
+  return new DhtError('DHT_ERR_SETTING_INVALID', detail, { cause });
+}
+
+/** Returns null if the socket path already exists. */
+function listenOn(socket: string): Promise<net.Server | null> {
+  return new Promise((resolve, reject) => {
+    const server = net.createServer((stream) => {
+      stream.destroy();
+    });
+    server.once('error', (error) => {
+      if (getErrnoCode(error) === 'EADDRINUSE') resolve(null);
+      else reject(error);
+    });
+    server.listen(socket, () => {
+      // A failed accept must not crash the process.
+      server.on('error', () => undefined);
+      server.unref();
+      resolve(server);
+    });
+  });
+}
+
+function isListening(socket: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const stream = net.connect(socket);
+    const timer = setTimeout(() => {
+      finish(true);
+    }, LOCK_PROBE_TIMEOUT_MS);
+    const finish = (isAlive: boolean): void => {
+      clearTimeout(timer);
+      stream.destroy();
+      resolve(isAlive);
+    };
+    stream.once('connect', () => {
+      finish(true);
+    });
+    stream.once('error', (error) => {
+      finish(getErrnoCode(error) !== 'ECONNREFUSED' && getErrnoCode(error) !== 'ENOENT');
+    });
+  });
+}
+
+/** Takes over the lock of a dead process. Returns null if the holder is alive. */
+async function replaceStale(directory: string, socketDir: string): Promise<net.Server | null> {
+  if (await isListening(path.join(socketDir, LOCK_NAME))) return null;
+  const lockPath = path.join(directory, LOCK_NAME);
+  const stalePath = path.join(directory, STALE_LOCK_NAME);
+  await fs.rename(lockPath, stalePath).catch(ignoreMissing);
+  if (await isListening(path.join(socketDir, STALE_LOCK_NAME))) {
+    await fs.rename(stalePath, lockPath);
+    return null;
+  }
+  await fs.unlink(stalePath).catch(ignoreMissing);
+  return listenOn(path.join(socketDir, LOCK_NAME));
+}
+
+function ignoreMissing(error: unknown): void {
+  if (getErrnoCode(error) !== 'ENOENT') throw error;
+}

@@ -1,0 +1,137 @@
+import type { Readable } from 'node:stream';
+import type { Agent, buildConnector } from 'undici';
+import {
+  NoResponseError,
+  type HttpClient,
+  type HttpDownload,
+  type HttpRequest,
+  type HttpResponse,
+  type HttpUpload,
+} from '../../common/ports/http-client.ts';
+
+export interface NodeHttpClientOptions {
+  /** Size limit for buffered response bodies. */
+  readonly bytesMax: number;
+  /** Socket and TLS options for new connections. */
+  readonly connect?: buildConnector.BuildOptions;
+}
+
+/** HttpClient on undici's dispatcher API. Unlike `fetch`, that API does not normalize dot segments in paths. */
+export class NodeHttpClient implements HttpClient {
+  readonly #options: NodeHttpClientOptions;
+  /** Errors that occurred while connecting, before any request was sent. */
+  readonly #connectErrors = new WeakSet<Error>();
+  #agent: Promise<Agent> | null = null;
+
+  constructor(options: NodeHttpClientOptions) {
+    this.#options = options;
+  }
+
+  async send(request: HttpRequest): Promise<HttpResponse> {
+    return await this.#buffer(request.url, await this.download(request));
+  }
+
+  async upload({ source, size, ...request }: HttpUpload): Promise<HttpResponse> {
+    // undici sends the headers with the first chunk. Read it before connecting, or a slow source could time out.
+    const firstChunk = await source.next();
+    let sourceError: unknown = null;
+    async function* readChunks(): AsyncGenerator<Uint8Array> {
+      let sentBytes = 0;
+      try {
+        for (let chunk = firstChunk; chunk !== null; chunk = await source.next()) {
+          sentBytes += chunk.length;
+          if (size !== null && sentBytes > size) break;
+          yield chunk;
+        }
+        if (size !== null && sentBytes !== size) throw new Error(`body length does not match Content-Length ${size}`);
+      } catch (error) {
+        sourceError = error;
+        throw error;
+      }
+    }
+    const headers = size === null ? request.headers : { ...request.headers, 'content-length': String(size) };
+    try {
+      return await this.#buffer(request.url, await this.#request({ ...request, headers }, readChunks()));
+    } catch (error) {
+      throw sourceError ?? error;
+    }
+  }
+
+  download(request: HttpRequest): Promise<HttpDownload> {
+    return this.#request(request, request.body);
+  }
+
+  async #request(
+    { method, url, headers, idleTimeoutMs }: Omit<HttpRequest, 'body'>,
+    body: Uint8Array | AsyncIterable<Uint8Array> | null,
+  ): Promise<HttpDownload> {
+    const [, origin = '', path = ''] = /^(https?:\/\/[^/?#]+)(.*)$/.exec(url) ?? [];
+    if (!URL.canParse(origin)) throw new NoResponseError(`invalid HTTP URL: ${url}`, false);
+    const rethrow = (error: Error): never => {
+      throw new NoResponseError(`no response from ${origin} (${describeError(error)})`, this.#mayHaveArrived(error), {
+        cause: error,
+      });
+    };
+    const agent = await (this.#agent ??= this.#createAgent());
+    const timeouts = { headersTimeout: idleTimeoutMs, bodyTimeout: idleTimeoutMs };
+    // undici accepts async iterables as bodies, although its types omit them.
+    const response = await agent
+      .request({ origin, path: path || '/', method, headers, body: body as Readable | null, ...timeouts })
+      .catch(rethrow);
+    const chunks: AsyncIterator<Buffer, undefined> = response.body[Symbol.asyncIterator]();
+    // Errors surface in `next`. Without a listener, an error on an unread body would crash the process.
+    response.body.on('error', () => undefined);
+    return {
+      status: response.statusCode,
+      headers: new Map(Object.entries(response.headers).map(([name, value]) => [name, String(value)])),
+      body: {
+        next: () => chunks.next().then(({ value }) => value ?? null, rethrow),
+        cancel: () => void response.body.destroy(),
+      },
+    };
+  }
+
+  /** Imports undici on first use, so that `dht node` never loads it. */
+  async #createAgent(): Promise<Agent> {
+    const undici = await import('undici');
+    const connector = undici.buildConnector(this.#options.connect ?? {});
+    return new undici.Agent({
+      connect: (target, callback) =>
+        connector(target, (...result) => {
+          const [error, socket] = result;
+          if (error !== null) this.#connectErrors.add(error);
+          // Preserve TLS alerts, which undici would otherwise replace with "other side closed".
+          else socket.once('error', (socketError: Error) => socket.destroy(socketError));
+          callback(...result);
+        }),
+    });
+  }
+
+  async #buffer(url: string, { body, ...head }: HttpDownload): Promise<HttpResponse> {
+    const { bytesMax } = this.#options;
+    const chunks: Buffer[] = [];
+    let size = 0;
+    for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) {
+      size += chunk.length;
+      if (size > bytesMax) {
+        body.cancel();
+        throw new NoResponseError(`response from ${new URL(url).origin} exceeds ${bytesMax} bytes`, true);
+      }
+      chunks.push(chunk);
+    }
+    return { ...head, body: Buffer.concat(chunks) };
+  }
+
+  #mayHaveArrived(error: NodeJS.ErrnoException): boolean {
+    // In TLS 1.3 a server rejects a missing client certificate after the handshake, but before it reads the request.
+    return !this.#connectErrors.has(error) && !/^UND_ERR_INVALID_ARG$|^ERR_SSL_.*CERTIFICATE/.test(error.code ?? '');
+  }
+}
+
+function describeError(error: Error): string {
+  // A host with several addresses fails with an AggregateError that has no message of its own.
+  if ('errors' in error && Array.isArray(error.errors)) return (error.errors as Error[]).map(describeError).join(', ');
+  if (/wrong version number|packet length too long/.test(error.message))
+    return 'the port does not use TLS; try http://';
+  return error.message;
+}

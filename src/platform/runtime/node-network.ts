@@ -1,0 +1,174 @@
+/**
+ * Implements the ByteNetwork port with TLS 1.3 and a pre-shared key (PSK) derived from the cluster secret. This
+ * provides encryption, forward secrecy (through an ephemeral key exchange) and mutual authentication without
+ * certificates.
+ *
+ * Only the two SHA-256 cipher suites support such a PSK. A server could ignore the PSK and present a certificate, so no
+ * CA is trusted and any peer that presents a certificate is rejected. Without a secret the transport is plain TCP
+ * (`--insecure-transport`, or a loopback cluster that has no secret). Source: protocol#encryption; [RFC8446]
+ * "Pre-Shared Key Extension".
+ */
+import * as net from 'node:net';
+import * as tls from 'node:tls';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeAddress } from '../../common/domain/node-address.ts';
+import type { ByteNetwork, ByteStream, Listener, RejectedConnection } from '../../common/ports/byte-network.ts';
+import { bindServer } from './bind-server.ts';
+import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
+import { deriveTransportKey, type ClusterSecret, type TransportKey } from './cluster-secret.ts';
+import { NameResolver, type LookupResult } from './name-resolver.ts';
+import { NodeStream } from './node-stream.ts';
+
+const TLS_OPTIONS = {
+  ciphers: 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256',
+  minVersion: 'TLSv1.3',
+  ca: [] as string[],
+} as const;
+const HANDSHAKE_TIMEOUT_MS = 5000;
+
+export interface NodeNetworkOptions {
+  /** Null for plain TCP. */
+  readonly secret: ClusterSecret | null;
+  /** Called after each DNS lookup. */
+  readonly onLookup?: (result: LookupResult) => void;
+  /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */
+  readonly handshakesMax?: number;
+}
+
+export class NodeNetwork implements ByteNetwork {
+  readonly #resolver: NameResolver;
+  /** The key for outgoing connections, or null for plain TCP. */
+  readonly #activeKey: TransportKey | null;
+  readonly #acceptedKeys: ReadonlyMap<string, Buffer>;
+  readonly #handshakesMax: number;
+
+  constructor(options: NodeNetworkOptions) {
+    const { secret, onLookup, handshakesMax = Infinity } = options;
+    this.#handshakesMax = handshakesMax;
+    this.#resolver = new NameResolver(onLookup);
+    this.#activeKey = secret === null ? null : deriveTransportKey(secret.active);
+    this.#acceptedKeys = new Map(
+      secret?.accepted.map((accepted) => {
+        const { identity, psk } = deriveTransportKey(accepted);
+        return [identity, psk] as const;
+      }),
+    );
+  }
+
+  async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
+    const startedAt = performance.now();
+    const host = await this.#resolver.resolve(address.host);
+    try {
+      return await this.#connect(host, address.port, timeoutMs - (performance.now() - startedAt));
+    } catch (error) {
+      this.#resolver.invalidate(address.host);
+      throw error;
+    }
+  }
+
+  #connect(host: string, port: number, timeoutMs: number): Promise<ByteStream> {
+    const key = this.#activeKey;
+    return new Promise((resolve, reject) => {
+      const socket =
+        key === null
+          ? net.connect({ host, port })
+          : tls.connect({ ...TLS_OPTIONS, host, port, pskCallback: () => key, checkServerIdentity: () => undefined });
+      const timer = setTimeout(
+        () => {
+          socket.destroy(Object.assign(new Error(`connection to ${host}:${port} timed out`), { code: 'ETIMEDOUT' }));
+        },
+        Math.max(0, timeoutMs),
+      );
+      const onError = (error: Error): void => {
+        clearTimeout(timer);
+        reject(isHandshakeError(error) ? createAuthError(error) : error);
+      };
+      socket.once('error', onError);
+      socket.once(key === null ? 'connect' : 'secureConnect', () => {
+        clearTimeout(timer);
+        if (socket instanceof tls.TLSSocket && !isPskAuthenticated(socket)) {
+          socket.destroy();
+          reject(
+            new DhtError(
+              'DHT_ERR_PEER_UNAUTHENTICATED',
+              'the peer presented a certificate instead of the pre-shared key',
+            ),
+          );
+          return;
+        }
+        socket.off('error', onError);
+        resolve(new NodeStream(socket));
+      });
+    });
+  }
+
+  async listen(
+    host: string,
+    port: number,
+    onStream: (stream: ByteStream) => void,
+    onRejected?: (rejection: RejectedConnection) => void,
+  ): Promise<Listener> {
+    const server = this.#activeKey === null ? net.createServer() : this.#createTlsServer(onRejected);
+    server.on(this.#activeKey === null ? 'connection' : 'secureConnection', (socket: net.Socket) => {
+      onStream(new NodeStream(socket));
+    });
+    const boundPort = await bindServer(server, host, port);
+    // A failed accept, such as EMFILE, must not crash the node.
+    server.on('error', () => {});
+    return {
+      port: boundPort,
+      close: () =>
+        new Promise((resolve) => {
+          // The port is released immediately; the 'close' event would wait for all connections to end.
+          server.close();
+          setImmediate(resolve);
+        }),
+    };
+  }
+
+  #createTlsServer(onRejected: ((rejection: RejectedConnection) => void) | undefined): tls.Server {
+    const server = tls.createServer({
+      ...TLS_OPTIONS,
+      handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
+      pskCallback: (_socket, identity) => this.#acceptedKeys.get(identity) ?? null,
+    });
+    const slots = new ConnectionSlots(this.#handshakesMax);
+    const handshakes = new Map<string, ConnectionSlot>();
+    server.on('connection', (socket: net.Socket) => {
+      const slot = slots.acquire(socket);
+      if (slot === null) {
+        socket.destroy();
+        return;
+      }
+      const connectionKey = getConnectionKey(socket);
+      handshakes.set(connectionKey, slot);
+      socket.on('close', () => handshakes.delete(connectionKey));
+    });
+    server.on('secureConnection', (socket) => handshakes.get(getConnectionKey(socket))?.release());
+    server.on('tlsClientError', (error, socket) => {
+      if (isHandshakeError(error))
+        onRejected?.({
+          remote: `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`,
+          error: createAuthError(error),
+        });
+      // Node reports a handshake timeout but leaves the socket open.
+      socket.destroy();
+    });
+    return server;
+  }
+}
+
+/** Whether the handshake used the PSK. TLS reports that as a resumed session without certificates. */
+function isPskAuthenticated(socket: tls.TLSSocket): boolean {
+  return socket.authorized && socket.isSessionReused() && Object.keys(socket.getPeerCertificate()).length === 0;
+}
+
+function isHandshakeError(error: Error): boolean {
+  return 'code' in error && typeof error.code === 'string' && /^ERR_SSL_|CERT|VERIFY/.test(error.code);
+}
+
+function createAuthError(error: Error): DhtError {
+  return new DhtError('DHT_ERR_PEER_UNAUTHENTICATED', 'the cluster secrets differ, or one side has none', {
+    cause: error,
+  });
+}

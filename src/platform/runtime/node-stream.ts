@@ -1,0 +1,154 @@
+/**
+ * Adapts a socket to ByteStream. Writes within one event-loop tick are coalesced, so 16 small frames cost one system
+ * call and one TLS record. A single frame is delayed by a few microseconds.
+ *
+ * Chunks are copied into pooled buffers, because TLS would allocate a new buffer for each vectored write. At most one
+ * write is in flight. Benchmarked in test/bench/peer-bench.ts.
+ */
+import type { Socket } from 'node:net';
+import type { ByteStream, ByteStreamHandlers } from '../../common/ports/byte-network.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+
+/** `write` returns false above this many queued bytes. */
+const HIGH_WATER_BYTES = 512 * 1024;
+/** Maximum size of one write: a chunk plus its frame header. */
+const WRITE_BYTES = CHUNK_BYTES + 4096;
+/** Writes up to this size use Node's own buffer pool. */
+const SMALL_WRITE_BYTES = 4096;
+const MAX_POOLED_BUFFERS = 16;
+const KEEP_ALIVE_MS = 10_000;
+
+/** Buffers of WRITE_BYTES each, shared by all streams. */
+const bufferPool: Buffer[] = [];
+
+export class NodeStream implements ByteStream {
+  readonly remote: string;
+  readonly #socket: Socket;
+  #handlers: ByteStreamHandlers | null = null;
+  #pending: Uint8Array[] = [];
+  /** Bytes of the first pending chunk that have already been written. */
+  #headOffset = 0;
+  #isWriting = false;
+  #scheduledFlush: NodeJS.Immediate | null = null;
+  /** Bytes that are pending, or passed to the socket but not yet accepted by the kernel. */
+  #queuedBytes = 0;
+  #isBlocked = false;
+  #isEnding = false;
+  #isDestroyed = false;
+  #isClosed = false;
+  #error: Error | null = null;
+
+  constructor(socket: Socket) {
+    this.#socket = socket;
+    this.remote = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
+    socket.setNoDelay(true);
+    socket.setKeepAlive(true, KEEP_ALIVE_MS);
+    socket.on('error', (error) => {
+      this.#error ??= error;
+      // After a TLS error, Node leaves the socket open and buffers all further input without limit.
+      socket.destroy();
+    });
+    socket.on('close', () => {
+      this.#onClose();
+    });
+  }
+
+  start(handlers: ByteStreamHandlers): void {
+    this.#handlers = handlers;
+    this.#socket.on('data', (bytes: Buffer) => {
+      if (!this.#isDestroyed) handlers.onBytes(bytes);
+    });
+    if (this.#isClosed)
+      setImmediate(() => {
+        handlers.onClose(this.#error);
+      });
+  }
+
+  write(chunks: readonly Uint8Array[]): boolean {
+    if (this.#isEnding || this.#isDestroyed || this.#isClosed) return true;
+    for (const chunk of chunks) {
+      this.#pending.push(chunk);
+      this.#queuedBytes += chunk.length;
+    }
+    if (!this.#isWriting) this.#scheduledFlush ??= setImmediate(this.#flushNow);
+    if (this.#queuedBytes <= HIGH_WATER_BYTES) return true;
+    this.#isBlocked = true;
+    return false;
+  }
+
+  queuedBytes(): number {
+    return this.#queuedBytes;
+  }
+
+  pause(): void {
+    this.#socket.pause();
+  }
+
+  resume(): void {
+    this.#socket.resume();
+  }
+
+  end(): void {
+    if (this.#isEnding || this.#isDestroyed) return;
+    this.#isEnding = true;
+    if (!this.#isWriting) this.#scheduledFlush ??= setImmediate(this.#flushNow);
+  }
+
+  destroy(): void {
+    this.#isDestroyed = true;
+    if (this.#scheduledFlush !== null) clearImmediate(this.#scheduledFlush);
+    this.#pending = [];
+    this.#socket.destroy();
+  }
+
+  readonly #flushNow = (): void => {
+    this.#scheduledFlush = null;
+    if (!this.#socket.writable) return;
+    if (this.#pending.length === 0) {
+      if (this.#isEnding) this.#socket.end();
+      return;
+    }
+    const length = Math.min(this.#queuedBytes, WRITE_BYTES);
+    const pooledBuffer = length > SMALL_WRITE_BYTES ? (bufferPool.pop() ?? Buffer.allocUnsafeSlow(WRITE_BYTES)) : null;
+    const bytes = pooledBuffer?.subarray(0, length) ?? Buffer.allocUnsafe(length);
+    this.#movePendingTo(bytes);
+    this.#isWriting = true;
+    this.#socket.write(bytes, (error) => {
+      // After a failure the closing socket may still reference the buffer, so do not reuse it.
+      if (error || this.#socket.destroyed) return;
+      if (pooledBuffer !== null && bufferPool.length < MAX_POOLED_BUFFERS) bufferPool.push(pooledBuffer);
+      this.#onWritten(length);
+      this.#isWriting = false;
+      this.#flushNow();
+    });
+  };
+
+  #movePendingTo(target: Buffer): void {
+    let offset = 0;
+    let copiedChunks = 0;
+    for (const chunk of this.#pending) {
+      const from = this.#headOffset;
+      const length = Math.min(chunk.length - from, target.length - offset);
+      target.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), offset);
+      offset += length;
+      this.#headOffset += length;
+      if (this.#headOffset < chunk.length) break;
+      this.#headOffset = 0;
+      copiedChunks++;
+    }
+    this.#pending = this.#pending.slice(copiedChunks);
+  }
+
+  #onWritten(bytes: number): void {
+    this.#queuedBytes -= bytes;
+    if (!this.#isBlocked || this.#queuedBytes > HIGH_WATER_BYTES / 2) return;
+    this.#isBlocked = false;
+    if (!this.#isClosed && !this.#isDestroyed) this.#handlers?.onDrain();
+  }
+
+  #onClose(): void {
+    this.#isClosed = true;
+    if (this.#scheduledFlush !== null) clearImmediate(this.#scheduledFlush);
+    this.#handlers?.onClose(this.#isDestroyed ? null : this.#error);
+  }
+}

@@ -1,0 +1,250 @@
+/**
+ * Resumable downloads. Data is written to a part file, `.NAME.TAG.dht-part`, in the target directory and renamed into
+ * place when complete. An existing target keeps its owner and permissions. If those cannot be preserved, or the target
+ * has other hard links, it is overwritten in place instead.
+ *
+ * The tag identifies the object version. Keeping it in the file name ensures that versions are never mixed and needs no
+ * separate metadata. Concurrent downloads of one version write the same bytes at the same offsets. A tag that is not
+ * valid in a file name is replaced with a random one, and that download cannot be resumed.
+ *
+ * Part files are resumed and deleted by name alone, so objects are never saved under such a name and directory uploads
+ * skip them.
+ */
+import { hash, randomBytes } from 'node:crypto';
+import type { Stats } from 'node:fs';
+import * as fs from 'node:fs/promises';
+import * as path from 'node:path';
+import type { FileTarget, OpenFile, PartFile } from '../../common/ports/local-files.ts';
+import { openForReading, FILE_CHUNK_BYTES, readFileChunk } from './open-file.ts';
+import { SavedFiles } from './saved-files.ts';
+
+const TAG_PATTERN = /^[0-9A-Za-z-]{1,80}$/;
+const UNTAGGED_PREFIX = 'untagged~';
+const PART_SUFFIX = '.dht-part';
+/** Longer base names are truncated and hashed to keep the part file name, with its tag, within 255 bytes. */
+const MAX_BASE_LENGTH = 40;
+const HASH_DIGITS = 8;
+const PERMISSION_MASK = 0o777;
+
+/**
+ * Resolves the absolute target path. "create" creates missing parent directories; "lookup" returns null if one is
+ * missing. Throws if the path is not a valid target.
+ */
+export type ResolveTargetPath = (mode: 'lookup' | 'create') => Promise<string | null>;
+
+export function isPartName(name: string): boolean {
+  return name.startsWith('.') && name.endsWith(PART_SUFFIX);
+}
+
+export class NodeFileTarget implements FileTarget {
+  readonly path: string;
+  readonly #resolvePath: ResolveTargetPath;
+  readonly #savedFiles: SavedFiles;
+  /** Common prefix of this target's part file names. */
+  readonly #prefix: string;
+
+  /**
+   * @param displayPath - The path as shown to the user.
+   * @param savedFiles - The files saved by the same command.
+   */
+  constructor(displayPath: string, resolvePath: ResolveTargetPath, savedFiles = new SavedFiles()) {
+    this.path = displayPath;
+    this.#resolvePath = resolvePath;
+    this.#savedFiles = savedFiles;
+    const base = path.basename(displayPath);
+    const shortBase =
+      base.length <= MAX_BASE_LENGTH
+        ? base
+        : [
+            base.slice(0, MAX_BASE_LENGTH - HASH_DIGITS).toWellFormed(),
+            hash('sha256', base, 'hex').slice(0, HASH_DIGITS),
+          ].join('~');
+    this.#prefix = `.${shortBase}.`;
+  }
+
+  async findPartialTag(): Promise<string | null> {
+    const file = await this.#resolveTarget('lookup');
+    return file === null ? null : ((await this.#listTags(path.dirname(file)))[0] ?? null);
+  }
+
+  async begin(tag: string): Promise<PartFile> {
+    const file = (await this.#resolveTarget('create')) ?? this.path;
+    const directory = path.dirname(file);
+    return await this.#savedFiles.runExclusive(async () => {
+      for (const other of await this.#listTags(directory)) {
+        if (other !== tag) await fs.rm(path.join(directory, this.#formatPartName(other)), { force: true });
+      }
+      let part = path.join(directory, this.#formatPartName(tag));
+      if (!TAG_PATTERN.test(tag) || (await this.#savedFiles.findDisplayPath(part)) !== null)
+        part = path.join(directory, this.#formatPartName(UNTAGGED_PREFIX + randomBytes(6).toString('hex')));
+      return await NodePartFile.open(part, { file, displayPath: this.path, savedFiles: this.#savedFiles });
+    });
+  }
+
+  async #resolveTarget(mode: 'lookup' | 'create'): Promise<string | null> {
+    const file = await this.#resolvePath(mode);
+    const name = path.basename(file ?? '');
+    if (isPartName(name)) throw new Error(`${name} is reserved for partial downloads; use -o with another name`);
+    return file;
+  }
+
+  #formatPartName(tag: string): string {
+    return this.#prefix + tag + PART_SUFFIX;
+  }
+
+  /** Lists the tags of existing part files, excluding those that this command is writing for other objects. */
+  async #listTags(directory: string): Promise<readonly string[]> {
+    const tags: string[] = [];
+    for (const name of await fs.readdir(directory)) {
+      if (!name.startsWith(this.#prefix) || !name.endsWith(PART_SUFFIX)) continue;
+      const tag = name.slice(this.#prefix.length, -PART_SUFFIX.length);
+      if (TAG_PATTERN.test(tag) && (await this.#savedFiles.findDisplayPath(path.join(directory, name))) === null)
+        tags.push(tag);
+    }
+    return tags;
+  }
+}
+
+/** The final destination of a part file. */
+interface Target {
+  readonly file: string;
+  /** The path as shown to the user. */
+  readonly displayPath: string;
+  readonly savedFiles: SavedFiles;
+}
+
+class NodePartFile implements PartFile {
+  readonly size: number;
+  readonly #part: string;
+  readonly #file: string;
+  readonly #displayPath: string;
+  readonly #savedFiles: SavedFiles;
+  readonly #handle: fs.FileHandle;
+  #offset: number;
+
+  private constructor(part: string, { file, displayPath, savedFiles }: Target, handle: fs.FileHandle, size: number) {
+    this.#part = part;
+    this.#file = file;
+    this.#displayPath = displayPath;
+    this.#savedFiles = savedFiles;
+    this.#handle = handle;
+    this.size = size;
+    this.#offset = size;
+  }
+
+  static async open(part: string, target: Target): Promise<NodePartFile> {
+    // Reject anything but a regular file, because opening a symlink would write to its target.
+    const partStats = await fs.lstat(part).catch(() => null);
+    if (partStats?.isFile() === false) throw new Error(`${part} exists and is not a regular file`);
+    const targetStats = await statIfExists(target.file);
+    if (targetStats !== null) await fs.access(target.file, fs.constants.W_OK);
+    // The new content must not be more widely readable than the file it replaces.
+    const handle = await fs.open(
+      part,
+      partStats === null ? 'wx+' : 'r+',
+      (targetStats?.mode ?? 0o666) & PERMISSION_MASK,
+    );
+    await target.savedFiles.add(part, target.displayPath);
+    return new NodePartFile(part, target, handle, (await handle.stat()).size);
+  }
+
+  openExisting(): Promise<OpenFile> {
+    return openForReading(this.#part, this.size);
+  }
+
+  async append(bytes: Uint8Array): Promise<void> {
+    await writeChunk(this.#handle, this.#offset, bytes);
+    this.#offset += bytes.length;
+  }
+
+  async finish(): Promise<void> {
+    try {
+      await this.#savedFiles.runExclusive(() => this.#replace());
+    } finally {
+      await this.#handle.close();
+    }
+  }
+
+  async #replace(): Promise<void> {
+    const other = await this.#savedFiles.findDisplayPath(this.#file);
+    if (other !== null) {
+      await this.#delete();
+      throw new Error(
+        `${this.#displayPath} would overwrite ${other}, because both names refer to the same file; use -o FILE`,
+      );
+    }
+    const targetStats = await statIfExists(this.#file);
+    if ((targetStats === null || (await this.#copyAttributes(targetStats))) && (await this.#renameIntoPlace())) return;
+    await this.#overwriteInPlace();
+    await this.#savedFiles.add(this.#file, this.#displayPath);
+    await this.#delete();
+  }
+
+  /**
+   * Copies the target's owner and mode to the part file. Returns false if a rename would not preserve its attributes.
+   */
+  async #copyAttributes({ nlink, uid, gid, mode }: Stats): Promise<boolean> {
+    if (nlink > 1) return false;
+    try {
+      const partStats = await this.#handle.stat();
+      if (partStats.uid !== uid || partStats.gid !== gid) await this.#handle.chown(uid, gid);
+      await this.#handle.chmod(mode & PERMISSION_MASK);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Returns false if the target is a mount point, as with a file bind-mounted into a container. */
+  async #renameIntoPlace(): Promise<boolean> {
+    try {
+      await fs.rename(this.#part, this.#file);
+      return true;
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'EBUSY') return false;
+      throw error;
+    }
+  }
+
+  async #overwriteInPlace(): Promise<void> {
+    const target = await fs.open(this.#file, 'r+');
+    try {
+      for (let offset = 0; offset < this.#offset;) {
+        const chunk = await readFileChunk(this.#handle, offset, Math.min(FILE_CHUNK_BYTES, this.#offset - offset));
+        if (chunk.length === 0) throw new Error(`${this.#part} was truncated`);
+        await writeChunk(target, offset, chunk);
+        offset += chunk.length;
+      }
+      await target.truncate(this.#offset);
+    } catch (error) {
+      throw new Error(`${(error as Error).message}; the complete download is in ${this.#part}`, { cause: error });
+    } finally {
+      await target.close();
+    }
+  }
+
+  async abandon(mode: 'keep' | 'drop'): Promise<void> {
+    await this.#handle.close();
+    if (mode === 'drop') await this.#delete();
+    else await this.#savedFiles.remove(this.#part);
+  }
+
+  /** Unregisters the file first, because its inode may be reused. */
+  async #delete(): Promise<void> {
+    await this.#savedFiles.remove(this.#part);
+    await fs.rm(this.#part, { force: true });
+  }
+}
+
+async function writeChunk(handle: fs.FileHandle, position: number, bytes: Uint8Array): Promise<void> {
+  for (let written = 0; written < bytes.length;) {
+    written += (await handle.write(bytes, written, bytes.length - written, position + written)).bytesWritten;
+  }
+}
+
+async function statIfExists(file: string): Promise<Stats | null> {
+  return await fs.stat(file).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return null;
+    throw error;
+  });
+}

@@ -1,0 +1,49 @@
+/**
+ * Signal handling.
+ *
+ * SIGTERM, SIGINT and SIGQUIT start a graceful shutdown. Receiving the same signal twice forces an exit. Receiving two
+ * different signals does not, because after Ctrl-C a child process gets both SIGINT and its parent's SIGTERM.
+ *
+ * A node ignores SIGHUP. A CLI command stops on SIGHUP only if it writes to a terminal. Node.js resets signal
+ * dispositions at startup, so redirected output is the only way to detect `nohup`.
+ *
+ * SIGUSR1 and SIGUSR2 are ignored. By default Node.js would start its debugger or exit.
+ */
+import { constants } from 'node:os';
+import { exitProcess } from './exit-process.ts';
+
+const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const;
+const UNUSED_SIGNALS = ['SIGUSR1', 'SIGUSR2'] as const;
+
+type StopSignal = (typeof STOP_SIGNALS)[number] | 'SIGHUP';
+
+/** Call this first at startup; until then the Node.js default handlers apply. */
+export function ignoreUnusedSignals(): void {
+  for (const signal of UNUSED_SIGNALS) process.on(signal, () => undefined);
+  if (!isTerminalOutput()) process.on('SIGHUP', () => undefined);
+}
+
+export function onStopSignal(fn: (signal: string) => void): void {
+  for (const signal of STOP_SIGNALS) handleStopSignal(signal, fn);
+}
+
+/** Like `onStopSignal`, but also triggers when the command's terminal is closed. */
+export function onCommandStop(fn: () => void): void {
+  onStopSignal(fn);
+  if (isTerminalOutput()) handleStopSignal('SIGHUP', fn);
+}
+
+export function onHangUp(fn: () => void): void {
+  process.on('SIGHUP', fn);
+}
+
+function handleStopSignal(signal: StopSignal, fn: (signal: string) => void): void {
+  process.once(signal, () => {
+    process.once(signal, () => exitProcess(128 + constants.signals[signal]));
+    fn(signal);
+  });
+}
+
+function isTerminalOutput(): boolean {
+  return process.stdout.isTTY || process.stderr.isTTY;
+}

@@ -1,0 +1,40 @@
+/**
+ * Tracks the files that one command has saved, by device and inode. Two object keys can map to the same file through
+ * links, case insensitivity or Unicode normalization. The second download is then rejected and the first is kept.
+ */
+import * as fs from 'node:fs/promises';
+
+export class SavedFiles {
+  /** Display paths by device and inode. */
+  readonly #paths = new Map<string, string>();
+  #queueTail: Promise<unknown> = Promise.resolve();
+
+  /** Runs tasks sequentially, so that a check and the action based on it are atomic within this command. */
+  runExclusive<T>(task: () => Promise<T>): Promise<T> {
+    const result = this.#queueTail.then(task);
+    this.#queueTail = result.catch(() => undefined);
+    return result;
+  }
+
+  /** Returns the display path under which this file was saved, or null if it was not saved or does not exist. */
+  async findDisplayPath(file: string): Promise<string | null> {
+    return this.#paths.get(await getFileId(file)) ?? null;
+  }
+
+  async add(file: string, path: string): Promise<void> {
+    this.#paths.set(await getFileId(file), path);
+  }
+
+  async remove(file: string): Promise<void> {
+    this.#paths.delete(await getFileId(file));
+  }
+}
+
+/** Returns "device:inode", or an empty string if the file does not exist. */
+async function getFileId(file: string): Promise<string> {
+  const stat = await fs.stat(file, { bigint: true }).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return null;
+    throw error;
+  });
+  return stat === null ? '' : `${stat.dev}:${stat.ino}`;
+}

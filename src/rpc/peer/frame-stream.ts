@@ -1,0 +1,327 @@
+/**
+ * Framing and the HELLO handshake on top of a byte stream, for both inbound and outbound connections.
+ *
+ * A node that joins a cluster sends HELLO again before its next frame, and the receiver validates it again. A
+ * connection that was opened before the join is therefore closed if the two nodes end up in different clusters.
+ *
+ * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
+ * at worst close this connection. Source: protocol#hello.
+ */
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { ByteStream } from '../../common/ports/byte-network.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { encodeMessage, FRAME_LIMITS, findMembershipKind } from '../protocol/codec.ts';
+import { FRAME_HEADER_BYTES, FrameDecoder, type Envelope, type Frame } from '../protocol/frame.ts';
+import {
+  decodeHello,
+  encodeHello,
+  encodeRejection,
+  HELLO_TYPE,
+  negotiateHello,
+  REJECTION_TYPE,
+  type Hello,
+  type HelloRejection,
+} from '../protocol/hello.ts';
+import type { Channel, PeerMessage } from '../protocol/message.ts';
+import { getMinProtocolVersion } from '../protocol/message.ts';
+import { buildHello, type LocalNode } from './local-node.ts';
+import type { PeerMeters } from './peer-meters.ts';
+import { MIN_PROGRESS_BYTES } from './peer-options.ts';
+
+export type CloseKind =
+  /** Closed by the peer or by a network error. */
+  | 'network'
+  /** One side rejected the other's HELLO. */
+  | 'rejected'
+  | 'protocol'
+  /** The handshake timed out or the connection stalled. */
+  | 'timeout'
+  /** Closed locally because it is no longer needed. */
+  | 'ended';
+
+export interface CloseReason {
+  readonly kind: CloseKind;
+  readonly code: ErrorCode | null;
+  readonly detail: string;
+}
+
+export interface FrameStreamEvents {
+  onReady(): void;
+  onFrame(frame: Frame): void;
+  onDrain(): void;
+  /** Called once. No frames are delivered afterward. */
+  onClosed(reason: CloseReason): void;
+  /** Called once, after `onClosed`, when the underlying stream has been released. */
+  onReleased(): void;
+}
+
+export interface FrameStreamDeps {
+  readonly stream: ByteStream;
+  readonly local: LocalNode;
+  readonly clock: Clock;
+  readonly meters: PeerMeters;
+}
+
+export interface FrameStreamOptions {
+  readonly side: 'outbound' | 'inbound';
+  /** Channel of an outbound stream. An inbound stream uses the channel in the peer's HELLO. */
+  readonly channel: Channel;
+}
+
+export type SendOutcome = { readonly kind: 'sent' } | { readonly kind: 'not-sent'; readonly detail: string };
+const SENT: SendOutcome = { kind: 'sent' };
+
+export class FrameStream {
+  readonly #deps: FrameStreamDeps;
+  readonly #options: FrameStreamOptions;
+  readonly #events: FrameStreamEvents;
+  readonly #decoder = new FrameDecoder(FRAME_LIMITS);
+  #state: 'handshaking' | 'ready' | 'closed' | 'released' = 'handshaking';
+  #peerHello: Hello | null = null;
+  /** Negotiated protocol version; 0 before the handshake. */
+  #version = 0;
+  #seenEpoch: Epoch = -1;
+  /** Cluster ID in the last HELLO sent; undefined before the first one. */
+  #announcedClusterId: ClusterId | null | undefined = undefined;
+  #isPaused = false;
+  #isBlocked = false;
+  #lastReceivedAt: MonotonicMs;
+  #writtenBytes = 0;
+  /** Baseline for stall detection: the time and the flushed byte count at the last progress. */
+  #progress: { readonly at: MonotonicMs; readonly flushedBytes: number };
+
+  constructor(deps: FrameStreamDeps, options: FrameStreamOptions, events: FrameStreamEvents) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#events = events;
+    this.#lastReceivedAt = deps.clock.monotonicNow();
+    this.#progress = { at: this.#lastReceivedAt, flushedBytes: 0 };
+  }
+
+  /** Starts reading. Call once, in the same tick in which the byte stream was received. */
+  start(): void {
+    const { stream, meters } = this.#deps;
+    const direction = this.#options.side === 'outbound' ? 'out' : 'in';
+    meters.recordOpen(direction);
+    stream.start({
+      onBytes: (bytes) => {
+        this.#receive(bytes);
+      },
+      onDrain: () => {
+        this.#isBlocked = false;
+        if (this.#state === 'ready') this.#events.onDrain();
+      },
+      onClose: (error) => {
+        meters.recordClose(direction);
+        this.#handleClose({
+          kind: 'network',
+          code: null,
+          detail: error === null ? 'the connection was closed' : error.message,
+        });
+        this.#state = 'released';
+        this.#events.onReleased();
+      },
+    });
+    if (this.#options.side === 'outbound') this.#sendHello();
+  }
+
+  get isReady(): boolean {
+    return this.#state === 'ready';
+  }
+
+  /** The peer's identity; null before the handshake. */
+  get peer(): PeerIdentity | null {
+    return this.#peerHello?.identity ?? null;
+  }
+
+  get peerCluster(): ClusterId | null {
+    return this.#peerHello?.clusterId ?? null;
+  }
+
+  /** The channel chosen by the side that opened the connection. */
+  get channel(): Channel {
+    return this.#options.side === 'outbound'
+      ? this.#options.channel
+      : (this.#peerHello?.channel ?? this.#options.channel);
+  }
+
+  /** Whether the negotiated protocol version includes this message kind. */
+  supports(kind: PeerMessage['kind']): boolean {
+    return getMinProtocolVersion(kind) <= this.#version;
+  }
+
+  get isBlocked(): boolean {
+    return this.#isBlocked;
+  }
+
+  get queuedBytes(): number {
+    return this.#deps.stream.queuedBytes();
+  }
+
+  get lastReceivedAt(): MonotonicMs {
+    return this.#lastReceivedAt;
+  }
+
+  /** Sends one message. `not-sent` guarantees that no byte of it was written. */
+  send(message: PeerMessage, reqId: number, remainingMs: number): SendOutcome {
+    if (this.#state !== 'ready') return { kind: 'not-sent', detail: 'the connection is not open' };
+    if (!this.supports(message.kind))
+      return {
+        kind: 'not-sent',
+        detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
+      };
+    const { local, meters } = this.#deps;
+    const envelope: Envelope = { reqId, epoch: local.epoch(), deadlineMs: remainingMs };
+    const outcome = encodeMessage(message, envelope);
+    if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
+    if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();
+    meters.frames.add('out', 1);
+    meters.gossip.record('out', message.kind, outcome.bytes);
+    this.#write(outcome.chunks, outcome.bytes);
+    return SENT;
+  }
+
+  /** Pauses reading and frame delivery until `resume`. */
+  pause(): void {
+    if (this.#isPaused) return;
+    this.#isPaused = true;
+    this.#deps.stream.pause();
+  }
+
+  resume(): void {
+    if (!this.#isPaused) return;
+    this.#isPaused = false;
+    this.#deps.stream.resume();
+    this.#processFrames();
+  }
+
+  /** Closes immediately, discarding queued writes. */
+  close(reason: CloseReason): void {
+    if (this.#state === 'released') return;
+    this.#handleClose(reason);
+    this.#deps.stream.destroy();
+  }
+
+  /** Whether queued data has advanced by less than `MIN_PROGRESS_BYTES` within `stallMs`. Call periodically. */
+  isStalled(now: MonotonicMs, stallMs: number): boolean {
+    const queuedBytes = this.queuedBytes;
+    const flushedBytes = this.#writtenBytes - queuedBytes;
+    if (queuedBytes === 0 || flushedBytes - this.#progress.flushedBytes >= MIN_PROGRESS_BYTES) {
+      this.#progress = { at: now, flushedBytes };
+      return false;
+    }
+    return elapsedMs(this.#progress.at, now) >= stallMs;
+  }
+
+  #write(chunks: readonly Uint8Array[], bytes: number): void {
+    this.#writtenBytes += bytes;
+    this.#deps.meters.bytes.add('out', bytes);
+    if (!this.#deps.stream.write(chunks)) this.#isBlocked = true;
+  }
+
+  #sendHello(): void {
+    const hello = buildHello(this.#deps.local, this.channel);
+    this.#announcedClusterId = hello.clusterId;
+    const bytes = encodeHello(hello);
+    this.#write([bytes], bytes.length);
+  }
+
+  #receive(bytes: Buffer): void {
+    if (this.#state === 'closed' || this.#state === 'released') return;
+    this.#lastReceivedAt = this.#deps.clock.monotonicNow();
+    this.#deps.meters.bytes.add('in', bytes.length);
+    this.#decoder.push(bytes);
+    this.#processFrames();
+    this.#decoder.detach();
+  }
+
+  #processFrames(): void {
+    while (!this.#isPaused && (this.#state === 'handshaking' || this.#state === 'ready')) {
+      const result = this.#decoder.next();
+      switch (result.kind) {
+        case 'need-more':
+          return;
+        case 'invalid':
+          this.close({ kind: 'protocol', code: 'DHT_ERR_PEER_PROTOCOL', detail: result.detail });
+          return;
+        case 'frame':
+          this.#deps.meters.frames.add('in', 1);
+          this.#handleFrame(result);
+      }
+    }
+  }
+
+  #handleFrame(frame: Frame): void {
+    if (this.#peerHello === null || frame.type === HELLO_TYPE || frame.type === REJECTION_TYPE) {
+      this.#handleHelloFrame(frame);
+      return;
+    }
+    if (frame.epoch !== this.#seenEpoch) {
+      this.#seenEpoch = frame.epoch;
+      this.#deps.local.onPeerSeen(this.#peerHello.identity, frame.epoch, this.#peerHello.position);
+    }
+    const kind = findMembershipKind(frame.type);
+    if (kind !== null)
+      this.#deps.meters.gossip.record('in', kind, FRAME_HEADER_BYTES + frame.head.length + frame.body.length);
+    this.#events.onFrame(frame);
+  }
+
+  #handleHelloFrame(frame: Frame): void {
+    const outcome = decodeHello(frame);
+    switch (outcome.kind) {
+      case 'malformed':
+        this.close({ kind: 'protocol', code: 'DHT_ERR_PEER_PROTOCOL', detail: outcome.detail });
+        return;
+      case 'rejection':
+        this.#deps.meters.recordRejection(outcome.rejection.code);
+        this.close({ kind: 'rejected', ...outcome.rejection });
+        return;
+      case 'hello':
+        this.#validateHello(outcome.hello);
+    }
+  }
+
+  #validateHello(remote: Hello): void {
+    const { local } = this.#deps;
+    const previous = this.#peerHello;
+    if (previous !== null && previous.identity.nodeId !== remote.identity.nodeId) {
+      this.close({
+        kind: 'protocol',
+        code: 'DHT_ERR_PEER_PROTOCOL',
+        detail: `the peer changed its node ID from ${previous.identity.nodeId} to ${remote.identity.nodeId}`,
+      });
+      return;
+    }
+    const result = negotiateHello(buildHello(local, this.channel), remote);
+    if (result.kind === 'rejected') {
+      this.#reject(result.rejection);
+      return;
+    }
+    this.#peerHello = remote;
+    this.#version = result.version;
+    this.#seenEpoch = remote.epoch;
+    local.onPeerSeen(remote.identity, remote.epoch, remote.position);
+    if (previous !== null) return;
+    if (this.#options.side === 'inbound') this.#sendHello();
+    this.#state = 'ready';
+    this.#events.onReady();
+  }
+
+  /** Sends the reason for the rejection, then closes gracefully. */
+  #reject(rejection: HelloRejection): void {
+    this.#deps.meters.recordRejection(rejection.code);
+    const bytes = encodeRejection(rejection);
+    this.#write([bytes], bytes.length);
+    this.#handleClose({ kind: 'rejected', ...rejection });
+    this.#deps.stream.end();
+  }
+
+  #handleClose(reason: CloseReason): void {
+    if (this.#state === 'closed' || this.#state === 'released') return;
+    this.#state = 'closed';
+    this.#events.onClosed(reason);
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * The local node's state, as needed by the connection layer. Results may change between calls and must not be cached.
+ */
+import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { Hello } from '../protocol/hello.ts';
+import type { BootPosition, Channel } from '../protocol/message.ts';
+
+export interface LocalNode {
+  readonly versions: VersionSpan;
+  identity(): PeerIdentity;
+  /** Null until the node joins a cluster. After a change, each connection sends a new HELLO before its next frame. */
+  clusterId(): ClusterId | null;
+  /** The node's incarnation number and the position up to which its log is fsynced (R16). */
+  position(): BootPosition;
+  /** The epoch of the node's latest durable layout. */
+  epoch(): Epoch;
+  /** Whether the node is in the current layout. */
+  isMember(nodeId: NodeId): boolean;
+  /**
+   * Called on each accepted HELLO and whenever the epoch in a peer's frames changes, even if the peer is not the node
+   * that the caller expected at that address. `position` is the incarnation and log position in the peer's HELLO.
+   */
+  onPeerSeen(peer: PeerIdentity, epoch: Epoch, position: BootPosition): void;
+}
+
+export function buildHello(local: LocalNode, channel: Channel): Hello {
+  return {
+    versionMin: local.versions.min,
+    versionMax: local.versions.max,
+    features: 0,
+    clusterId: local.clusterId(),
+    identity: local.identity(),
+    position: local.position(),
+    epoch: local.epoch(),
+    channel,
+  };
+}

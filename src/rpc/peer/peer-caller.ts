@@ -1,0 +1,43 @@
+/**
+ * The RPC interface used by higher layers. A call yields either one reply or one failure. Calls to the local node use
+ * the same interface without serialization, so callers need no special case for the local replica.
+ */
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { PeerIdentity, PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
+
+export type { PeerIdentity, PeerTarget };
+
+export type CallFailure =
+  /** The request never left this node, so it was not applied. */
+  | { readonly kind: 'not-sent'; readonly detail: string }
+  /** The call timed out or the connection broke after sending. The request may have been applied. */
+  | { readonly kind: 'no-reply'; readonly detail: string }
+  /** The address now belongs to a different node ID or cluster. The request was not applied. */
+  | { readonly kind: 'wrong-node'; readonly detail: string };
+
+export type CallOutcome<K extends RequestKind> =
+  { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyOf<K> } | CallFailure;
+
+export interface PeerCaller {
+  /** Never rejects. `timeoutMs` covers dialing, sending and waiting; the remaining time is sent with the request. */
+  call<K extends RequestKind>(
+    target: PeerTarget,
+    request: RequestOf<K> & { readonly kind: K },
+    timeoutMs: number,
+  ): Promise<CallOutcome<K>>;
+}
+
+/** Handles incoming requests. Must not reject: an exception is a bug and terminates the process. */
+export interface RequestHandler {
+  /**
+   * @param remainingMs - Time remaining until the caller times out.
+   * @param epoch - The sender's layout epoch when it sent the request.
+   */
+  handle<K extends RequestKind>(
+    from: PeerIdentity,
+    request: RequestOf<K> & { readonly kind: K },
+    remainingMs: number,
+    epoch: Epoch,
+  ): Promise<ReplyOf<K>>;
+}

@@ -1,0 +1,192 @@
+/**
+ * The connections to one peer address. Control, data and body traffic use separate connections to avoid head-of-line
+ * blocking. Connections are opened on demand and closed when idle.
+ *
+ * A call uses the least loaded connection, and another is opened if that one is busy. Calls are queued until the first
+ * connection of their channel is ready. If dialing fails, they fail as `not-sent`, and new calls fail immediately
+ * during the backoff. The backoff is short, so that a restarted peer is reachable again within a second.
+ */
+import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { ClientConnection, type ClientConnectionDeps } from './client-connection.ts';
+import {
+  createConnectionPools,
+  findLeastLoaded,
+  selectPool,
+  type ConnectionPool,
+  type PoolsByChannel,
+} from './connection-pool.ts';
+import type { CloseReason } from './frame-stream.ts';
+import type { PendingCall } from './pending-call.ts';
+import type { PeerOptions } from './peer-options.ts';
+
+export interface RemotePeerDeps extends ClientConnectionDeps {
+  readonly random: Random;
+}
+
+export class RemotePeer {
+  readonly #deps: RemotePeerDeps;
+  readonly #options: PeerOptions;
+  readonly #address: NodeAddress | null;
+  readonly #pools: PoolsByChannel;
+  readonly #allPools: readonly ConnectionPool[];
+  /** Closed connections whose stream has not been released yet. */
+  readonly #closing = new Set<ClientConnection>();
+  #failures = 0;
+  #dialNotBefore: MonotonicMs | null = null;
+  #lastFailure = '';
+  readonly #onEmpty: () => void;
+
+  constructor(deps: RemotePeerDeps, options: PeerOptions, advertise: string, onEmpty: () => void) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#onEmpty = onEmpty;
+    this.#address = parseAddress(advertise);
+    this.#pools = createConnectionPools(options);
+    this.#allPools = Object.values(this.#pools).flat();
+  }
+
+  /** Whether there are no open or closing connections, and therefore no queued calls. */
+  get isEmpty(): boolean {
+    return this.#closing.size === 0 && this.#allPools.every(({ connections }) => connections.size === 0);
+  }
+
+  /** Sends the call, queues it until a connection is ready, or fails it. */
+  submit(call: PendingCall): void {
+    const pool = selectPool(call.request, this.#pools, this.#mayDial());
+    const best = findLeastLoaded(pool);
+    // This cannot overtake queued calls, because calls are queued only while no connection can accept them.
+    if (best !== null && canAcceptCall(pool, best)) {
+      this.#sendOn(best, pool, call);
+      return;
+    }
+    if (pool.connections.size === 0 && !this.#dial(pool)) {
+      this.#deps.deadlines.fail(call, this.#lastFailure);
+      return;
+    }
+    if (pool.waiting.size >= this.#options.callsPerConnectionMax) {
+      this.#deps.deadlines.fail(call, 'too many calls are waiting for a connection');
+      return;
+    }
+    pool.waiting.add(call);
+    call.release = () => {
+      pool.waiting.delete(call);
+    };
+  }
+
+  #sendOn(connection: ClientConnection, pool: ConnectionPool, call: PendingCall): void {
+    if (connection.load >= this.#options.callsPerConnectionMax) {
+      this.#deps.deadlines.fail(call, 'too many calls in flight to this peer');
+      return;
+    }
+    connection.send(call);
+    if (connection.isBusy) this.#dialAnother(pool);
+  }
+
+  /** Sends queued calls in order while a connection can accept them. */
+  #sendWaiting(pool: ConnectionPool): void {
+    for (const call of pool.waiting) {
+      const best = findLeastLoaded(pool);
+      if (best === null || !canAcceptCall(pool, best)) return;
+      pool.waiting.delete(call);
+      this.#sendOn(best, pool, call);
+    }
+  }
+
+  /** Whether the peer has no connections and no backoff state worth keeping. */
+  isEvictable(now: MonotonicMs): boolean {
+    return (
+      this.isEmpty &&
+      (this.#dialNotBefore === null || elapsedMs(this.#dialNotBefore, now) >= this.#options.dialBackoffMaxMs)
+    );
+  }
+
+  sweep(now: MonotonicMs): void {
+    for (const { connections } of this.#allPools) {
+      for (const connection of [...connections]) connection.sweep(now);
+    }
+  }
+
+  close(detail: string): void {
+    for (const { connections } of this.#allPools) {
+      for (const connection of [...connections]) connection.close({ kind: 'ended', code: null, detail });
+    }
+  }
+
+  /** Opens an additional connection, unless the pool is full or one is already being opened. */
+  #dialAnother(pool: ConnectionPool): void {
+    const { connections, connectionsMax } = pool;
+    if (connections.size >= connectionsMax) return;
+    for (const connection of connections) if (!connection.isReady) return;
+    this.#dial(pool);
+  }
+
+  #mayDial(): boolean {
+    return this.#dialNotBefore === null || elapsedMs(this.#deps.clock.monotonicNow(), this.#dialNotBefore) <= 0;
+  }
+
+  /** Returns false during backoff or if the address is invalid. */
+  #dial(pool: ConnectionPool): boolean {
+    if (this.#address === null) {
+      this.#lastFailure = 'invalid peer address; expected host:port';
+      return false;
+    }
+    if (!this.#mayDial()) return false;
+    const connection = new ClientConnection(this.#deps, this.#options, pool.channel, {
+      onReady: () => {
+        this.#failures = 0;
+        this.#dialNotBefore = null;
+        this.#sendWaiting(pool);
+      },
+      onDrain: () => {
+        this.#sendWaiting(pool);
+      },
+      onClosed: (_closed, reason, wasReady) => {
+        pool.connections.delete(connection);
+        this.#closing.add(connection);
+        if (!wasReady) this.#backOff(reason);
+        if (pool.connections.size === 0) this.#failWaiting(pool, reason);
+      },
+      onReleased: () => {
+        this.#closing.delete(connection);
+        if (this.isEmpty) this.#onEmpty();
+      },
+    });
+    pool.connections.add(connection);
+    connection.dial(this.#address);
+    return true;
+  }
+
+  #backOff(reason: CloseReason): void {
+    const { dialBackoffMinMs, dialBackoffMaxMs } = this.#options;
+    const { clock, random } = this.#deps;
+    const backoffMs =
+      Math.min(dialBackoffMaxMs, dialBackoffMinMs * 2 ** Math.min(this.#failures++, 20)) * (0.5 + random.float() / 2);
+    this.#dialNotBefore = plusMs(clock.monotonicNow(), backoffMs);
+    this.#lastFailure = formatCloseReason(reason);
+  }
+
+  #failWaiting({ waiting }: ConnectionPool, reason: CloseReason): void {
+    const { deadlines } = this.#deps;
+    const calls = [...waiting];
+    waiting.clear();
+    for (const call of calls) {
+      if (reason.code === 'DHT_ERR_CLUSTER_FOREIGN')
+        deadlines.settle(call, { kind: 'wrong-node', detail: reason.detail });
+      else deadlines.fail(call, formatCloseReason(reason));
+    }
+  }
+}
+
+/**
+ * Calls on a body connection wait while it applies backpressure. Other channels buffer their small messages in the send
+ * queue.
+ */
+function canAcceptCall({ channel }: ConnectionPool, connection: ClientConnection): boolean {
+  return channel !== 'body' || !connection.isBlocked;
+}
+
+function formatCloseReason({ code, detail }: CloseReason): string {
+  return code === null ? detail : `${code}: ${detail}`;
+}

@@ -1,0 +1,187 @@
+/**
+ * An inbound connection. Passes requests to the handler and sends the replies in completion order.
+ *
+ * Reading pauses when too many requests or bytes are in flight, or when replies cannot be flushed. This propagates
+ * backpressure to the sender through TCP. Expired requests are dropped unprocessed. Every other request gets exactly
+ * one reply, which may be a `fault`.
+ *
+ * Source: protocol#overload.
+ */
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { ByteStream } from '../../common/ports/byte-network.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { freeBody } from '../../common/domain/body-memory.ts';
+import { decodeMessage } from '../protocol/codec.ts';
+import type { Frame } from '../protocol/frame.ts';
+import {
+  getChannel,
+  canFreeBody,
+  isRequest,
+  type FaultReply,
+  type PeerReply,
+  type PeerRequest,
+  type RequestKind,
+} from '../protocol/message.ts';
+import { FrameStream, type CloseReason } from './frame-stream.ts';
+import type { LocalNode } from './local-node.ts';
+import type { PeerIdentity, RequestHandler } from './peer-caller.ts';
+import type { PeerMeters } from './peer-meters.ts';
+import { LISTENER_IDLE_FACTOR, type PeerOptions } from './peer-options.ts';
+
+export interface ServerConnectionDeps {
+  readonly clock: Clock;
+  readonly local: LocalNode;
+  readonly meters: PeerMeters;
+  readonly handler: RequestHandler;
+}
+
+export interface ServerConnectionEvents {
+  onClosed(connection: ServerConnection, reason: CloseReason): void;
+  onReleased(connection: ServerConnection): void;
+}
+
+export class ServerConnection {
+  readonly remote: string;
+  readonly #deps: ServerConnectionDeps;
+  readonly #options: PeerOptions;
+  readonly #frames: FrameStream;
+  readonly #acceptedAt: MonotonicMs;
+  #requestsInFlight = 0;
+  #bytesInFlight = 0;
+
+  constructor(deps: ServerConnectionDeps, options: PeerOptions, stream: ByteStream, events: ServerConnectionEvents) {
+    this.#deps = deps;
+    this.#options = options;
+    this.remote = stream.remote;
+    this.#acceptedAt = deps.clock.monotonicNow();
+    const { local, clock, meters } = deps;
+    this.#frames = new FrameStream(
+      { stream, local, clock, meters },
+      { side: 'inbound', channel: 'data' },
+      {
+        onReady: () => {},
+        onFrame: (frame) => {
+          this.#handleFrame(frame);
+        },
+        onDrain: () => {
+          this.#resumeIfBelowLimits();
+        },
+        onClosed: (reason) => {
+          events.onClosed(this, reason);
+        },
+        onReleased: () => {
+          events.onReleased(this);
+        },
+      },
+    );
+  }
+
+  get peer(): PeerIdentity | null {
+    return this.#frames.peer;
+  }
+
+  start(): void {
+    this.#frames.start();
+  }
+
+  close(reason: CloseReason): void {
+    this.#frames.close(reason);
+  }
+
+  /** Closes the connection if its handshake timed out or it is stalled or idle. Call periodically. */
+  sweep(now: MonotonicMs): void {
+    const { dialTimeoutMs, idleMs, stallMs } = this.#options;
+    const { meters } = this.#deps;
+    if (this.#frames.peer === null) {
+      if (elapsedMs(this.#acceptedAt, now) < dialTimeoutMs) return;
+      meters.handshakeFailures.add('timeout', 1);
+      this.close({ kind: 'timeout', code: null, detail: `no HELLO within ${dialTimeoutMs} ms` });
+    } else if (this.#frames.isStalled(now, stallMs)) {
+      meters.connectionFailures.add('stalled', 1);
+      this.close({ kind: 'timeout', code: null, detail: 'the peer stopped reading' });
+    } else if (
+      this.#requestsInFlight === 0 &&
+      elapsedMs(this.#frames.lastReceivedAt, now) >= idleMs * LISTENER_IDLE_FACTOR
+    ) {
+      this.close({ kind: 'ended', code: null, detail: 'idle' });
+    }
+  }
+
+  #handleFrame(frame: Frame): void {
+    const { meters } = this.#deps;
+    const outcome = decodeMessage(frame);
+    if (outcome.kind === 'malformed') {
+      meters.drops.add('malformed', 1);
+      this.#reply(frame.reqId, buildFault('DHT_ERR_PEER_PROTOCOL', outcome.detail));
+      return;
+    }
+    const request = outcome.message;
+    if (!isRequest(request)) {
+      this.close({
+        kind: 'protocol',
+        code: 'DHT_ERR_PEER_PROTOCOL',
+        detail: `expected a request but received ${request.kind}`,
+      });
+      return;
+    }
+    if (!this.#frames.supports(request.kind)) {
+      this.#reply(
+        frame.reqId,
+        buildFault('DHT_ERR_PEER_VERSION', `${request.kind} is not supported by the negotiated protocol version`),
+      );
+      return;
+    }
+    const waitedMs = elapsedMs(this.#frames.lastReceivedAt, this.#deps.clock.monotonicNow());
+    const remainingMs = frame.deadlineMs - waitedMs;
+    if (remainingMs <= 0) {
+      meters.drops.add('expired', 1);
+      return;
+    }
+    if (this.#frames.peerCluster === null && getChannel(request.kind) !== 'control') {
+      this.#reply(frame.reqId, buildFault('DHT_ERR_CLUSTER_FOREIGN', 'data requests require cluster membership'));
+      return;
+    }
+    void this.#processRequest(request, frame, remainingMs);
+    if (this.#isFull()) this.#frames.pause();
+  }
+
+  async #processRequest(request: PeerRequest, { reqId, epoch, head, body }: Frame, remainingMs: number): Promise<void> {
+    const peer = this.#frames.peer;
+    if (peer === null) return;
+    const bytes = head.length + body.length;
+    this.#requestsInFlight++;
+    this.#bytesInFlight += bytes;
+    const reply: PeerReply = await this.#deps.handler.handle<RequestKind>(peer, request, remainingMs, epoch);
+    this.#requestsInFlight--;
+    this.#bytesInFlight -= bytes;
+    if (canFreeBody(request.kind) && reply.kind !== 'fault') freeBody(body);
+    this.#reply(reqId, reply);
+    this.#resumeIfBelowLimits();
+  }
+
+  #reply(reqId: number, reply: PeerReply): void {
+    if (!this.#frames.isReady) return;
+    const outcome = this.#frames.send(reply, reqId, 0);
+    if (outcome.kind === 'not-sent') this.#frames.send(buildFault('DHT_ERR_INTERNAL', outcome.detail), reqId, 0);
+  }
+
+  #isFull(): boolean {
+    const { requestsInFlightMax, bodyRequestsInFlightMax, requestBytesInFlightMax, queuedBytesMax } = this.#options;
+    const isBody = this.#frames.channel === 'body';
+    if (
+      this.#requestsInFlight >= (isBody ? bodyRequestsInFlightMax : requestsInFlightMax) ||
+      this.#bytesInFlight >= requestBytesInFlightMax
+    )
+      return true;
+    return this.#frames.isBlocked && (isBody || this.#frames.queuedBytes > queuedBytesMax);
+  }
+
+  #resumeIfBelowLimits(): void {
+    if (!this.#isFull()) this.#frames.resume();
+  }
+}
+
+function buildFault(code: ErrorCode, detail: string): FaultReply {
+  return { kind: 'fault', code, detail };
+}

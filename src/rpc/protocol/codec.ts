@@ -1,0 +1,79 @@
+/**
+ * Encodes messages as frames and decodes them.
+ *
+ * Invariants: decode(encode(m)) equals m. For any input, decoding never throws and allocates at most a small multiple
+ * of the frame size (I24). A frame that exceeds the limits of its type is never sent.
+ */
+import { DecodeError, BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
+import { HELLO_LIMITS, HELLO_TYPE, REJECTION_TYPE } from './hello.ts';
+import type { MessageEntry } from './message-entry.ts';
+import { MESSAGES, CONTROL_MESSAGE_KINDS, type MessageKind, type PeerMessage } from './message.ts';
+
+const MEMBERSHIP_KINDS_BY_TYPE: ReadonlyMap<number, MessageKind> = new Map(
+  CONTROL_MESSAGE_KINDS.map((kind) => [MESSAGES[kind].type, kind]),
+);
+
+/** Returns the message kind for a frame type, or null if it is not a membership message. */
+export function findMembershipKind(type: number): MessageKind | null {
+  return MEMBERSHIP_KINDS_BY_TYPE.get(type) ?? null;
+}
+
+const BY_TYPE: readonly (MessageEntry<PeerMessage> | undefined)[] = indexCodecsByType();
+/** Initial buffer size. Fits the header and head of a typical ACCEPT. */
+const INITIAL_BUFFER_BYTES = 512;
+
+/** Size limits for the frame decoder, indexed by frame type. */
+export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = BY_TYPE.map((codec, type) =>
+  type === HELLO_TYPE || type === REJECTION_TYPE ? HELLO_LIMITS : codec,
+);
+
+function indexCodecsByType(): (MessageEntry<PeerMessage> | undefined)[] {
+  const byType = new Array<MessageEntry<PeerMessage> | undefined>(256).fill(undefined);
+  for (const codec of Object.values(MESSAGES)) byType[codec.type] = codec as unknown as MessageEntry<PeerMessage>;
+  return byType;
+}
+
+export type EncodeOutcome =
+  /** Write the chunks in order. The body, if any, is the last chunk and is not copied. */
+  | { readonly kind: 'encoded'; readonly chunks: readonly Uint8Array[]; readonly bytes: number }
+  /** The message exceeds the frame size limits. */
+  | { readonly kind: 'too-large'; readonly detail: string };
+
+/** Encodes a message as one complete frame. */
+export function encodeMessage(message: PeerMessage, envelope: Envelope): EncodeOutcome {
+  const codec = MESSAGES[message.kind] as unknown as MessageEntry<PeerMessage>;
+  const writer = new BinaryWriter(INITIAL_BUFFER_BYTES);
+  writer.zeros(FRAME_HEADER_BYTES);
+  const body = codec.write(writer, message);
+  const headerAndHead = writer.finish();
+  const headBytes = headerAndHead.length - FRAME_HEADER_BYTES;
+  if (headBytes > codec.headBytesMax || body.length > codec.bodyBytesMax) {
+    return {
+      kind: 'too-large',
+      detail: `${message.kind} is too large (head ${headBytes} bytes, body ${body.length} bytes)`,
+    };
+  }
+  writeFrameHeader(headerAndHead, body, codec.type, envelope);
+  return {
+    kind: 'encoded',
+    chunks: body.length === 0 ? [headerAndHead] : [headerAndHead, body],
+    bytes: headerAndHead.length + body.length,
+  };
+}
+
+export type DecodeOutcome =
+  { readonly kind: 'message'; readonly message: PeerMessage } | { readonly kind: 'malformed'; readonly detail: string };
+
+/** Decodes a frame that has already been validated against `FRAME_LIMITS`. */
+export function decodeMessage(frame: Frame): DecodeOutcome {
+  const codec = BY_TYPE[frame.type];
+  if (codec === undefined) return { kind: 'malformed', detail: `frame type ${frame.type} is not a message` };
+  try {
+    return { kind: 'message', message: codec.read(new BinaryReader(frame.head), frame.body) };
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+    return { kind: 'malformed', detail: `frame type ${frame.type}: ${error.message}` };
+  }
+}

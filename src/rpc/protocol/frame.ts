@@ -1,0 +1,264 @@
+/**
+ * Framing of the peer protocol. A frame has three parts: a fixed 40-byte big-endian header, a "head" that holds the
+ * message's small fields, and a body that holds object data, layouts or long lists. The header fields, with sizes in
+ * bytes, are:
+ *
+ * magic(2) ver(1) type(1) flags(2) reserved(2) reqId(8) epoch(8) deadlineMs(4) headLen(4) bodyLen(4) crc32(4)
+ *
+ * The CRC covers the whole frame, with the CRC field set to zero. The 16-bit TCP checksum misses some corruption, and
+ * without TLS nothing else would detect it. `flags` and `reserved` are written as 0 and ignored on read.
+ *
+ * The decoder accepts input split at any offset and never throws. It validates the lengths before allocating. After an
+ * invalid frame it rejects all further input, because it cannot safely resynchronize. Source: protocol#frames, I24.
+ */
+import { copyToPooledBuffer, getU32, getU64, setU32, setU64 } from '../../common/encoding/bytes.ts';
+import { combineChecksum } from '../../common/encoding/checksum.ts';
+import { allocateChunk, MIN_UNSHARED_BUFFER_BYTES } from '../../common/domain/body-memory.ts';
+
+export const FRAME_HEADER_BYTES = 40;
+
+const MAGIC = 0xd470;
+const FRAME_VERSION = 1;
+const HEAD_LENGTH_OFFSET = 28;
+const BODY_LENGTH_OFFSET = 32;
+const CRC_OFFSET = 36;
+const EMPTY = Buffer.alloc(0);
+
+export interface FrameLimits {
+  readonly headBytesMax: number;
+  readonly bodyBytesMax: number;
+  /** The receiver frees the body buffer explicitly, so it can be allocated from the chunk pool. */
+  readonly freesBody?: true;
+}
+
+/** Indexed by frame type. A type without an entry is invalid. */
+export type FrameLimitTable = readonly (FrameLimits | undefined)[];
+
+/** Per-call header fields. */
+export interface Envelope {
+  /** Correlates a reply with its request; 0 in handshake frames. */
+  readonly reqId: number;
+  /** The epoch of the sender's latest durable layout. */
+  readonly epoch: number;
+  /** Time remaining until the caller times out; 0 except in requests. */
+  readonly deadlineMs: number;
+}
+
+export interface Frame extends Envelope {
+  readonly kind: 'frame';
+  readonly type: number;
+  /** A view into the read buffer, valid only until the next call to `next()`. */
+  readonly head: Buffer;
+  /** Owned by the receiver; empty if absent. A large body has its own backing buffer, which the receiver may free. */
+  readonly body: Buffer;
+}
+
+export type InvalidReason = 'magic' | 'version' | 'type' | 'number' | 'head-length' | 'body-length' | 'crc';
+
+export type FrameResult =
+  | Frame
+  | { readonly kind: 'need-more' }
+  /** The input is invalid and the connection must be closed. */
+  | { readonly kind: 'invalid'; readonly reason: InvalidReason; readonly detail: string };
+
+const NEED_MORE: FrameResult = { kind: 'need-more' };
+
+/**
+ * Writes the frame header, including the CRC. The caller must have checked the size limits.
+ *
+ * @param headerAndHead - `FRAME_HEADER_BYTES` of space for the header, followed by the encoded head.
+ */
+export function writeFrameHeader(headerAndHead: Buffer, body: Uint8Array, type: number, envelope: Envelope): void {
+  headerAndHead.writeUInt16BE(MAGIC, 0);
+  headerAndHead[2] = FRAME_VERSION;
+  headerAndHead[3] = type;
+  setU32(headerAndHead, 4, 0);
+  setU64(headerAndHead, 8, envelope.reqId);
+  setU64(headerAndHead, 16, envelope.epoch);
+  setU32(headerAndHead, 24, envelope.deadlineMs);
+  setU32(headerAndHead, HEAD_LENGTH_OFFSET, headerAndHead.length - FRAME_HEADER_BYTES);
+  setU32(headerAndHead, BODY_LENGTH_OFFSET, body.length);
+  setU32(headerAndHead, CRC_OFFSET, 0);
+  setU32(headerAndHead, CRC_OFFSET, combineChecksum(headerAndHead, body));
+}
+
+interface PartialFrame {
+  readonly headerAndHead: Buffer;
+  readonly body: Buffer;
+  /** Bytes received so far, including the header. */
+  filled: number;
+}
+
+export class FrameDecoder {
+  readonly #limits: FrameLimitTable;
+  /** Unprocessed input. Holds more than one chunk only while the caller is not consuming frames. */
+  readonly #chunks: Buffer[] = [];
+  #offset = 0;
+  /** Whether the last chunk still references the caller's buffer. */
+  #isBorrowed = false;
+  #bufferedBytes = 0;
+  /** Accumulates a header that spans chunks. */
+  readonly #header = Buffer.allocUnsafe(FRAME_HEADER_BYTES);
+  #headerFilled = 0;
+  /** A frame with a validated header that is still being assembled. */
+  #partial: PartialFrame | null = null;
+  #failure: FrameResult | null = null;
+
+  constructor(limits: FrameLimitTable) {
+    this.#limits = limits;
+  }
+
+  get bufferedBytes(): number {
+    return this.#bufferedBytes;
+  }
+
+  /** Appends input without copying it. The caller must not reuse the buffer before calling `detach`. */
+  push(chunk: Buffer): void {
+    if (chunk.length === 0 || this.#failure !== null) return;
+    this.#chunks.push(chunk);
+    this.#bufferedBytes += chunk.length;
+    this.#isBorrowed = true;
+  }
+
+  /** Copies any unprocessed bytes of the last pushed chunk, so that the caller can reuse its buffer. */
+  detach(): void {
+    const last = this.#isBorrowed ? this.#chunks.pop() : undefined;
+    if (last !== undefined) this.#chunks.push(copyToPooledBuffer(last));
+    this.#isBorrowed = false;
+  }
+
+  next(): FrameResult {
+    if (this.#failure !== null) return this.#failure;
+    for (;;) {
+      const chunk = this.#chunks[0];
+      if (chunk === undefined) return NEED_MORE;
+      const available = chunk.length - this.#offset;
+      if (this.#partial !== null) {
+        const frame = this.#partial;
+        this.#fill(frame, chunk);
+        if (frame.filled < frame.headerAndHead.length + frame.body.length) continue;
+        this.#partial = null;
+        return this.#finishFrame(frame.headerAndHead, frame.body);
+      }
+      if (this.#headerFilled > 0 || available < FRAME_HEADER_BYTES) {
+        const missingBytes = FRAME_HEADER_BYTES - this.#headerFilled;
+        this.#headerFilled += this.#copy(chunk, this.#header, this.#headerFilled, missingBytes);
+        if (this.#headerFilled < FRAME_HEADER_BYTES) continue;
+        if (this.#validateHeader(this.#header, 0) === null) break;
+        this.#headerFilled = 0;
+        const frame = this.#allocatePartial(this.#header, 0);
+        frame.filled = this.#header.copy(frame.headerAndHead);
+        if (frame.headerAndHead.length + frame.body.length === FRAME_HEADER_BYTES)
+          return this.#finishFrame(frame.headerAndHead, frame.body);
+        this.#partial = frame;
+        continue;
+      }
+      const bytes = this.#validateHeader(chunk, this.#offset);
+      if (bytes === null) break;
+      const bodyBytes = getU32(chunk, this.#offset + BODY_LENGTH_OFFSET);
+      if (available < bytes || bodyBytes >= MIN_UNSHARED_BUFFER_BYTES) {
+        this.#partial = this.#allocatePartial(chunk, this.#offset);
+        continue;
+      }
+      const end = this.#offset + bytes;
+      const headerAndHead = chunk.subarray(this.#offset, end - bodyBytes);
+      const body = bodyBytes === 0 ? EMPTY : copyToPooledBuffer(chunk.subarray(end - bodyBytes, end));
+      this.#advance(chunk, bytes);
+      return this.#finishFrame(headerAndHead, body);
+    }
+    return this.#failure ?? NEED_MORE;
+  }
+
+  /** Allocates buffers for the frame whose validated header starts at `offset`. */
+  #allocatePartial(buffer: Buffer, offset: number): PartialFrame {
+    const headerAndHeadBytes = FRAME_HEADER_BYTES + getU32(buffer, offset + HEAD_LENGTH_OFFSET);
+    const bodyBytes = getU32(buffer, offset + BODY_LENGTH_OFFSET);
+    if (bodyBytes < MIN_UNSHARED_BUFFER_BYTES) {
+      const frameBuffer = Buffer.allocUnsafe(headerAndHeadBytes + bodyBytes);
+      return {
+        headerAndHead: frameBuffer.subarray(0, headerAndHeadBytes),
+        body: frameBuffer.subarray(headerAndHeadBytes),
+        filled: 0,
+      };
+    }
+    const isPooled = this.#limits[buffer[offset + 3] ?? 0]?.freesBody === true;
+    const body = isPooled ? allocateChunk(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
+    return { headerAndHead: Buffer.allocUnsafe(headerAndHeadBytes), body, filled: 0 };
+  }
+
+  #fill(frame: PartialFrame, chunk: Buffer): void {
+    const { headerAndHead, body } = frame;
+    frame.filled +=
+      frame.filled < headerAndHead.length
+        ? this.#copy(chunk, headerAndHead, frame.filled, headerAndHead.length - frame.filled)
+        : this.#copy(
+            chunk,
+            body,
+            frame.filled - headerAndHead.length,
+            body.length - (frame.filled - headerAndHead.length),
+          );
+  }
+
+  /** Copies up to `maxBytes` from the rest of the chunk and returns the number of bytes copied. */
+  #copy(chunk: Buffer, target: Buffer, targetOffset: number, maxBytes: number): number {
+    const bytes = Math.min(maxBytes, chunk.length - this.#offset);
+    chunk.copy(target, targetOffset, this.#offset, this.#offset + bytes);
+    this.#advance(chunk, bytes);
+    return bytes;
+  }
+
+  #advance(chunk: Buffer, bytes: number): void {
+    this.#offset += bytes;
+    this.#bufferedBytes -= bytes;
+    if (this.#offset < chunk.length) return;
+    this.#chunks.shift();
+    this.#offset = 0;
+  }
+
+  /** Validates the header and returns the total frame size, or null if the header is invalid. */
+  #validateHeader(buffer: Buffer, offset: number): number | null {
+    if (buffer.readUInt16BE(offset) !== MAGIC)
+      return this.#fail('magic', `invalid magic bytes ${buffer.toString('hex', offset, offset + 4)}`);
+    if (buffer[offset + 2] !== FRAME_VERSION)
+      return this.#fail('version', `unsupported frame version ${buffer[offset + 2]}`);
+    const type = buffer[offset + 3] ?? 0;
+    const limits = this.#limits[type];
+    if (limits === undefined) return this.#fail('type', `unknown frame type ${type}`);
+    // Integers of 2^53 and above would lose precision.
+    if (getU32(buffer, offset + 8) >= 2 ** 21 || getU32(buffer, offset + 16) >= 2 ** 21)
+      return this.#fail('number', 'integer exceeds the safe range');
+    const headBytes = getU32(buffer, offset + HEAD_LENGTH_OFFSET);
+    const bodyBytes = getU32(buffer, offset + BODY_LENGTH_OFFSET);
+    if (headBytes > limits.headBytesMax)
+      return this.#fail('head-length', `head of ${headBytes} bytes exceeds the limit for frame type ${type}`);
+    if (bodyBytes > limits.bodyBytesMax)
+      return this.#fail('body-length', `body of ${bodyBytes} bytes exceeds the limit for frame type ${type}`);
+    return FRAME_HEADER_BYTES + headBytes + bodyBytes;
+  }
+
+  #finishFrame(headerAndHead: Buffer, body: Buffer): FrameResult {
+    const crc = getU32(headerAndHead, CRC_OFFSET);
+    setU32(headerAndHead, CRC_OFFSET, 0);
+    if (combineChecksum(headerAndHead, body) !== crc) {
+      this.#fail('crc', 'frame checksum mismatch');
+      return this.#failure ?? NEED_MORE;
+    }
+    return {
+      kind: 'frame',
+      type: headerAndHead[3] ?? 0,
+      reqId: getU64(headerAndHead, 8),
+      epoch: getU64(headerAndHead, 16),
+      deadlineMs: getU32(headerAndHead, 24),
+      head: headerAndHead.subarray(FRAME_HEADER_BYTES),
+      body,
+    };
+  }
+
+  #fail(reason: InvalidReason, detail: string): null {
+    this.#failure = { kind: 'invalid', reason, detail };
+    this.#chunks.length = 0;
+    this.#bufferedBytes = 0;
+    this.#partial = null;
+    return null;
+  }
+}

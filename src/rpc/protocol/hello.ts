@@ -1,0 +1,154 @@
+/**
+ * The HELLO handshake. The client sends HELLO first. The server replies with its own HELLO, or sends a rejection and
+ * closes the connection. A node sends HELLO again after it joins a cluster.
+ *
+ * Each side advertises a range of protocol versions, and the highest common version is used. Nodes of different
+ * clusters reject each other, so that a DNS mistake cannot merge two clusters. A node without a cluster may connect to
+ * any node, which lets it discover its cluster.
+ *
+ * Every version must be able to parse HELLO, so fields may only be appended.
+ *
+ * Source: protocol#identities, protocol#hello.
+ */
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { readErrorCode } from './transfer-messages.ts';
+import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
+import {
+  NO_BODY,
+  readAddressText,
+  readBoot,
+  readClusterId,
+  readNodeId,
+  readEnum,
+  writeBoot,
+  writeClusterId,
+  writeEnum,
+} from './message-fields.ts';
+import type { BootPosition, Channel } from './message.ts';
+
+export const HELLO_TYPE = 1;
+export const REJECTION_TYPE = 2;
+export const HELLO_LIMITS: FrameLimits = { headBytesMax: 4096, bodyBytesMax: 0 };
+
+const CHANNELS: readonly Channel[] = ['control', 'data', 'body'];
+const MAX_DETAIL_CHARS = 500;
+const HEADER_SPACE = Buffer.alloc(FRAME_HEADER_BYTES);
+
+export interface Hello {
+  readonly versionMin: number;
+  readonly versionMax: number;
+  /** Bit mask of optional features. None are defined yet. */
+  readonly features: number;
+  /** Null if the node has not joined a cluster. */
+  readonly clusterId: ClusterId | null;
+  readonly identity: PeerIdentity;
+  /** The node's incarnation number and the position up to which its log is fsynced (R16). */
+  readonly position: BootPosition;
+  readonly epoch: Epoch;
+  /** The channel for which the client opened the connection. */
+  readonly channel: Channel;
+}
+
+export interface HelloRejection {
+  readonly code: ErrorCode;
+  readonly detail: string;
+}
+
+export function encodeHello(hello: Hello): Buffer {
+  const writer = new BinaryWriter();
+  writer.raw(HEADER_SPACE);
+  writer.u16(hello.versionMin);
+  writer.u16(hello.versionMax);
+  writer.u32(hello.features);
+  writer.optional(hello.clusterId, writeClusterId);
+  writer.hex(hello.identity.nodeId, 16);
+  writer.text(hello.identity.name);
+  writer.text(hello.identity.advertise);
+  writer.u64(hello.identity.incarnation);
+  writeBoot(writer, hello.position);
+  writeEnum(writer, CHANNELS, hello.channel);
+  return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, deadlineMs: 0 });
+}
+
+export function encodeRejection(rejection: HelloRejection): Buffer {
+  const writer = new BinaryWriter();
+  writer.raw(HEADER_SPACE);
+  writer.text(rejection.code);
+  writer.text(rejection.detail.slice(0, MAX_DETAIL_CHARS));
+  return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });
+}
+
+function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
+  const frame = writer.finish();
+  writeFrameHeader(frame, NO_BODY, type, envelope);
+  return frame;
+}
+
+export type HelloOutcome =
+  | { readonly kind: 'hello'; readonly hello: Hello }
+  | { readonly kind: 'rejection'; readonly rejection: HelloRejection }
+  | { readonly kind: 'malformed'; readonly detail: string };
+
+/** Decodes a HELLO or a rejection. Any other frame type is reported as malformed. */
+export function decodeHello(frame: Frame): HelloOutcome {
+  const reader = new BinaryReader(frame.head);
+  try {
+    if (frame.type === HELLO_TYPE) return { kind: 'hello', hello: readHello(reader, frame.epoch) };
+    if (frame.type === REJECTION_TYPE)
+      return { kind: 'rejection', rejection: { code: readErrorCode(reader), detail: reader.text() } };
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+    return { kind: 'malformed', detail: `malformed HELLO: ${error.message}` };
+  }
+  return { kind: 'malformed', detail: `received frame type ${frame.type} before HELLO` };
+}
+
+function readHello(reader: BinaryReader, epoch: Epoch): Hello {
+  const versionMin = reader.u16();
+  const versionMax = reader.u16();
+  const features = reader.u32();
+  const clusterId = reader.optional(readClusterId);
+  const identity = {
+    nodeId: readNodeId(reader),
+    name: readAddressText(reader),
+    advertise: readAddressText(reader),
+    incarnation: reader.u64(),
+  };
+  return {
+    versionMin,
+    versionMax,
+    features,
+    clusterId,
+    identity,
+    position: readBoot(reader),
+    epoch,
+    channel: readEnum(reader, CHANNELS),
+  };
+}
+
+export type HelloNegotiation =
+  | { readonly kind: 'accepted'; readonly version: number }
+  | { readonly kind: 'rejected'; readonly rejection: HelloRejection };
+
+/** Checks that two nodes are compatible and negotiates the protocol version. Both sides reach the same result. */
+export function negotiateHello(local: Hello, remote: Hello): HelloNegotiation {
+  const version = Math.min(local.versionMax, remote.versionMax);
+  if (version < local.versionMin || version < remote.versionMin) {
+    const [older, newer] = version < local.versionMin ? [remote, local] : [local, remote];
+    const detail =
+      `${older.identity.name} supports peer protocol versions up to ${older.versionMax}, but ${newer.identity.name} ` +
+      `requires at least version ${newer.versionMin}; upgrade ${older.identity.name} one minor release at a time`;
+    return { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
+  }
+  if (local.clusterId !== null && remote.clusterId !== null && local.clusterId !== remote.clusterId) {
+    const detail =
+      `${remote.identity.name} belongs to cluster ${remote.clusterId}, but ${local.identity.name} belongs to ` +
+      `cluster ${local.clusterId}`;
+    return { kind: 'rejected', rejection: { code: 'DHT_ERR_CLUSTER_FOREIGN', detail } };
+  }
+  return { kind: 'accepted', version };
+}

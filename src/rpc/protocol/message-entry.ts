@@ -1,0 +1,53 @@
+/**
+ * The definition of a message kind: its wire type, codec and protocol version, and for requests the channel and allowed
+ * replies. All message types and lookup tables are derived from these entries.
+ */
+import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+
+/**
+ * The class of connection that carries a request. Separate connections keep membership messages from queuing behind
+ * data, and small operations from queuing behind large bodies.
+ */
+export type Channel = 'control' | 'data' | 'body';
+
+export interface MessageEntry<M> {
+  /** Frame type on the wire. Never reuse a number. */
+  readonly type: number;
+  /** The oldest supported protocol version that includes this message (domain/protocol-versions.ts). */
+  readonly minVersion: number;
+  readonly headBytesMax: number;
+  readonly bodyBytesMax: number;
+  /**
+   * If set, the receiver frees the body buffer explicitly. It frees a request's body after sending any reply except
+   * `fault`, and a reply's body after using it.
+   */
+  readonly freesBody?: true;
+  /** Writes the message's small fields (the frame head) and returns the frame body. */
+  readonly write: (head: BinaryWriter, message: M) => Uint8Array;
+  /**
+   * Decodes the message, which may retain `body`.
+   *
+   * @throws DecodeError if the input is malformed.
+   */
+  readonly read: (head: BinaryReader, body: Buffer) => M;
+}
+
+export interface RequestEntry<M, R extends { readonly kind: string }> extends MessageEntry<M> {
+  readonly channel: Channel;
+  /** The allowed reply kinds, in addition to `fault`. */
+  readonly replies: { readonly [K in R['kind']]: true };
+  /** Returns an ordering key. Requests with the same key share a connection and arrive in call order. */
+  readonly orderingKey?: (message: M) => string;
+  /** Phantom field that carries the reply type. Never set. */
+  readonly replyType?: R;
+}
+
+/** Identity function that binds the request type `M` and the reply type `R` to an entry. */
+export function request<M, R extends { readonly kind: string }>(entry: RequestEntry<M, R>): RequestEntry<M, R> {
+  return entry;
+}
+
+export function reply<M>(entry: MessageEntry<M>): MessageEntry<M> {
+  return entry;
+}

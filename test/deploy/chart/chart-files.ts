@@ -1,0 +1,66 @@
+/**
+ * Helpers for reading and rendering the chart. Helm is not available from npm, so most tests use the committed render
+ * in k8s/base instead.
+ */
+import { spawnSync } from 'node:child_process';
+import { readFileSync, readdirSync } from 'node:fs';
+import path from 'node:path';
+import { parse, parseAllDocuments } from 'yaml';
+
+export const ROOT = path.resolve(import.meta.dirname, '../../..');
+export const CHART = path.join(ROOT, 'charts/dht');
+export const BASE = path.join(ROOT, 'k8s/base/dht.yaml');
+
+export interface Manifest {
+  readonly apiVersion: string;
+  readonly kind: string;
+  readonly metadata: {
+    readonly name: string;
+    readonly namespace?: string;
+    readonly labels?: Readonly<Record<string, string>>;
+    readonly annotations?: Readonly<Record<string, string>>;
+  };
+  readonly [field: string]: unknown;
+}
+
+export function readText(file: string): string {
+  return readFileSync(file, 'utf8');
+}
+
+export function readValues(file: string): unknown {
+  return parse(readText(path.join(CHART, file)));
+}
+
+/** Returns the chart-relative paths of the values files in `ci/`. */
+export function listCiValuesFiles(): readonly string[] {
+  return readdirSync(path.join(CHART, 'ci')).map((name) => `ci/${name}`);
+}
+
+export function parseManifests(text: string): readonly Manifest[] {
+  return parseAllDocuments(text)
+    .map((document) => {
+      if (document.errors.length > 0) throw document.errors[0] ?? new Error('Invalid YAML');
+      return document.toJS() as Manifest | null;
+    })
+    .filter((manifest) => manifest !== null);
+}
+
+/** The Helm executable, from DHT_TEST_HELM or the PATH. Null if Helm is not installed. */
+export const HELM: string | null =
+  [process.env['DHT_TEST_HELM'] ?? 'helm', 'helm', 'helm3'].find(
+    (name) => spawnSync(name, ['version', '--short']).status === 0,
+  ) ?? null;
+
+export type RenderResult =
+  { readonly kind: 'rendered'; readonly text: string } | { readonly kind: 'failed'; readonly message: string };
+
+/** Runs `helm template` for the given release and namespace. */
+export function render(release: string, namespace: string, args: readonly string[]): RenderResult {
+  // Helm builds without version information default to Kubernetes 1.20.
+  const { status, stdout, stderr } = spawnSync(
+    HELM ?? 'helm',
+    ['template', release, CHART, '--namespace', namespace, '--kube-version', '1.34.0', ...args],
+    { encoding: 'utf8' },
+  );
+  return status === 0 ? { kind: 'rendered', text: stdout } : { kind: 'failed', message: stderr };
+}

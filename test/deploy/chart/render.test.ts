@@ -1,0 +1,262 @@
+/** Renders the chart with Helm 3 or 4, if installed, and checks the output and the validation errors. */
+import { describe, expect, test } from '@jest/globals';
+import { spawnSync } from 'node:child_process';
+import { readdirSync } from 'node:fs';
+import path from 'node:path';
+import {
+  CHART,
+  HELM,
+  ROOT,
+  listCiValuesFiles,
+  parseManifests,
+  readText,
+  render,
+  type Manifest,
+} from './chart-files.ts';
+import { validateManifest } from './manifest-types.ts';
+import { RENDERS } from '../../../scripts/generate/k8s-base.ts';
+
+const withHelm = HELM === null ? describe.skip : describe;
+if (HELM === null) console.warn('Skipping chart rendering tests: helm is not on the PATH');
+
+function renderOrThrow(args: readonly string[], release = 'dht'): string {
+  const outcome = render(release, 'dht', args);
+  if (outcome.kind === 'failed') throw new Error(outcome.message);
+  return outcome.text;
+}
+
+/** Helm 3 and 4 output differs only in blank lines. */
+const withoutBlankLines = (text: string): string => text.replace(/\n\s*\n+/g, '\n');
+
+withHelm('rendering', () => {
+  test.each(RENDERS.map(({ file, args }) => [path.basename(file), file, args] as const))(
+    'matches the committed %s',
+    (_name, file, args) => {
+      expect(withoutBlankLines(renderOrThrow(args))).toBe(withoutBlankLines(readText(file)));
+    },
+  );
+
+  test('is deterministic', () => {
+    expect(renderOrThrow([])).toBe(renderOrThrow([]));
+  });
+
+  test.each(listCiValuesFiles())('with %s matches the Kubernetes schema', (file) => {
+    const resources = parseManifests(renderOrThrow(['--values', path.join(CHART, file)]));
+    expect(resources.length).toBeGreaterThan(3);
+    for (const manifest of resources) expect(validateManifest(manifest)).toEqual([]);
+  });
+
+  test.each(listCiValuesFiles())('with %s every Secret survives an uninstall and has no data to overwrite', (file) => {
+    const override = ['--set', 'commonAnnotations.helm\\.sh/resource-policy=delete,cluster.existingSecret='];
+    const resources = parseManifests(
+      renderOrThrow(['--values', path.join(CHART, file), ...override, '--set', 'kubernetes.enabled=true']),
+    );
+    const secrets = resources.filter(({ kind }) => kind === 'Secret');
+    expect(secrets.map(({ metadata }) => metadata.annotations?.['helm.sh/resource-policy'])).toEqual(['keep']);
+    expect(secrets[0]).not.toHaveProperty('data');
+  });
+
+  test('two releases in one namespace share no name and no selector', () => {
+    const names = (release: string): readonly string[] =>
+      parseManifests(renderOrThrow([], release)).map(({ kind, metadata }) => `${kind} ${metadata.name}`);
+    const firstNames = names('one');
+    expect(names('two').filter((name) => firstNames.includes(name))).toEqual([]);
+    expect(renderOrThrow([], 'one')).toContain('app.kubernetes.io/instance: one');
+  });
+
+  test("truncates long release names to fit the controller's suffix", () => {
+    const set = parseManifests(renderOrThrow([], 'r'.repeat(53))).find(({ kind }) => kind === 'StatefulSet');
+    expect(set?.metadata.name.length).toBeLessThanOrEqual(52);
+  });
+
+  test('omits replicas when replicaCount is null', () => {
+    const set = parseManifests(renderOrThrow(['--set', 'replicaCount=null'])).find(
+      ({ kind }) => kind === 'StatefulSet',
+    );
+    expect(set?.['spec']).not.toHaveProperty('replicas');
+  });
+
+  test('tolerates missing keys when --reuse-values carries over 0.1 values', () => {
+    expect(
+      renderOrThrow(
+        ['gateway.allowedHosts', 'gateway.auth.anonymous', 'probes.port'].flatMap((added) => [
+          '--set',
+          `${added}=null`,
+        ]),
+      ),
+    ).toBe(renderOrThrow([]));
+  });
+
+  test('omits the PodDisruptionBudget for a single node, where it would block drains', () => {
+    expect(
+      parseManifests(renderOrThrow(['--set', 'replicaCount=1'])).some(({ kind }) => kind === 'PodDisruptionBudget'),
+    ).toBe(false);
+  });
+
+  test('installs dashboards unmodified, labeled for the Grafana sidecar', () => {
+    const directory = path.join(CHART, 'files/dashboards');
+    const installed = parseManifests(
+      renderOrThrow(
+        [
+          '--set',
+          'metrics.dashboards.enabled=true,metrics.dashboards.folder=Storage,metrics.dashboards.namespace=monitoring',
+        ],
+        'one',
+      ),
+    ).filter(({ metadata }) => metadata.labels?.['grafana_dashboard'] === '1');
+    expect(
+      installed.map(({ kind, metadata }) => [
+        kind,
+        metadata.name,
+        metadata.namespace,
+        metadata.annotations?.['grafana_folder'],
+      ]),
+    ).toEqual(
+      ['node', 'overview', 'ring'].map((name) => ['ConfigMap', `one-dht-dashboard-${name}`, 'monitoring', 'Storage']),
+    );
+    const files = Object.assign({}, ...installed.map((manifest) => manifest['data'])) as Readonly<
+      Record<string, string>
+    >;
+    expect(Object.keys(files).sort()).toEqual(readdirSync(directory).sort());
+    for (const [name, text] of Object.entries(files)) expect(text).toBe(readText(path.join(directory, name)));
+  });
+
+  test('installs no dashboards by default', () => {
+    expect(renderOrThrow([])).not.toContain('grafana_dashboard');
+  });
+
+  test('the canary uses the client Service, a restricted security context and its own scrape job', () => {
+    const resources = parseManifests(
+      renderOrThrow(['--set', 'canary.enabled=true,metrics.podMonitor.enabled=true,networkPolicy.enabled=true'], 'one'),
+    ).filter(({ metadata }) => metadata.name === 'one-dht-canary');
+    expect(resources.map(({ kind }) => kind).sort()).toEqual(['Deployment', 'NetworkPolicy', 'PodMonitor']);
+    const text = JSON.stringify(resources.find(({ kind }) => kind === 'Deployment'));
+    for (const part of [
+      '"value":"http://one-dht:80"',
+      '"readOnlyRootFilesystem":true',
+      '"runAsNonRoot":true',
+      '"type":"Recreate"',
+      '"automountServiceAccountToken":false',
+      '"path":"/livez"',
+    ])
+      expect(text).toContain(part);
+    expect(JSON.stringify(resources.find(({ kind }) => kind === 'PodMonitor'))).toContain(
+      '"targetLabel":"job","replacement":"one-dht-canary"',
+    );
+    expect(renderOrThrow([])).not.toContain('canary');
+  });
+
+  test.each([
+    ['default token', [], 'dht-cluster tokens', 'dht-cluster tokens'],
+    ['existing gateway Secret', ['gateway.auth.existingSecret=existing'], 'existing tokens', 'existing tokens'],
+    ['dedicated canary Secret', ['canary.tokenSecret.name=custom'], 'custom token', 'dht-cluster tokens'],
+    ['none', ['gateway.auth.anonymous=true'], null, null],
+  ])(
+    'the canary and test pods receive tokens only as mounted files: %s',
+    (_title, overrides, canarySecret, testSecret) => {
+      const resources = parseManifests(
+        renderOrThrow(['canary.enabled=true', ...overrides].flatMap((set) => ['--set', set])),
+      );
+      const clients = resources.filter(
+        ({ kind, metadata }) => kind === 'Pod' || (kind === 'Deployment' && metadata.name === 'dht-canary'),
+      );
+      const mounted = clients.map(({ metadata, ...manifest }) => {
+        const text = JSON.stringify(manifest);
+        expect(text).not.toContain('secretKeyRef');
+        return [
+          metadata.name,
+          /"secretName":"([\w-]+)","items":\[\{"key":"(\w+)"/.exec(text)?.slice(1).join(' ') ?? null,
+        ];
+      });
+      expect(Object.fromEntries(mounted)).toEqual({
+        'dht-canary': canarySecret,
+        'dht-test-object': testSecret,
+        'dht-test-ring': null,
+      });
+    },
+  );
+
+  test('the HTTPS test pod mounts the certificate but not the private key', () => {
+    const pod = parseManifests(renderOrThrow(['--set', 'gateway.tls.existingSecret=custom'])).find(
+      ({ metadata }) => metadata.name === 'dht-test-object',
+    );
+    const text = JSON.stringify(pod);
+    expect(text).toContain('"secretName":"custom","items":[{"key":"tls.crt","path":"tls.crt"}]');
+    expect(text).toContain('https://dht:80');
+  });
+
+  test.each<[string, string, readonly string[]]>([
+    [
+      'anonymous access combined with a token Secret',
+      'both anonymous and existingSecret',
+      ['gateway.auth.anonymous=true', 'gateway.auth.existingSecret=tokens'],
+    ],
+    [
+      'disabled API access without a token Secret',
+      'requires gateway.auth.existingSecret',
+      ['kubernetes.enabled=false', 'cluster.existingSecret=existing'],
+    ],
+    ['OrderedReady', 'podManagementPolicy must be Parallel', ['podManagementPolicy=OrderedReady']],
+    [
+      'a grace period shorter than the shutdown',
+      'terminationGracePeriodSeconds is 30',
+      ['terminationGracePeriodSeconds=30'],
+    ],
+    ['disabled API access without a cluster Secret', 'requires cluster.existingSecret', ['kubernetes.enabled=false']],
+    [
+      'volume deletion without handoff',
+      'whenScaled=Delete',
+      ['shutdown.leavePolicy=never', 'persistence.retentionPolicy.whenScaled=Delete'],
+    ],
+    ['two monitors', 'scraped twice', ['metrics.podMonitor.enabled=true', 'metrics.serviceMonitor.enabled=true']],
+    ['a schema error', 'replicaCount', ['replicaCount=-2']],
+  ])('rejects %s', (_title, message, overrides) => {
+    const outcome = render(
+      'dht',
+      'dht',
+      overrides.flatMap((set) => ['--set', set]),
+    );
+    expect(outcome.kind === 'failed' ? outcome.message : '').toContain(message);
+  });
+
+  test('reports all validation errors together', () => {
+    const outcome = render('dht', 'dht', [
+      '--set',
+      'podManagementPolicy=OrderedReady',
+      '--set',
+      'terminationGracePeriodSeconds=30',
+    ]);
+    const message = outcome.kind === 'failed' ? outcome.message : '';
+    expect(message).toContain('Parallel');
+    expect(message).toContain('terminationGracePeriodSeconds');
+  });
+});
+
+const HAS_KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
+(HAS_KUBECTL ? describe : describe.skip)('Kustomize overlays', () => {
+  const overlay = (name: string): readonly Manifest[] => {
+    const { status, stdout, stderr } = spawnSync('kubectl', ['kustomize', path.join(ROOT, 'k8s/overlays', name)], {
+      encoding: 'utf8',
+    });
+    if (status !== 0) throw new Error(stderr);
+    return parseManifests(stdout);
+  };
+
+  test.each(['development', 'production'])('%s matches the Kubernetes schema', (name) => {
+    for (const manifest of overlay(name)) expect(validateManifest(manifest)).toEqual([]);
+  });
+
+  test('development has one node without a volume and without a disruption budget', () => {
+    const resources = overlay('development');
+    expect(resources.some(({ kind }) => kind === 'PodDisruptionBudget')).toBe(false);
+    expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 1 } });
+    expect(resources.find(({ kind }) => kind === 'StatefulSet')?.['spec']).not.toHaveProperty('volumeClaimTemplates');
+  });
+
+  test('production has five nodes, HTTPS and a network policy', () => {
+    const resources = overlay('production');
+    expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 5 } });
+    expect(resources.some(({ kind }) => kind === 'NetworkPolicy')).toBe(true);
+    expect(JSON.stringify(resources)).toContain('DHT_TLS_CERT_FILE');
+  });
+});

@@ -1,0 +1,210 @@
+/**
+ * Client for the Kubernetes test cluster in the current kubeconfig. Installing the chart requires Helm on the PATH and
+ * the image loaded into the cluster. See test/e2e/chaos/README.md for the DHT_TEST_* variables.
+ */
+import { spawn } from 'node:child_process';
+import * as k8s from '@kubernetes/client-node';
+import { CHART, HELM } from '../chart/chart-files.ts';
+
+/** Image under test. Empty selects the chart default. */
+export const IMAGE = process.env['DHT_TEST_IMAGE'] ?? '';
+const IMAGE_NAME = /^(.+):([^:/]+)$/;
+
+/** Returns why the chart cannot be installed from this machine, or null if it can. */
+export function findMissingPrerequisite(): string | null {
+  if (HELM === null) return 'helm is not on the PATH';
+  if (IMAGE !== '' && !IMAGE_NAME.test(IMAGE)) return 'DHT_TEST_IMAGE must be a name with a tag, such as dht:0.2.0';
+  return null;
+}
+
+/** Identifies a Kubernetes node to a DHT_TEST_* hook: by name, or by number if it is called n<number>. */
+export function toNodeArgument(node: string): string {
+  return node.replace(/^n(?=\d+$)/, '');
+}
+
+export interface PodState {
+  readonly name: string;
+  readonly uid: string;
+  readonly ip: string;
+  readonly node: string;
+  readonly isReady: boolean;
+  readonly isTerminating: boolean;
+  readonly restarts: number;
+}
+
+export class KubeClient {
+  readonly namespace: string;
+  readonly config = new k8s.KubeConfig();
+  readonly core: k8s.CoreV1Api;
+  readonly apps: k8s.AppsV1Api;
+
+  constructor(namespace: string) {
+    const { config } = this;
+    config.loadFromDefault();
+    this.namespace = namespace;
+    this.core = config.makeApiClient(k8s.CoreV1Api);
+    this.apps = config.makeApiClient(k8s.AppsV1Api);
+  }
+
+  /** Creates the namespace with the restricted Pod Security Standard enforced. */
+  async create(): Promise<void> {
+    await this.core.createNamespace({
+      body: { metadata: { name: this.namespace, labels: { 'pod-security.kubernetes.io/enforce': 'restricted' } } },
+    });
+  }
+
+  async remove(): Promise<void> {
+    await this.core.deleteNamespace({ name: this.namespace, gracePeriodSeconds: 0 }).catch(() => undefined);
+  }
+
+  /** Lists the node pods of a release, sorted by ordinal. */
+  async listPods(release: string): Promise<readonly PodState[]> {
+    const { items } = await this.core.listNamespacedPod({
+      namespace: this.namespace,
+      labelSelector: `app.kubernetes.io/instance=${release},app.kubernetes.io/component=node`,
+    });
+    return items
+      .map(({ metadata, status, spec }) => ({
+        name: metadata?.name ?? '',
+        uid: metadata?.uid ?? '',
+        ip: status?.podIP ?? '',
+        node: spec?.nodeName ?? '',
+        isReady: status?.conditions?.some(({ type, status: value }) => type === 'Ready' && value === 'True') ?? false,
+        isTerminating: metadata?.deletionTimestamp !== undefined,
+        restarts: status?.containerStatuses?.[0]?.restartCount ?? 0,
+      }))
+      .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
+  }
+
+  async waitUntilReady(release: string, count: number, timeoutMs: number): Promise<readonly PodState[]> {
+    await until(
+      async () => {
+        const pods = await this.listPods(release);
+        return pods.length === count && pods.every(({ isReady, isTerminating }) => isReady && !isTerminating);
+      },
+      timeoutMs,
+      `${count} pods of ${release} are ready`,
+    );
+    return await this.listPods(release);
+  }
+
+  async getServiceUrl(release: string): Promise<string> {
+    const service = await this.core.readNamespacedService({ namespace: this.namespace, name: fullname(release) });
+    return `http://${service.spec?.clusterIP ?? ''}:${service.spec?.ports?.[0]?.port ?? 0}`;
+  }
+
+  async readSecretEntry(name: string, entry: string): Promise<string | null> {
+    const { data } = await this.core.readNamespacedSecret({ namespace: this.namespace, name });
+    const value = data?.[entry];
+    return value === undefined ? null : Buffer.from(value, 'base64').toString();
+  }
+
+  async removeSecretEntry(name: string, entry: string): Promise<void> {
+    const secret = await this.core.readNamespacedSecret({ namespace: this.namespace, name });
+    delete secret.data?.[entry];
+    await this.core.replaceNamespacedSecret({ namespace: this.namespace, name, body: secret });
+  }
+
+  /**
+   * Returns the first gateway token of a release. "anonymous" or an empty string means that authentication is disabled.
+   */
+  async readToken(release: string): Promise<string> {
+    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
+  }
+
+  /** The first `name:token` line of the cluster Secret, which is also an S3 key pair. Empty if there is none. */
+  async readNamedToken(release: string): Promise<string> {
+    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
+  }
+
+  async deletePod(name: string, gracePeriodSeconds: number): Promise<void> {
+    await this.core.deleteNamespacedPod({ namespace: this.namespace, name, gracePeriodSeconds });
+  }
+
+  async scale(release: string, replicas: number): Promise<void> {
+    const set = { namespace: this.namespace, name: fullname(release) };
+    // Without a resourceVersion the update cannot conflict with the controller's status updates.
+    const body = { metadata: set, spec: { replicas } };
+    await this.apps.replaceNamespacedStatefulSetScale({ ...set, body });
+  }
+}
+
+export function fullname(release: string): string {
+  return release.includes('dht') ? release : `${release}-dht`;
+}
+
+/**
+ * Runs Helm and returns its output.
+ *
+ * @throws Error with the output if Helm fails.
+ */
+export async function helm(...args: readonly string[]): Promise<string> {
+  return await runCommand(HELM ?? 'helm', args);
+}
+
+export async function install(client: KubeClient, release: string, ...sets: readonly string[]): Promise<void> {
+  await helm(
+    'upgrade',
+    '--install',
+    release,
+    CHART,
+    '--namespace',
+    client.namespace,
+    ...buildImageArguments(),
+    ...sets.flatMap((set) => ['--set', set]),
+    '--wait',
+    '--timeout',
+    '5m',
+  );
+}
+
+export async function uninstall(client: KubeClient, release: string): Promise<void> {
+  await helm('uninstall', release, '--namespace', client.namespace, '--wait', '--timeout', '5m');
+}
+
+/** Returns the Helm arguments that select the image under test. */
+export function buildImageArguments(): readonly string[] {
+  if (IMAGE === '') return [];
+  const [, repository = '', tag = ''] = IMAGE_NAME.exec(IMAGE) ?? [];
+  return ['--set', `image.registry=,image.repository=${repository},image.tag=${tag}`];
+}
+
+export function runCommand(program: string, args: readonly string[]): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+    let text = '';
+    child.stdout.on('data', (bytes: Buffer) => {
+      text += bytes.toString();
+    });
+    child.stderr.on('data', (bytes: Buffer) => {
+      text += bytes.toString();
+    });
+    child.on('error', reject);
+    child.on('close', (code) => {
+      if (code === 0) resolve(text);
+      else reject(new Error(`${program} ${args.join(' ')}: exit ${code ?? 'by a signal'}\n${text}`));
+    });
+  });
+}
+
+export function isCommandSet(name: string): boolean {
+  return (process.env[name] ?? '') !== '';
+}
+
+export async function until(
+  condition: () => Promise<boolean>,
+  timeoutMs: number,
+  description: string,
+): Promise<number> {
+  const startMs = performance.now();
+  for (;;) {
+    if (await condition().catch(() => false)) return performance.now() - startMs;
+    if (performance.now() - startMs > timeoutMs)
+      throw new Error(`Timed out after ${timeoutMs} ms waiting until ${description}`);
+    await new Promise((resolve) => {
+      setTimeout(resolve, 200);
+    });
+  }
+}

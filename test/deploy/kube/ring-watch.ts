@@ -1,0 +1,102 @@
+/** Polls pod metrics (every second) and the cluster layout (every 50 ms) during a test step. */
+import type { RingView } from '../../../src/node/status/node-service.ts';
+import type { KubeClient } from './kube-client.ts';
+import { http } from '../../support/retrying-load.ts';
+
+const ADMIN_PORT = 9464;
+
+export const adminUrl = (ip: string): string => `http://${ip}:${ADMIN_PORT}`;
+
+export function fetchAdminJson<T>(ip: string, route: string): Promise<T> {
+  return fetchJson(`${adminUrl(ip)}${route}`);
+}
+
+export async function fetchJson<T>(url: string): Promise<T> {
+  const { status, body } = await http('GET', url);
+  if (status !== 200) throw new Error(`${url}: ${status} ${body.toString()}`);
+  return JSON.parse(body.toString()) as T;
+}
+
+/** Sums the series whose labels contain `labels`. Returns null if the admin port at `url` does not respond. */
+export async function scrapeMetric(url: string, name: string, labels = ''): Promise<number | null> {
+  const response = await http('GET', `${url}/metrics`).catch(() => null);
+  if (response?.status !== 200) return null;
+  let sum = 0;
+  for (const line of response.body.toString().split('\n')) {
+    if ((line.startsWith(`${name}{`) || line.startsWith(`${name} `)) && line.includes(labels))
+      sum += Number(line.slice(line.lastIndexOf(' ') + 1));
+  }
+  return sum;
+}
+
+export interface WatchResult {
+  /** Unavailable token ranges at each scrape, summed over the pods. */
+  readonly unavailable: readonly number[];
+  /** Each stable layout observed, in epoch order. */
+  readonly stable: readonly RingView[];
+  /** Bytes streamed since the watch started, including by pods that have since terminated. */
+  readonly movedBytes: number;
+}
+
+export class RingWatch {
+  readonly #client: KubeClient;
+  readonly #release: string;
+  #isRunning = true;
+  readonly #unavailable: number[] = [];
+  readonly #stable: RingView[] = [];
+  readonly #movedBefore = new Map<string, number>();
+  readonly #movedNow = new Map<string, number>();
+  readonly #loops: readonly Promise<void>[];
+
+  private constructor(client: KubeClient, release: string) {
+    this.#client = client;
+    this.#release = release;
+    this.#loops = [this.#repeat(1000, () => this.#scrape()), this.#repeat(50, () => this.#pollLayout())];
+  }
+
+  static async start(client: KubeClient, release: string): Promise<RingWatch> {
+    const watch = new RingWatch(client, release);
+    await watch.#scrape();
+    for (const [uid, bytes] of watch.#movedNow) watch.#movedBefore.set(uid, bytes);
+    return watch;
+  }
+
+  async stop(): Promise<WatchResult> {
+    this.#isRunning = false;
+    await Promise.all(this.#loops);
+    await this.#scrape();
+    await this.#pollLayout();
+    const movedBytes = [...this.#movedNow].reduce(
+      (sum, [uid, bytes]) => sum + bytes - (this.#movedBefore.get(uid) ?? 0),
+      0,
+    );
+    return { unavailable: this.#unavailable, stable: this.#stable, movedBytes };
+  }
+
+  async #repeat(delayMs: number, run: () => Promise<void>): Promise<void> {
+    while (this.#isRunning) {
+      await run().catch(() => undefined);
+      await new Promise((resolve) => {
+        setTimeout(resolve, delayMs);
+      });
+    }
+  }
+
+  async #scrape(): Promise<void> {
+    const pods = (await this.#client.listPods(this.#release)).filter(({ ip, isReady }) => ip !== '' && isReady);
+    let unavailable = 0;
+    for (const { ip, uid } of pods) {
+      unavailable += (await scrapeMetric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
+      const streamedBytes = await scrapeMetric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
+      if (streamedBytes !== null) this.#movedNow.set(uid, streamedBytes);
+    }
+    this.#unavailable.push(unavailable);
+  }
+
+  async #pollLayout(): Promise<void> {
+    const first = (await this.#client.listPods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
+    if (first === undefined) return;
+    const ring = await fetchAdminJson<RingView>(first.ip, '/v1/ring');
+    if (ring.phase === 'stable' && ring.epoch > (this.#stable.at(-1)?.epoch ?? 0)) this.#stable.push(ring);
+  }
+}

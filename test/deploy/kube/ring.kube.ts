@@ -1,0 +1,459 @@
+/**
+ * Exercises the chart on a real Kubernetes cluster: install, scale, restart, kill, volume loss, drain, partition and
+ * uninstall. After each step, the initial objects and all writes acknowledged to a background client are verified.
+ */
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
+import { randomBytes } from 'node:crypto';
+import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
+import { computeWorstCaseMovedBytes, type SizedObject } from '../../support/rebalance-bytes.ts';
+import {
+  KubeClient,
+  runCommand,
+  helm,
+  buildImageArguments,
+  install,
+  isCommandSet,
+  toNodeArgument,
+  uninstall,
+  until,
+  findMissingPrerequisite,
+} from './kube-client.ts';
+import { sha256Hex, http, Load, requestWithRetry, setBearerToken } from '../../support/retrying-load.ts';
+import { CHART } from '../chart/chart-files.ts';
+import { fetchAdminJson, adminUrl, RingWatch } from './ring-watch.ts';
+
+const RELEASE = 'dht';
+const READY_TIMEOUT_MS = 120_000;
+/** Time allowed for a pod to terminate on scale-down, including drain delay and handoff. */
+const TERMINATION_TIMEOUT_MS = 180_000;
+/** Covers the reap delay plus two StatefulSet reads one minute apart. */
+const REAP_TIMEOUT_MS = 300_000;
+/**
+ * Allows for objects written by the background load and for retransmission after broken connections. The simulator
+ * checks the exact byte count.
+ */
+const MAX_STREAMED_RATIO = 1.5;
+const OBJECT_COUNT = 120;
+
+const reason = findMissingPrerequisite();
+if (reason !== null) throw new Error(reason);
+
+describe('Helm chart on Kubernetes', () => {
+  const client = new KubeClient(`dht-test-${randomBytes(3).toString('hex')}`);
+  const objects = new Map<string, string>();
+  const sizes: SizedObject[] = [];
+  let url = '';
+
+  beforeAll(async () => {
+    await client.create();
+  });
+  afterAll(async () => {
+    await client.remove();
+  });
+
+  async function storeObjects(): Promise<void> {
+    for (let i = 0; i < OBJECT_COUNT; i++) {
+      const body = randomBytes(i % 10 === 0 ? 2_000_000 : 20_000 + 500 * i);
+      const name = `initial/${i}`;
+      const { status } = await requestWithRetry('PUT', `${url}/v1/objects/${name}`, body);
+      if (status !== 201) throw new Error(`PUT ${name}: ${status}`);
+      objects.set(name, sha256Hex(body));
+      sizes.push({ name, size: body.length });
+    }
+  }
+
+  /** Returns the keys whose content is missing or differs from the acknowledged write. */
+  async function findLostKeys(
+    baseUrl: string,
+    expected: ReadonlyMap<string, string> = objects,
+  ): Promise<readonly string[]> {
+    const failures: string[] = [];
+    for (const [name, digest] of expected) {
+      const response = await requestWithRetry('GET', `${baseUrl}/v1/objects/${name}`, null, 30_000);
+      if (response.status !== 200 || sha256Hex(response.body) !== digest) failures.push(`${name}: ${response.status}`);
+    }
+    return failures;
+  }
+
+  async function waitUntilStable(members: number, timeoutMs = TERMINATION_TIMEOUT_MS): Promise<RingView> {
+    let view: RingView | null = null;
+    await until(
+      async () => {
+        const pods = await client.listPods(RELEASE);
+        const rings = await Promise.all(
+          pods.filter(({ isTerminating }) => !isTerminating).map(({ ip }) => fetchAdminJson<RingView>(ip, '/v1/ring')),
+        );
+        view = rings[0] ?? null;
+        return (
+          rings.length >= members &&
+          rings.every(
+            (ring) =>
+              ring.phase === 'stable' &&
+              ring.members.length === members &&
+              ring.epoch === rings[0]?.epoch &&
+              // `arcs` is the API's field name for token ranges.
+              ring.arcs.unavailable === 0,
+          )
+        );
+      },
+      timeoutMs,
+      `all pods agree on ${members} members`,
+    );
+    return view as unknown as RingView;
+  }
+
+  /**
+   * Runs an action under client load. Asserts that every request succeeds within the client's retry timeout and that no
+   * write is lost.
+   */
+  async function runUnderLoad(
+    label: string,
+    action: () => Promise<void>,
+  ): Promise<{ unavailable: readonly number[]; movedBytes: number; requiredBytes: number }> {
+    const load = new Load(url, `load/${label.replaceAll(' ', '-')}`);
+    const watch = await RingWatch.start(client, RELEASE);
+    await action();
+    const result = await watch.stop();
+    const report = await load.stop();
+    console.log(
+      `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
+        `${report.longestMs.toFixed(0)} ms, ${result.unavailable.length} scrapes, ${result.stable.length} ` +
+        `layouts, ${result.movedBytes} bytes moved`,
+    );
+    expect(report.failures).toEqual([]);
+    expect(await findLostKeys(url, load.acknowledged)).toEqual([]);
+    const requiredBytes = result.stable
+      .slice(1)
+      .reduce((sum, after, i) => sum + computeWorstCaseMovedBytes(result.stable[i] as RingView, after, sizes), 0);
+    return { unavailable: result.unavailable, movedBytes: result.movedBytes, requiredBytes };
+  }
+
+  test('is ready within two minutes with the defaults', async () => {
+    const startMs = performance.now();
+    await install(client, RELEASE);
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    console.log(`ready after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
+    expect(performance.now() - startMs).toBeLessThan(READY_TIMEOUT_MS);
+    url = await client.getServiceUrl(RELEASE);
+  });
+
+  test('requires the token generated at install', async () => {
+    expect((await http('GET', `${url}/v1/objects`)).status).toBe(401);
+    setBearerToken(await client.readToken(RELEASE));
+    expect((await http('GET', `${url}/v1/objects`)).status).toBe(200);
+  });
+
+  test('serves objects written through the Service from every pod', async () => {
+    await storeObjects();
+    for (const { ip } of await client.listPods(RELEASE)) expect(await findLostKeys(`http://${ip}:8080`)).toEqual([]);
+  });
+
+  test('passes helm test', async () => {
+    expect(await helm('test', RELEASE, '--namespace', client.namespace)).toContain('Succeeded');
+  });
+
+  test.each<[string, (replicas: number) => Promise<void>]>([
+    ['helm upgrade', (replicas) => install(client, RELEASE, `replicaCount=${replicas}`)],
+    ['kubectl scale', (replicas) => client.scale(RELEASE, replicas)],
+  ])('scales to 5, 3, 1 and 3 nodes with %s without data loss', async (method, scale) => {
+    for (const replicas of [5, 3, 1, 3]) {
+      const before = new Set(
+        (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
+          ({ metadata }) => metadata?.name,
+        ),
+      );
+      const { unavailable, movedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
+        await scale(replicas);
+        await until(
+          async () => (await client.listPods(RELEASE)).length === replicas,
+          TERMINATION_TIMEOUT_MS,
+          `${replicas} pods exist`,
+        );
+        await client.waitUntilReady(RELEASE, replicas, READY_TIMEOUT_MS);
+        await waitUntilStable(replicas);
+      });
+      expect(unavailable.filter((ranges) => ranges > 0)).toEqual([]);
+      console.log(
+        `${method} to ${replicas}: streamed ${movedBytes}, required ${requiredBytes}, ratio ` +
+          `${requiredBytes === 0 ? 'none' : (movedBytes / requiredBytes).toFixed(3)}`,
+      );
+      if (requiredBytes > 0) expect(movedBytes / requiredBytes).toBeLessThanOrEqual(MAX_STREAMED_RATIO);
+      expect(await findLostKeys(url)).toEqual([]);
+      const after = new Set(
+        (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
+          ({ metadata }) => metadata?.name,
+        ),
+      );
+      for (const claim of before) expect(after).toContain(claim);
+    }
+  });
+
+  test('completes a rolling restart without failed requests', async () => {
+    const before = (await client.listPods(RELEASE)).map(({ uid }) => uid);
+    await runUnderLoad('rolling restart', async () => {
+      await install(client, RELEASE, `podAnnotations.restarted=${randomBytes(4).toString('hex')}x`);
+      await until(
+        async () => (await client.listPods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
+        TERMINATION_TIMEOUT_MS,
+        'every pod is replaced',
+      );
+    });
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
+  });
+
+  test('stays available when a pod is force-deleted', async () => {
+    await runUnderLoad('kill a pod', async () => {
+      await client.deletePod(`${RELEASE}-1`, 0);
+      await until(async () => (await client.listPods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+      await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    });
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
+  });
+
+  test('replaces a node whose volume is lost', async () => {
+    const original = await fetchAdminJson<NodeView>((await client.listPods(RELEASE))[2]?.ip ?? '', '/v1/node');
+    await runUnderLoad('lose a volume', async () => {
+      await client.core.deleteNamespacedPersistentVolumeClaim({
+        namespace: client.namespace,
+        name: `data-${RELEASE}-2`,
+      });
+      await client.deletePod(`${RELEASE}-2`, 0);
+      await until(
+        async () => {
+          const pod = (await client.listPods(RELEASE)).find(({ name }) => name === `${RELEASE}-2`);
+          return (
+            pod?.isReady === true && (await fetchAdminJson<NodeView>(pod.ip, '/v1/node')).nodeId !== original.nodeId
+          );
+        },
+        READY_TIMEOUT_MS,
+        'the pod has a new node ID',
+      );
+    });
+    await waitUntilStable(3);
+    const pods = await client.listPods(RELEASE);
+    expect(await findLostKeys(`http://${pods[2]?.ip ?? ''}:8080`)).toEqual([]);
+    expect((await fetchAdminJson<NodeView>(pods[2]?.ip ?? '', '/v1/node')).clusterId).toBe(original.clusterId);
+  });
+
+  test('allows only one eviction at a time', async () => {
+    const evict = (name: string): Promise<number> =>
+      client.core
+        .createNamespacedPodEviction({
+          namespace: client.namespace,
+          name,
+          body: { metadata: { name, namespace: client.namespace } },
+        })
+        .then(
+          () => 201,
+          (error: unknown) => (error as { code?: number }).code ?? 0,
+        );
+    await runUnderLoad('drain', async () => {
+      const initial = await client.listPods(RELEASE);
+      expect(await evict(`${RELEASE}-0`)).toBe(201);
+      expect(await evict(`${RELEASE}-1`)).toBe(429);
+      await until(
+        async () =>
+          (await client.listPods(RELEASE)).every(({ name, uid }) => name !== `${RELEASE}-0` || uid !== initial[0]?.uid),
+        TERMINATION_TIMEOUT_MS,
+        'the evicted pod is replaced',
+      );
+      await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    });
+    await waitUntilStable(3);
+  });
+
+  test('keeps all data when scaled to zero and back', async () => {
+    await client.scale(RELEASE, 0);
+    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await client.scale(RELEASE, 3);
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
+  });
+
+  test('a reinstall on the old volumes keeps the cluster, its encrypted objects and its access keys', async () => {
+    const [pod] = await client.listPods(RELEASE);
+    const { clusterId } = await fetchAdminJson<NodeView>(pod?.ip ?? '', '/v1/node');
+    const headers = { authorization: `Bearer ${await client.readToken(RELEASE)}`, 'content-type': 'application/json' };
+    await fetch(`${url}/v1/users/anna`, { method: 'PUT', headers, body: '{"mayCreateBuckets":true}' });
+    const created = await fetch(`${url}/v1/users/anna/keys`, { method: 'POST', headers, body: '{}' });
+    const { accessKey, secretKey } = (await created.json()) as { accessKey: string; secretKey: string };
+    const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+    const s3 = (): S3Client => new S3Client({ endpoint: url, region: 'us-east-1', forcePathStyle: true, credentials });
+    const object = { Bucket: 'encrypted', Key: 'a' };
+    // A new key or bucket takes a few seconds to reach every node's cache.
+    await until(
+      () =>
+        s3()
+          .send(new CreateBucketCommand({ Bucket: object.Bucket }))
+          .then(Boolean),
+      READY_TIMEOUT_MS,
+      'bucket',
+    );
+    const put = new PutObjectCommand({ ...object, Body: 'plaintext', ServerSideEncryption: 'AES256' });
+    await until(() => s3().send(put).then(Boolean), READY_TIMEOUT_MS, 'the encrypted object is stored');
+
+    await uninstall(client, RELEASE);
+    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await install(client, RELEASE);
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    url = await client.getServiceUrl(RELEASE);
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
+    for (const { ip } of await client.listPods(RELEASE))
+      expect((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId).toBe(clusterId);
+    const { Body, ServerSideEncryption } = await s3().send(new GetObjectCommand(object));
+    expect([await Body?.transformToString(), ServerSideEncryption]).toEqual(['plaintext', 'AES256']);
+  });
+
+  test('removes a node that was killed before it could leave', async () => {
+    const sets = ['membership.reapAfterSeconds=60'];
+    await install(client, RELEASE, ...sets, 'replicaCount=4');
+    await client.waitUntilReady(RELEASE, 4, READY_TIMEOUT_MS);
+    await waitUntilStable(4);
+    // Force deletion kills the pod during the drain delay, before it can leave.
+    await client.scale(RELEASE, 3);
+    await client.deletePod(`${RELEASE}-3`, 0);
+    await waitUntilStable(3, REAP_TIMEOUT_MS);
+    expect(await findLostKeys(url)).toEqual([]);
+    await install(client, RELEASE);
+  });
+
+  test('stays isolated from a second release that uses zones and network policies', async () => {
+    await install(
+      client,
+      'other',
+      'replicaCount=2',
+      'gateway.auth.anonymous=true',
+      'networkPolicy.enabled=true',
+      'podLabels.topology\\.kubernetes\\.io/zone=zone-x',
+    );
+    const others = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
+    const ids = new Set<string>();
+    for (const { ip } of await client.listPods(RELEASE))
+      ids.add((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
+    ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
+    expect(others.length).toBe(2);
+    expect(ids.size).toBe(2);
+    expect((await http('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
+    const { members } = await fetchAdminJson<RingView>(others[0]?.ip ?? '', '/v1/ring').catch(() => ({ members: [] }));
+    // The network policy may block the admin port from this machine, in which case the zone check is skipped.
+    for (const { zone } of members) expect(zone).toBe('zone-x');
+    expect(await helm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
+    await waitUntilStable(3);
+    await uninstall(client, 'other');
+  });
+
+  test('a reinstall bootstraps a new cluster only when every old volume is gone', async () => {
+    const readRecordedId = (): Promise<string | null> => client.readSecretEntry('other-dht-cluster', 'clusterId');
+    const deleteClaim = async (name: string): Promise<void> => {
+      const claim = { namespace: client.namespace, name };
+      await client.core.deleteNamespacedPersistentVolumeClaim(claim);
+      const isGone = (): Promise<boolean> =>
+        client.core.readNamespacedPersistentVolumeClaim(claim).then(
+          () => false,
+          () => true,
+        );
+      await until(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
+    };
+    // The previous test left the Secret and two volumes of the release "other".
+    const oldId = await readRecordedId();
+    expect(oldId).not.toBeNull();
+    await deleteClaim('data-other-dht-0');
+    const sets = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
+    await helm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...sets);
+    await until(
+      async () => {
+        const [pod] = await client.listPods('other');
+        return (await http('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
+      },
+      READY_TIMEOUT_MS,
+      'the empty pod reports the remaining claim',
+    );
+    expect(await readRecordedId()).toBe(oldId);
+
+    await deleteClaim('data-other-dht-1');
+    await client.waitUntilReady('other', 1, READY_TIMEOUT_MS);
+    expect([null, oldId]).not.toContain(await readRecordedId());
+    await uninstall(client, 'other');
+  });
+
+  test('runs without Kubernetes API access when given a Secret', async () => {
+    const stringData = { secret: randomBytes(32).toString('hex'), tokens: `tests:${await client.readToken(RELEASE)}` };
+    await client.core.createNamespacedSecret({
+      namespace: client.namespace,
+      body: { metadata: { name: 'existing' }, stringData },
+    });
+    await install(
+      client,
+      'no-api',
+      'kubernetes.enabled=false',
+      'cluster.existingSecret=existing',
+      'gateway.auth.existingSecret=existing',
+    );
+    await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
+    expect(await helm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
+    // Without the API, SIGTERM is treated as a restart and the node remains a member.
+    await client.deletePod('no-api-dht-0', 30);
+    await until(async () => (await client.listPods('no-api')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+    const pods = await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
+    expect((await fetchAdminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
+    await uninstall(client, 'no-api');
+  });
+
+  test('an upgrade keeps authentication disabled on a cluster that predates tokens', async () => {
+    const allowsAnonymous = async (): Promise<boolean> =>
+      (await fetch(`${await client.getServiceUrl('old')}/v1/objects`)).status === 200;
+    await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
+    const [before] = await client.waitUntilReady('old', 1, READY_TIMEOUT_MS);
+    await until(
+      async () => (await client.readSecretEntry('old-dht-cluster', 'clusterId')) !== null,
+      READY_TIMEOUT_MS,
+      'the cluster ID is recorded',
+    );
+    await client.removeSecretEntry('old-dht-cluster', 'tokens');
+    await install(client, 'old', 'replicaCount=1');
+    await until(
+      async () => (await client.listPods('old')).every(({ uid, isReady }) => isReady && uid !== before?.uid),
+      READY_TIMEOUT_MS,
+      'the pod is replaced',
+    );
+    expect(await allowsAnonymous()).toBe(true);
+    expect(await helm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('predates tokens');
+    expect(await helm('test', 'old', '--namespace', client.namespace)).toContain('Succeeded');
+    await uninstall(client, 'old');
+  });
+
+  const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
+  testWithPartitions('stays available while a Kubernetes node is partitioned, and recovers after healing', async () => {
+    const pods = await client.listPods(RELEASE);
+    const victim = pods[1];
+    const survivor = pods[0];
+    expect(victim?.node).not.toBe(survivor?.node);
+    const node = toNodeArgument(victim?.node ?? '');
+    await runCommand(process.env['DHT_TEST_NODE_CUT'] ?? '', [node]);
+    const partitionWrites = new Map<string, string>();
+    try {
+      for (let i = 0; i < 30; i++) {
+        const body = randomBytes(3000);
+        const { status } = await requestWithRetry(
+          'PUT',
+          `http://${survivor?.ip ?? ''}:8080/v1/objects/partition/${i}`,
+          body,
+          20_000,
+        );
+        expect([200, 201]).toContain(status);
+        partitionWrites.set(`partition/${i}`, sha256Hex(body));
+      }
+      expect(await findLostKeys(`http://${survivor?.ip ?? ''}:8080`)).toEqual([]);
+    } finally {
+      await runCommand(process.env['DHT_TEST_NODE_HEAL'] ?? '', [node]);
+    }
+    await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
+    await waitUntilStable(3);
+    expect(await findLostKeys(`http://${victim?.ip ?? ''}:8080`, partitionWrites)).toEqual([]);
+  });
+});

@@ -1,0 +1,171 @@
+/**
+ * Runs every dashboard query against a real Prometheus that scrapes a three-node cluster under load, while one node
+ * joins, is killed and restarts. Every query must succeed and return data, except for the panels listed below. Skipped
+ * if `prometheus` is not on the PATH.
+ */
+import { spawn, type ChildProcess } from 'node:child_process';
+import path from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { Load, http } from '../../support/retrying-load.ts';
+import { RealRing, reservePorts, until, type RealNode } from '../../support/real-ring.ts';
+import { listQueryPanels, readDashboards } from './dashboard-files.ts';
+import { HAS_PROMETHEUS, OTHER_JOB, PrometheusServer } from './prometheus-server.ts';
+
+const JOB = 'dht';
+/**
+ * Substitutions for Grafana variables, with windows suited to a 1 s scrape interval. Subqueries are evaluated at
+ * multiples of their step, so a 30 s step could miss a short run entirely.
+ */
+const VARIABLES: Readonly<Record<string, string>> = {
+  $namespace: '',
+  $job: '.+',
+  $instance: '.+',
+  $__rate_interval: '15s',
+  $__range: '60s',
+  ':30s]': ':1s]',
+};
+
+/** Panels that are empty outside Kubernetes, with the reason. */
+const KUBERNETES_ONLY_PANELS: ReadonlyMap<string, string> = new Map([
+  ['Desired and ready pods', 'requires kube-state-metrics'],
+  ['Container restarts', 'requires kube-state-metrics'],
+  ['Container memory utilization', 'requires the kubelet and kube-state-metrics'],
+  ['Volume utilization', 'requires the kubelet'],
+  ['Kubernetes API requests', 'requires a node running in a pod'],
+  ['Time since last Kubernetes API sync', 'requires a node running in a pod'],
+]);
+
+const substituteVariables = (expr: string): string =>
+  Object.entries(VARIABLES).reduce((text, [name, value]) => text.replaceAll(name, value), expr);
+const sleepSeconds = (count: number): Promise<void> =>
+  new Promise((resolve) => {
+    setTimeout(resolve, count * 1000);
+  });
+
+/** Sends requests that the background load omits: a large object, a listing, a delete and a missing key. */
+async function sendOtherRequests(url: string): Promise<void> {
+  const statuses: number[] = [];
+  for (const [method, route, body] of [
+    ['PUT', '/large', Buffer.alloc(1_000_000)],
+    ['GET', '/large', null],
+    ['GET', '', null],
+    ['DELETE', '/large', null],
+    ['GET', '/large', null],
+  ] as const) {
+    statuses.push((await http(method, `${url}/v1/objects${route}`, body)).status);
+  }
+  expect(statuses).toEqual([201, 200, 200, 204, 404]);
+}
+
+if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is not on the PATH');
+
+(HAS_PROMETHEUS ? describe : describe.skip)('on a real Prometheus', () => {
+  let cluster: RealRing;
+  let prometheus: PrometheusServer;
+  let canary: ChildProcess;
+  let startMs: number;
+
+  beforeAll(async () => {
+    cluster = await RealRing.create({ flags: ['--metrics-per-peer'] });
+    const bootstrapNode = await cluster.startNew([]);
+    const second = await cluster.startNew([bootstrapNode]);
+    const third = await cluster.add();
+    const address = (node: RealNode): string => `127.0.0.1:${node.adminPort}`;
+    const [canaryPort = 0] = await reservePorts(1);
+    canary = spawn(
+      process.execPath,
+      [
+        path.resolve(import.meta.dirname, '../../../src/app/main.ts'),
+        'canary',
+        '--url',
+        bootstrapNode.url,
+        '--url',
+        second.url,
+        '--port',
+        String(canaryPort),
+        '--objects',
+        '8',
+        '--rate',
+        '20',
+      ],
+      { stdio: 'ignore' },
+    );
+    prometheus = await PrometheusServer.start(JOB, [
+      ...cluster.nodes.map((node) => ({ address: address(node), labels: { pod: `dht-${node.index}` } })),
+      { address: `localhost:${canaryPort}`, labels: { job: `${JOB}-canary` } },
+    ]);
+    startMs = Date.now();
+    const load = new Load(bootstrapNode.url, 'load');
+    await sleepSeconds(3);
+    cluster.start(third, ['--join', bootstrapNode.name]);
+    await cluster.waitUntilReady(third, 60_000);
+    await until(
+      async () => (await bootstrapNode.ring()).phase === 'stable' && (await bootstrapNode.ring()).members.length === 3,
+      60_000,
+      'the third node has joined',
+    );
+    await sendOtherRequests(second.url);
+    await sleepSeconds(3);
+    const reportsDownMember = (node: RealNode): Promise<boolean> =>
+      node.ring().then((view) => view.members.some((member) => member.liveness === 'down'));
+    third.kill('SIGKILL');
+    await third.exited;
+    await until(
+      async () => (await reportsDownMember(bootstrapNode)) && reportsDownMember(second),
+      60_000,
+      'both surviving nodes mark the third as down',
+    );
+    await sleepSeconds(2);
+    cluster.start(third, ['--join', bootstrapNode.name]);
+    await cluster.waitUntilReady(third, 60_000);
+    await sleepSeconds(5);
+    expect((await load.stop()).operations).toBeGreaterThan(0);
+    // Wait for a scrape after the last operation.
+    await sleepSeconds(1.5);
+  }, 300_000);
+
+  afterAll(async () => {
+    canary.kill('SIGKILL');
+    await prometheus.stop();
+    await cluster.stop();
+  });
+
+  test.each(
+    readDashboards().flatMap((dashboard) =>
+      listQueryPanels(dashboard).map((panel) => [dashboard.uid, panel.title, panel] as const),
+    ),
+  )('%s: %s', async (_uid, title, { targets }) => {
+    const empty: string[] = [];
+    for (const { expr } of targets) {
+      const series = await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000);
+      // Selecting all jobs must not include unrelated targets.
+      expect(
+        series.filter(({ metric }) => metric['job'] === OTHER_JOB || metric['instance'] === prometheus.address),
+      ).toEqual([]);
+      if (!series.some(({ values }) => values.some(([, value]) => Number.isFinite(Number(value))))) empty.push(expr);
+    }
+    if (KUBERNETES_ONLY_PANELS.has(title)) expect(empty.length).toBe(targets.length);
+    else expect(empty).toEqual([]);
+  });
+
+  test.each(readDashboards().map((dashboard) => [dashboard.uid, dashboard] as const))(
+    '%s: the variables find the job and all instances',
+    async (_uid, { templating, annotations }) => {
+      const queryVariable = (name: string): Promise<readonly string[]> => {
+        const [, selector = '', label = ''] =
+          /^label_values\((.*), (\w+)\)$/.exec(
+            templating.list.find((variable) => variable.name === name)?.definition ?? '',
+          ) ?? [];
+        return prometheus.labelValues(label, substituteVariables(selector));
+      };
+      expect(await queryVariable('job')).toEqual([JOB]);
+      expect(await queryVariable('instance')).toHaveLength(3);
+      expect(await queryVariable('namespace')).toEqual([]);
+      for (const { expr } of annotations.list)
+        if (expr !== undefined)
+          expect(
+            (await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000)).length,
+          ).toBeGreaterThan(0);
+    },
+  );
+});

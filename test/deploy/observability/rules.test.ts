@@ -1,0 +1,161 @@
+/**
+ * Checks the alert rules against the exported metrics, the runbooks and alerts.md, and runs the promtool unit tests if
+ * promtool is installed.
+ */
+import { describe, expect, test } from '@jest/globals';
+import { spawnSync } from 'node:child_process';
+import { readdirSync } from 'node:fs';
+import path from 'node:path';
+import { parse } from 'yaml';
+import { CHART, HELM, ROOT, parseManifests, readText, render } from '../chart/chart-files.ts';
+import { listMetricNames } from './exported-metrics.ts';
+import { toMetricName, extractSeriesNames } from './series-names.ts';
+
+interface Rule {
+  readonly alert?: string;
+  readonly record?: string;
+  readonly expr: string;
+  readonly for?: string;
+  readonly labels?: Readonly<Record<string, string>>;
+  readonly annotations?: Readonly<Record<string, string>>;
+}
+interface Groups {
+  readonly groups: readonly { readonly name: string; readonly rules: readonly Rule[] }[];
+}
+
+const RULES_FILE = path.join(CHART, 'files/rules.yaml');
+const PROMTOOL_TESTS = path.join(import.meta.dirname, 'rules.promtool.yaml');
+const rules = (parse(readText(RULES_FILE)) as Groups).groups.flatMap((group) => group.rules);
+const alerts = rules.filter((rule) => rule.alert !== undefined);
+const names = alerts.map((rule) => rule.alert as string).sort();
+/** Series exported by Prometheus and kube-state-metrics. */
+const EXTERNAL_SERIES = /^(up|kube_.*)$/;
+
+describe('alert rules', () => {
+  test('each has a severity, summary, description and runbook URL', () => {
+    for (const { alert, labels, annotations } of alerts) {
+      expect(['warning', 'critical']).toContain(labels?.['severity']);
+      expect(annotations?.['summary']).toMatch(/\.$/);
+      expect(annotations?.['description']).toMatch(/\.$/);
+      expect(annotations?.['runbook_url']).toMatch(new RegExp(`/docs/operations/runbooks/${alert ?? ''}\\.md$`));
+    }
+  });
+
+  test('each has a complete runbook and a row in alerts.md', () => {
+    expect(readdirSync(path.join(ROOT, 'docs/operations/runbooks')).sort()).toEqual(names.map((name) => `${name}.md`));
+    expect(
+      [...readText(path.join(ROOT, 'docs/operations/alerts.md')).matchAll(/^\| \[(\w+)\]\(runbooks\/(\w+)\.md\)/gm)]
+        .map(([, name, file]) => (name === file ? String(name) : ''))
+        .sort(),
+    ).toEqual(names);
+    for (const name of names) {
+      const text = readText(path.join(ROOT, `docs/operations/runbooks/${name}.md`));
+      for (const section of ['Impact', 'Diagnosis', 'Mitigation', 'Escalation'])
+        expect(text).toContain(`## ${section}`);
+    }
+  });
+
+  test('each queries only exported metrics, scoped to one job', async () => {
+    const known = await listMetricNames();
+    const recorded = rules.map((rule) => rule.record);
+    for (const { expr } of rules) {
+      expect(
+        extractSeriesNames(expr).filter(
+          (series) =>
+            !recorded.includes(series) && !EXTERNAL_SERIES.test(series) && !known.has(toMetricName(series, known)),
+        ),
+      ).toEqual([]);
+      const selectors = [...expr.matchAll(/(?<=[a-z0-9])\{[^}]*\}/g)].map(([selector]) => selector);
+      expect(selectors.filter((selector) => !/^\{(job="dht(-canary)?"|statefulset="dht")/.test(selector))).toEqual([]);
+    }
+  });
+
+  test('each has a promtool test', () => {
+    const testedAlerts = new Set([...readText(PROMTOOL_TESTS).matchAll(/alertname="(\w+)"/g)].map(([, name]) => name));
+    expect(names.filter((name) => !testedAlerts.has(name))).toEqual([]);
+  });
+});
+
+const withPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
+if (withPromtool === test.skip) console.warn('Skipping alert unit tests: promtool is not on the PATH');
+
+withPromtool(
+  'promtool unit tests pass',
+  () => {
+    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', PROMTOOL_TESTS], { encoding: 'utf8' });
+    expect(`${stdout}${stderr}`).toContain('SUCCESS');
+    expect(status).toBe(0);
+  },
+  300_000,
+);
+
+const withHelm = HELM === null ? describe.skip : describe;
+
+withHelm('PrometheusRule', () => {
+  const renderOrThrow = (args: readonly string[]): string => {
+    const outcome = render('one', 'space', ['--set', 'metrics.prometheusRule.enabled=true', ...args]);
+    if (outcome.kind === 'failed') throw new Error(outcome.message);
+    return outcome.text;
+  };
+  const renderRules = (args: readonly string[]): readonly Rule[] => {
+    const resource = parseManifests(renderOrThrow(args)).find(({ kind }) => kind === 'PrometheusRule');
+    return (resource?.['spec'] as Groups).groups.flatMap((group) => group.rules);
+  };
+
+  test('scopes rules to the release and preserves Prometheus templates', () => {
+    const releaseRules = renderRules(['--set', 'canary.enabled=true']);
+    expect(
+      releaseRules
+        .map((rule) => rule.alert)
+        .filter((name) => name !== undefined)
+        .sort(),
+    ).toEqual(names);
+    expect(releaseRules.filter(({ expr }) => /job="(?!one-dht(-canary)?",namespace="space")/.test(expr))).toEqual([]);
+    expect(releaseRules.find(({ alert }) => alert === 'DhtTargetDown')?.annotations?.['description']).toContain(
+      '{{ $labels.instance }}',
+    );
+    expect(renderOrThrow([])).toBe(renderOrThrow([]));
+  });
+
+  test('omits canary alerts when the canary is disabled', () => {
+    expect(renderRules([]).some(({ alert }) => alert?.startsWith('DhtCanary') === true)).toBe(false);
+  });
+
+  test('applies disabled alerts, overrides and extra labels', () => {
+    const releaseRules = renderRules([
+      '--set',
+      [
+        'disabled={DhtStorageSlow}',
+        'overrides.DhtTargetDown.for=7m',
+        'overrides.DhtTargetDown.severity=critical',
+        'runbookBaseUrl=https://wiki/',
+        'alertLabels.team=a',
+      ]
+        .map((value) => `metrics.prometheusRule.${value}`)
+        .join(','),
+    ]);
+    expect(releaseRules.some(({ alert }) => alert === 'DhtStorageSlow')).toBe(false);
+    expect(releaseRules.find(({ alert }) => alert === 'DhtTargetDown')).toMatchObject({
+      for: '7m',
+      labels: { severity: 'critical', team: 'a' },
+      annotations: { runbook_url: 'https://wiki/DhtTargetDown.md' },
+    });
+  });
+
+  test('accepts the previous names of renamed alerts', () => {
+    const releaseRules = renderRules([
+      '--set',
+      'metrics.prometheusRule.disabled={DhtMoveStuck},metrics.prometheusRule.overrides.DhtRingNotSafe.for=7m',
+    ]);
+    expect(releaseRules.some(({ alert }) => alert === 'DhtRebalanceStuck')).toBe(false);
+    expect(releaseRules.find(({ alert }) => alert === 'DhtRedundancyDegraded')?.for).toBe('7m');
+  });
+
+  test('rejects an unknown alert name', () => {
+    const outcome = render('one', 'space', [
+      '--set',
+      'metrics.prometheusRule.enabled=true,metrics.prometheusRule.disabled={DhtNoSuch}',
+    ]);
+    expect(outcome.kind === 'failed' ? outcome.message : '').toContain('unknown alert DhtNoSuch');
+  });
+});

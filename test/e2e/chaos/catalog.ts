@@ -1,0 +1,31 @@
+/** All fixed scenarios, ordered by number. */
+import type { Scenario } from './scenario.ts';
+import { CRASH_SCENARIOS, REPEATED_KILLS } from './scenarios-failures.ts';
+import { FAULT_SCENARIOS } from './scenarios-faults.ts';
+import { MEMBERSHIP_SCENARIOS } from './scenarios-membership.ts';
+import { API_OUTAGE, createLocalRandomScenario } from './scenarios-random.ts';
+import { UPGRADE_SCENARIOS } from './scenarios-upgrades.ts';
+
+export const SCENARIOS: readonly Scenario[] = [
+  ...CRASH_SCENARIOS,
+  REPEATED_KILLS,
+  ...MEMBERSHIP_SCENARIOS,
+  ...FAULT_SCENARIOS,
+  ...UPGRADE_SCENARIOS,
+  API_OUTAGE,
+].sort((a, b) => a.number - b.number);
+
+/**
+ * Lists the scenarios of the local driver.
+ *
+ * @param minutes - The duration of `random`.
+ */
+export const listLocalScenarios = (minutes: number): readonly Scenario[] => [
+  ...SCENARIOS,
+  createLocalRandomScenario(minutes),
+];
+
+/** Finds a scenario by name or number. */
+export function findScenario(text: string, minutes: number): Scenario | null {
+  return listLocalScenarios(minutes).find(({ name, number }) => name === text || String(number) === text) ?? null;
+}

@@ -1,0 +1,197 @@
+/** Entry point of `npm run chaos:cluster`, which runs chaos scenarios on Kubernetes and checks them with oracle.ts. */
+import { randomBytes } from 'node:crypto';
+import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
+import os from 'node:os';
+import path from 'node:path';
+import { VersionApi } from '@kubernetes/client-node';
+import { findK6 } from '../../../loadtest/runner/k6-binary.ts';
+import { APIS } from '../histories/target.ts';
+import { IMAGE, KubeClient, findMissingPrerequisite } from '../../deploy/kube/kube-client.ts';
+import { http, setBearerToken } from '../../support/retrying-load.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
+import { KILL_METHOD_TEXT } from './cluster-kill.ts';
+import { ClusterRing } from './cluster-ring.ts';
+import { findMissingHooks, listClusterScenarios, type ClusterScenario } from './cluster-scenarios.ts';
+import { K6Load } from './k6-load.ts';
+import { runScenario, type OracleResult } from './oracle.ts';
+import { PodWatch } from './pod-watch.ts';
+import { summarizeRun, renderChaosReport, type ScenarioResult } from './report.ts';
+
+/** Short enough that a node killed while leaving is removed before the scenario times out. */
+const HELM_VALUES: readonly string[] = ['membership.reapAfterSeconds=60'];
+/** Allows for removing a node that was killed while leaving, and for re-replicating its data. */
+const HEALTHY_TIMEOUT_MS = 420_000;
+
+const USAGE = `Usage: npm run chaos:cluster -- --scenario NAME [OPTION...]
+       npm run chaos:cluster -- --random [--minutes 10] [OPTION...]
+       npm run chaos:cluster -- --list
+
+Installs the chart in a new namespace of the kubeconfig's cluster and runs scenarios against it. The namespace is
+deleted if they pass. Exits with a nonzero code if a check fails or a requested scenario cannot run.
+
+  --scenario NAME   may be repeated
+  --release NAME --namespace NAME   use an existing release, and keep it
+  --api s3          s3: signed requests to a versioned bucket; v1: the native API
+  --seed 1          seed for the random choices
+  --clients 8       number of recorded clients
+  --kills 10        number of kills in kill-pod
+  --k6              also generate and verify load with k6
+  --busy            report limits on timing and availability without enforcing them
+  --port-forward    connect through the API server; automatic if pod addresses are not routable; implies --busy
+  --directory DIR   for histories, logs and the report; created if necessary
+
+Optional environment variables; see test/e2e/chaos/README.md:
+  DHT_TEST_IMAGE            the image to install (default: the chart's)
+  DHT_TEST_CONTAINER_KILL   a program that sends SIGKILL to a container (default: through the Kubernetes API)
+  TOKEN                     NAME:TOKEN of an existing release (default: from its cluster Secret)`;
+
+const { values } = parseToolArguments(USAGE, {
+  options: {
+    scenario: { type: 'string', multiple: true },
+    random: { type: 'boolean', default: false },
+    minutes: { type: 'string', default: '10' },
+    seed: { type: 'string', default: '1' },
+    clients: { type: 'string', default: '8' },
+    kills: { type: 'string', default: '10' },
+    api: { type: 'string', default: 's3' },
+    busy: { type: 'boolean', default: false },
+    'port-forward': { type: 'boolean', default: false },
+    directory: { type: 'string' },
+    k6: { type: 'boolean', default: false },
+    release: { type: 'string' },
+    namespace: { type: 'string' },
+    list: { type: 'boolean', default: false },
+  },
+});
+for (const name of ['minutes', 'clients', 'kills'] as const)
+  if (!(Number(values[name]) > 0)) exitWithUsage(USAGE, `--${name} must be a positive number`);
+const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1');
+const minutes = Number(values.minutes);
+const available = listClusterScenarios(minutes, Number(values.kills));
+if (values.list) {
+  for (const { number, name, description, hooks } of available)
+    console.log(
+      `${String(number).padStart(2)}  ${name.padEnd(22)} ` +
+        `${description}${hooks.length > 0 ? ` (needs ${hooks.join(', ')})` : ''}`,
+    );
+  process.exit(0);
+}
+const ownsRelease = values.release === undefined;
+const reason = ownsRelease ? findMissingPrerequisite() : null;
+if (reason !== null) fail(reason);
+const selected = [...(values.scenario ?? []), ...(values.random ? ['random'] : [])].map(
+  (name) => available.find((scenario) => scenario.name === name) ?? fail(`Unknown scenario "${name}"; see --list.`),
+);
+if (selected.length === 0) fail('Specify --scenario NAME or --random.');
+for (const scenario of selected)
+  if (findMissingHooks(scenario).length > 0)
+    fail(`${scenario.name} cannot run: set ${findMissingHooks(scenario).join(' and ')} (see test/e2e/chaos/README.md)`);
+if (!ownsRelease && values.namespace === undefined) fail('--release needs --namespace');
+const k6 = values.k6 ? findK6(process.env) : null;
+if (k6?.kind === 'missing') fail(k6.reason);
+const k6Program = k6?.program ?? null;
+
+const seed = Number(values.seed);
+const directory = values.directory ?? (await mkdtemp(path.join(os.tmpdir(), 'dht-chaos-')));
+await mkdir(directory, { recursive: true });
+const release = values.release ?? 'dht';
+const client = new KubeClient(values.namespace ?? `dht-chaos-${randomBytes(3).toString('hex')}`);
+const { gitVersion } = await client.config
+  .makeApiClient(VersionApi)
+  .getCode()
+  .catch((error: unknown) => fail(`Cannot reach the cluster of the kubeconfig: ${String(error)}`));
+const driver = `Kubernetes ${gitVersion}, namespace ${client.namespace}${IMAGE === '' ? '' : `, image ${IMAGE}`}`;
+const startedAt = new Date().toISOString();
+const results: ScenarioResult[] = [];
+console.log(`${driver}; seed ${seed}; histories and logs in ${directory}`);
+
+if (ownsRelease) await client.create();
+const replicas = ownsRelease ? (selected[0]?.replicas ?? 3) : (await client.listPods(release)).length;
+if (replicas === 0) fail(`Release ${release} has no pods in namespace ${client.namespace}`);
+const ring = new ClusterRing(client, release, replicas, HELM_VALUES, values['port-forward']);
+if (ownsRelease) await ring.install();
+else await ring.watch();
+// Tunnels through the API server add latency and failures of their own.
+const enforcesTiming = !values.busy && !ring.usesPortForward;
+const route = ring.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
+console.log(`${route}; timing limits are ${enforcesTiming ? '' : 'not '}enforced`);
+const token = process.env['TOKEN'] ?? (await client.readNamedToken(release));
+if (token !== '') setBearerToken(token);
+if ((await http('GET', `${ring.serviceUrl}/v1/objects?limit=1`)).status === 401)
+  fail('The release requires authentication: set TOKEN to NAME:TOKEN');
+for (const scenario of selected) {
+  console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
+  const outcome = await runOnCluster(scenario);
+  results.push({ kind: 'ran', outcome, dataLocation: directory });
+  for (const line of outcome.summary) console.log(`  ${line}`);
+  console.log(outcome.violations.length === 0 ? '  passed' : `  ${outcome.violations.length} violations`);
+}
+const file = path.join(directory, 'report.md');
+await writeFile(
+  file,
+  renderChaosReport(
+    {
+      startedAt,
+      command: `npm run chaos:cluster -- ${process.argv.slice(2).join(' ')}`,
+      driver: `${driver}, ${route}`,
+    },
+    results,
+  ),
+);
+const { text, exitCode } = summarizeRun(results);
+console.log(`\nReport: ${file}`);
+const keepData = !ownsRelease || exitCode !== 0;
+const location = await ring.stop(keepData);
+if (keepData) console.log(`Kept ${location}`);
+console.log(text);
+process.exit(exitCode);
+
+/** Runs a scenario under the oracle, with concurrent k6 load if requested. */
+async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
+  if (ownsRelease && ring.replicas !== scenario.replicas) await ring.scale(scenario.replicas);
+  await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+  const url = (): string => ring.serviceUrl;
+  const k6Directory = path.join(directory, `k6-${scenario.name}`);
+  const k6Load =
+    k6Program === null ? null : await K6Load.begin({ program: k6Program, url, api, token, directory: k6Directory });
+  ring.killMethods.clear();
+  const watch = await PodWatch.begin(client, release, path.join(directory, `logs-${scenario.name}`));
+  ring.follow(watch);
+  const outcome = await runScenario(
+    ring,
+    // Stop k6 before the oracle counts open files, or its connections would look like a leak.
+    { ...scenario, needs: [], steps: (_ring, context) => scenario.steps(ring, context).finally(() => k6Load?.stop()) },
+    {
+      api,
+      ...(token !== '' && { token }),
+      enforcesTiming,
+      seed,
+      clients: Number(values.clients),
+      directory,
+      healthyTimeoutMs: HEALTHY_TIMEOUT_MS,
+      keyPrefix: `chaos/${scenario.name}-${Date.now().toString(36)}/`,
+      print: (line) => {
+        console.log(line);
+      },
+    },
+  );
+  await watch.end();
+  const load = (await k6Load?.check()) ?? { violations: [], summary: [] };
+  for (const line of load.violations) console.error(`VIOLATION: ${line}`);
+  const exits = [...watch.exitCounts].map(([code, count]) => `${code}: ${count}`).join(', ');
+  return {
+    ...outcome,
+    violations: [...outcome.violations, ...load.violations],
+    summary: [
+      ...outcome.summary,
+      ...[...ring.killMethods].map((method) => `kill method: ${KILL_METHOD_TEXT[method]}`),
+      `container exits by code: ${exits === '' ? 'none' : exits}`,
+      ...load.summary,
+    ],
+  };
+}
+
+function fail(message: string): never {
+  console.error(message);
+  process.exit(2);
+}

@@ -1,0 +1,207 @@
+/**
+ * Overlapping pod, network and membership faults on a Kubernetes cluster. Volume loss and scale-in happen only while
+ * the cluster is healthy.
+ */
+import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
+import { isCommandSet } from '../../deploy/kube/kube-client.ts';
+import { FaultLoops, type Fault } from '../../support/fault-loops.ts';
+import type { ClusterRing } from './cluster-ring.ts';
+
+export interface ClusterNemesisOptions {
+  readonly minReplicas: number;
+  readonly maxReplicas: number;
+}
+
+/** The operations that the nemesis performs on a release. */
+export type NemesisTarget = Pick<
+  ClusterRing,
+  | 'replicas'
+  | 'ordinals'
+  | 'pods'
+  | 'podName'
+  | 'deletePod'
+  | 'evict'
+  | 'killContainer'
+  | 'scale'
+  | 'loseVolume'
+  | 'rollingRestart'
+  | 'upgrade'
+  | 'partition'
+  | 'healPartitions'
+  | 'disconnectHost'
+  | 'powerOffHost'
+  | 'restoreHosts'
+  | 'drainHost'
+  | 'waitUntilHealthy'
+>;
+
+/** Volume loss and scale-in are skipped if the cluster is not healthy within this time. */
+const HEALTHY_TIMEOUT_MS = 120_000;
+
+export class ClusterNemesis extends FaultLoops {
+  readonly #ring: NemesisTarget;
+  readonly #options: ClusterNemesisOptions;
+
+  constructor(ring: NemesisTarget, random: SimRandom, options: ClusterNemesisOptions, note: (event: string) => void) {
+    super(random, note);
+    this.#ring = ring;
+    this.#options = options;
+  }
+
+  async run(): Promise<void> {
+    await Promise.all([
+      this.runFaultLoop(
+        'pods',
+        40_000,
+        this.#logErrors('pods', (random) => this.#injectPodFault(random)),
+        true,
+      ),
+      this.runFaultLoop(
+        'network',
+        60_000,
+        this.#logErrors('network', (random) => this.#injectNetworkFault(random)),
+        true,
+      ),
+      this.runFaultLoop(
+        'members',
+        60_000,
+        this.#logErrors('members', (random) => this.#injectMembershipFault(random)),
+        false,
+      ),
+    ]);
+    await this.#ring.healPartitions();
+    await this.#ring.restoreHosts();
+  }
+
+  /**
+   * Logs a failed injection, such as a missing pod or an upgrade timeout, and continues. The cluster must tolerate the
+   * partially applied fault.
+   */
+  #logErrors(name: string, fault: Fault): Fault {
+    return (random) =>
+      fault(random).catch((error: unknown) => {
+        this.note(`${name}: ${error instanceof Error ? error.message.slice(-300) : String(error)}`);
+      });
+  }
+
+  async #injectPodFault(random: SimRandom): Promise<void> {
+    const draw = random.float();
+    const kinds = ['delete with grace 0', 'delete with grace 0', 'delete', 'evict', 'SIGKILL', 'SIGKILL'];
+    const kind = pick(random, kinds);
+    // SIGKILL only one pod at a time. With the kubelet's restart backoff, killing all of them would cause minutes of
+    // downtime.
+    const count = kind === 'SIGKILL' || draw < 0.8 ? 1 : draw < 0.94 ? 2 : this.#ring.pods.length;
+    // Includes pods that are leaving.
+    const victims = shuffled(
+      random,
+      this.#ring.pods.map((_, i) => i),
+    ).slice(0, count);
+    const names = victims.map((ordinal) => this.#ring.podName(ordinal)).join(', ');
+    this.recordFault(kind, `of ${names}`);
+    await Promise.all(
+      victims.map(async (ordinal) => {
+        switch (kind) {
+          case 'delete with grace 0':
+            await this.#ring.deletePod(ordinal, 0);
+            break;
+          case 'delete':
+            await this.#ring.deletePod(ordinal);
+            break;
+          case 'evict':
+            if (!(await this.#ring.evict(ordinal)))
+              this.note(`eviction of ${this.#ring.podName(ordinal)} rejected by the disruption budget`);
+            break;
+          default:
+            await this.#ring.killContainer(ordinal);
+        }
+      }),
+    );
+  }
+
+  async #injectNetworkFault(random: SimRandom): Promise<void> {
+    const ordinals = shuffled(random, [...this.#ring.ordinals]);
+    const [victim, other] = ordinals;
+    if (victim === undefined || other === undefined) return;
+    const draw = random.float();
+    const durationMs = between(random, 2_000, 40_000);
+    if (draw < 0.15 && isCommandSet('DHT_TEST_NODE_CUT')) {
+      this.recordFault(
+        'node disconnected',
+        `${await this.#ring.disconnectHost(victim)} with ${this.#ring.podName(victim)}`,
+      );
+      await this.sleep(durationMs);
+      await this.#ring.restoreHosts();
+      this.note('node reconnected');
+      return;
+    }
+    if (draw < 0.25 && isCommandSet('DHT_TEST_NODE_KILL')) {
+      this.recordFault(
+        'node powered off',
+        `${await this.#ring.powerOffHost(victim)} with ${this.#ring.podName(victim)}`,
+      );
+      await this.sleep(durationMs);
+      await this.#ring.restoreHosts();
+      this.note('node powered on');
+      return;
+    }
+    const isolated = chance(random, 0.2) ? [victim, other] : [victim];
+    this.recordFault(
+      'partition',
+      `of ${isolated.map((ordinal) => this.#ring.podName(ordinal)).join(' and ')} by NetworkPolicy`,
+    );
+    for (const ordinal of isolated) await this.#ring.partition(ordinal);
+    await this.sleep(durationMs);
+    await this.#ring.healPartitions();
+    this.note('network policies removed');
+  }
+
+  async #injectMembershipFault(random: SimRandom): Promise<void> {
+    const { replicas } = this.#ring;
+    const { minReplicas, maxReplicas } = this.#options;
+    const draw = random.float();
+    if (draw < 0.25) await this.#loseVolume(random);
+    else if (draw < 0.75) {
+      // Remove one node at a time, and only from a healthy cluster. If two nodes were killed while leaving, the token
+      // ranges they share would lose quorum.
+      const sizes = Array.from({ length: maxReplicas - minReplicas + 1 }, (_, i) => minReplicas + i).filter(
+        (size) => size > replicas || size === replicas - 1,
+      );
+      if (sizes.length === 0) return;
+      const size = pick(random, sizes);
+      const scale = async (): Promise<void> => {
+        this.recordFault('scale', `from ${replicas} to ${size}`);
+        await this.#ring.scale(size);
+      };
+      if (size < replicas)
+        await this.runWhenHealthy('scale-in skipped', () => this.#ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS), scale);
+      else await scale();
+    } else if (draw < 0.9) {
+      this.recordFault('rolling restart', '');
+      await this.#ring.rollingRestart();
+      this.note('rolled out');
+    } else {
+      const isDrain = chance(random, 0.5);
+      if (isDrain) {
+        this.recordFault('drain', `of the node of ${this.#ring.podName(0)}`);
+        await this.#ring.drainHost(0);
+      } else {
+        const level = pick(random, ['debug', 'info']);
+        this.recordFault('helm upgrade', `log level ${level}`);
+        await this.#ring.upgrade(`logging.level=${level}`);
+      }
+      this.note(isDrain ? 'drained' : 'upgraded');
+    }
+  }
+
+  async #loseVolume(random: SimRandom): Promise<void> {
+    await this.runWhenHealthy(
+      'volume loss skipped',
+      () => this.#ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS),
+      async () => {
+        const victim = pick(random, [...this.#ring.ordinals]);
+        this.recordFault('lost volume', `of ${this.#ring.podName(victim)}`);
+        await this.#ring.loseVolume(victim);
+      },
+    );
+  }
+}

@@ -1,0 +1,579 @@
+/**
+ * A release of the chart on a real cluster, and the faults that can be injected into its pods, volumes and network.
+ * Faults of whole machines need the DHT_TEST_NODE_* hooks described in README.md; the rest needs only the API.
+ *
+ * Pods are polled several times a second, because a replaced pod has a new address.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NetworkingV1Api } from '@kubernetes/client-node';
+import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
+import { CHART } from '../../deploy/chart/chart-files.ts';
+import {
+  runCommand,
+  fullname,
+  helm,
+  buildImageArguments,
+  install,
+  toNodeArgument,
+  uninstall,
+  until,
+  type KubeClient,
+  type PodState,
+} from '../../deploy/kube/kube-client.ts';
+import { forwardPort } from '../../deploy/kube/port-forward.ts';
+import { adminUrl, fetchJson, scrapeMetric } from '../../deploy/kube/ring-watch.ts';
+import { http } from '../../support/retrying-load.ts';
+import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
+import type { Capability, ChaosNode, ChaosRing } from './chaos-ring.ts';
+import { killPod, type Kill, type KillMethod } from './cluster-kill.ts';
+import type { PodWatch } from './pod-watch.ts';
+
+const REFRESH_MS = 250;
+const GATEWAY_PORT = 8080;
+const ADMIN_PORT = 9464;
+const PEER_PORT = 7400;
+const ROUTABLE_TIMEOUT_MS = 8_000;
+const TERMINATION_TIMEOUT_MS = 120_000;
+/** A closed port, used for pods that have no IP address. */
+const UNREACHABLE_URL = 'http://127.0.0.1:1';
+
+export const CLUSTER_CAPABILITIES: ReadonlySet<Capability> = new Set(['evict']);
+
+interface PodUrls {
+  readonly gateway: string;
+  readonly admin: string;
+}
+
+class PodNode implements ChaosNode {
+  readonly ordinal: number;
+  readonly isReady: boolean;
+  readonly name: string;
+  readonly url: string;
+  readonly #adminUrl: string;
+
+  constructor(ordinal: number, podName: string, pod: PodState | null, urls: PodUrls) {
+    this.ordinal = ordinal;
+    this.name = `${podName}:${PEER_PORT}`;
+    this.isReady = pod?.isReady === true && !pod.isTerminating;
+    this.url = urls.gateway;
+    this.#adminUrl = urls.admin;
+  }
+
+  objectUrl(key: string): string {
+    return `${this.url}/v1/objects/${key.split('/').map(encodeURIComponent).join('/')}`;
+  }
+
+  explain(key: string): Promise<ExplainView> {
+    return fetchJson(`${this.#adminUrl}/v1/ring/lookup?name=${encodeURIComponent(key)}`);
+  }
+
+  ring(): Promise<RingView> {
+    return fetchJson(`${this.#adminUrl}/v1/ring`);
+  }
+
+  view(): Promise<NodeView> {
+    return fetchJson(`${this.#adminUrl}/v1/node`);
+  }
+
+  metric(name: string, labels = ''): Promise<number | null> {
+    return scrapeMetric(this.#adminUrl, name, labels);
+  }
+}
+
+export class ClusterRing implements ChaosRing {
+  readonly client: KubeClient;
+  readonly release: string;
+  readonly capabilities = CLUSTER_CAPABILITIES;
+  readonly killMethods = new Set<KillMethod>();
+  readonly #helmValues: readonly string[];
+  readonly #networking: NetworkingV1Api;
+  #replicas: number;
+  #pods: readonly PodState[] = [];
+  #isWatching = false;
+  #serviceUrl = '';
+  #usesPortForward: boolean;
+  /** Local listeners, by pod name. */
+  readonly #forwarded = new Map<string, PodUrls>();
+  #watch: PodWatch | null = null;
+  /**
+   * The last killed process of each pod, by pod name. Kubernetes may still report such a pod as ready, so this class
+   * treats it as not ready until a new process runs.
+   */
+  readonly #killed = new Map<string, { readonly uid: string; readonly restarts: number }>();
+  readonly #disconnectedNodes = new Set<string>();
+  readonly #poweredOffNodes = new Set<string>();
+  readonly #policies = new Set<string>();
+
+  /** @param forcePortForward - Connect through the API server even if pod addresses are routable. */
+  constructor(
+    client: KubeClient,
+    release: string,
+    replicas: number,
+    helmValues: readonly string[],
+    forcePortForward = false,
+  ) {
+    this.#usesPortForward = forcePortForward;
+    this.client = client;
+    this.release = release;
+    this.#replicas = replicas;
+    this.#helmValues = helmValues;
+    this.#networking = client.config.makeApiClient(NetworkingV1Api);
+  }
+
+  explainUnsupported(): string {
+    return 'not supported on Kubernetes';
+  }
+
+  get replicas(): number {
+    return this.#replicas;
+  }
+
+  get serviceUrl(): string {
+    return this.#serviceUrl;
+  }
+
+  get usesPortForward(): boolean {
+    return this.#usesPortForward;
+  }
+
+  /** The result of the last poll, including terminating pods. */
+  get pods(): readonly PodState[] {
+    return this.#pods;
+  }
+
+  /**
+   * All desired pods, even if missing, plus those that are leaving. Never empty, so that clients always have an
+   * endpoint.
+   */
+  get nodes(): readonly PodNode[] {
+    const count = Math.max(
+      1,
+      this.#replicas,
+      ...this.#pods.map(({ name }) => Number(name.slice(name.lastIndexOf('-') + 1)) + 1),
+    );
+    return Array.from({ length: count }, (_, ordinal) => {
+      const pod = this.#pods.find(({ name }) => name === this.podName(ordinal)) ?? null;
+      const killed = this.#killed.get(this.podName(ordinal));
+      const isSame = pod !== null && killed !== undefined && pod.uid === killed.uid && pod.restarts === killed.restarts;
+      const state = pod !== null && isSame ? { ...pod, isReady: false } : pod;
+      return new PodNode(ordinal, this.podName(ordinal), state, this.#getUrls(pod));
+    });
+  }
+
+  pod(ordinal: number): PodState {
+    const pod = this.#pods.find(({ name }) => name === this.podName(ordinal));
+    if (pod === undefined) throw new Error(`Pod ${this.podName(ordinal)} does not exist`);
+    return pod;
+  }
+
+  podName(ordinal: number): string {
+    return `${fullname(this.release)}-${ordinal}`;
+  }
+
+  /** Ordinals of the desired pods. */
+  get ordinals(): readonly number[] {
+    return Array.from({ length: this.#replicas }, (_, i) => i);
+  }
+
+  async install(): Promise<void> {
+    await install(this.client, this.release, `replicaCount=${this.#replicas}`, ...this.#helmValues);
+    await this.watch();
+  }
+
+  /** Starts polling the pods. The first call decides between direct connections and port forwarding. */
+  async watch(): Promise<void> {
+    const clusterIpUrl = await this.client.getServiceUrl(this.release);
+    if (!this.#isWatching) this.#usesPortForward ||= !(await this.#isRoutable(clusterIpUrl));
+    this.#pods = await this.#listPods();
+    if (!this.#usesPortForward) this.#serviceUrl = clusterIpUrl;
+    else if (this.#serviceUrl === '') this.#serviceUrl = await this.#forwardService();
+    if (this.#isWatching) return;
+    this.#isWatching = true;
+    void (async () => {
+      while (this.#isWatching) {
+        this.#pods = await this.#listPods().catch(() => this.#pods);
+        await sleep(REFRESH_MS);
+      }
+    })();
+  }
+
+  /** Sets the source of unexpected exits and fatal log lines. */
+  follow(watch: PodWatch): void {
+    this.#watch = watch;
+  }
+
+  get unexpectedExits(): readonly string[] {
+    return this.#watch?.unexpectedExits ?? [];
+  }
+
+  findFatalLogLines(): Promise<readonly string[]> {
+    return Promise.resolve(this.#watch?.fatalLogLines ?? []);
+  }
+
+  async countOpenFiles(): Promise<ReadonlyMap<string, number>> {
+    const files = new Map<string, number>();
+    for (const pod of this.#pods) {
+      const { name, uid, restarts, isReady } = pod;
+      const count = isReady ? await scrapeMetric(this.#getUrls(pod).admin, 'process_open_fds') : null;
+      if (count !== null) files.set(`${name} (${uid.slice(0, 8)}, start ${restarts + 1})`, count);
+    }
+    return files;
+  }
+
+  async stop(keepData: boolean): Promise<string> {
+    this.#isWatching = false;
+    if (!keepData) await this.client.remove();
+    return `namespace ${this.client.namespace}`;
+  }
+
+  async kill(ordinals: readonly number[]): Promise<void> {
+    await Promise.all(ordinals.map((ordinal) => this.killContainer(ordinal)));
+  }
+
+  async restart(ordinal: number): Promise<void> {
+    const { uid } = this.pod(ordinal);
+    await this.deletePod(ordinal);
+    await until(
+      () => Promise.resolve(!this.#pods.some((pod) => pod.uid === uid)),
+      TERMINATION_TIMEOUT_MS,
+      `${this.podName(ordinal)} has terminated`,
+    );
+  }
+
+  async loseVolumes(ordinals: readonly number[]): Promise<void> {
+    await Promise.all(ordinals.map((ordinal) => this.loseVolume(ordinal)));
+  }
+
+  /**
+   * With a grace period of 0, SIGKILL closely follows SIGTERM and the replacement pod may start before the old process
+   * exits.
+   */
+  async deletePod(ordinal: number, gracePeriodSeconds?: number): Promise<void> {
+    this.#markKilled(ordinal);
+    await this.#ignoreNotFound(
+      gracePeriodSeconds === undefined
+        ? this.client.core.deleteNamespacedPod({ namespace: this.client.namespace, name: this.podName(ordinal) })
+        : this.client.deletePod(this.podName(ordinal), gracePeriodSeconds),
+    );
+  }
+
+  /** Kills the pod's process and waits until Kubernetes confirms its death. */
+  async killContainer(ordinal: number): Promise<void> {
+    await (await this.sendKill(ordinal)).confirm();
+  }
+
+  /** Kills the pod's process. The caller must confirm the kill. */
+  async sendKill(ordinal: number): Promise<Kill> {
+    const { name, uid, restarts } = this.pod(ordinal);
+    const kill = await killPod(this.client, name);
+    this.#killed.set(name, { uid, restarts });
+    this.killMethods.add(kill.method);
+    return kill;
+  }
+
+  /** Returns whether the disruption budget allowed the eviction. Does not wait for termination. */
+  async evict(ordinal: number): Promise<boolean> {
+    const name = this.podName(ordinal);
+    const { namespace } = this.client;
+    const status = await this.client.core
+      .createNamespacedPodEviction({ namespace, name, body: { metadata: { name, namespace } } })
+      .then(
+        () => 201,
+        (error: unknown) => (error as { code?: number }).code ?? 0,
+      );
+    if (status !== 201 && status !== 429 && status !== 404) throw new Error(`eviction of ${name}: ${status}`);
+    if (status === 201) this.#markKilled(ordinal);
+    return status === 201;
+  }
+
+  async scale(replicas: number): Promise<void> {
+    await this.client.scale(this.release, replicas);
+    this.#replicas = replicas;
+  }
+
+  /** Deletes the claim before the pod, so that the replacement pod gets a new volume. */
+  async loseVolume(ordinal: number): Promise<void> {
+    const { uid } = this.pod(ordinal);
+    await this.#ignoreNotFound(
+      this.client.core.deleteNamespacedPersistentVolumeClaim({
+        namespace: this.client.namespace,
+        name: `data-${this.podName(ordinal)}`,
+      }),
+    );
+    await this.deletePod(ordinal, 0);
+    await until(
+      async () =>
+        (await this.client.listPods(this.release)).some((pod) => pod.name === this.podName(ordinal) && pod.uid !== uid),
+      60_000,
+      `${this.podName(ordinal)} has a new volume`,
+    );
+  }
+
+  /** Equivalent to `kubectl rollout restart`. */
+  async rollingRestart(): Promise<void> {
+    const set = { namespace: this.client.namespace, name: fullname(this.release) };
+    const statefulSet = await this.client.apps.readNamespacedStatefulSet(set);
+    const { template } = statefulSet.spec ?? {};
+    if (template?.metadata === undefined) throw new Error('the StatefulSet has no template');
+    template.metadata.annotations = {
+      ...template.metadata.annotations,
+      'kubectl.kubernetes.io/restartedAt': new Date().toISOString(),
+    };
+    await this.client.apps.replaceNamespacedStatefulSet({ ...set, body: statefulSet });
+    await this.#waitForRollout();
+  }
+
+  /**
+   * Runs a Helm upgrade that changes the pod configuration. Avoids `--wait`, which fails if a pod is killed during the
+   * rollout.
+   */
+  async upgrade(...helmValues: readonly string[]): Promise<void> {
+    await helm(
+      'upgrade',
+      this.release,
+      CHART,
+      '--namespace',
+      this.client.namespace,
+      ...buildImageArguments(),
+      ...[`replicaCount=${this.#replicas}`, ...this.#helmValues, ...helmValues].flatMap((set) => ['--set', set]),
+    );
+    await this.#waitForRollout();
+  }
+
+  async uninstall(): Promise<void> {
+    await uninstall(this.client, this.release);
+    await until(
+      async () => (await this.client.listPods(this.release)).length === 0,
+      180_000,
+      'all pods have terminated',
+    );
+  }
+
+  /** Isolates a pod from its peers with a NetworkPolicy. Its gateway and admin ports stay reachable. */
+  async partition(ordinal: number): Promise<void> {
+    const name = `chaos-${this.podName(ordinal)}`;
+    await this.#networking.createNamespacedNetworkPolicy({
+      namespace: this.client.namespace,
+      body: {
+        metadata: { name },
+        spec: {
+          podSelector: { matchLabels: { 'statefulset.kubernetes.io/pod-name': this.podName(ordinal) } },
+          policyTypes: ['Ingress', 'Egress'],
+          ingress: [{ ports: [{ port: GATEWAY_PORT }, { port: ADMIN_PORT }] }],
+          egress: [],
+        },
+      },
+    });
+    this.#policies.add(name);
+  }
+
+  async healPartitions(): Promise<void> {
+    for (const name of this.#policies)
+      await this.#ignoreNotFound(
+        this.#networking.deleteNamespacedNetworkPolicy({ namespace: this.client.namespace, name }),
+      );
+    this.#policies.clear();
+  }
+
+  /** Disconnects the Kubernetes node that runs the pod. */
+  async disconnectHost(ordinal: number): Promise<string> {
+    const { node } = this.pod(ordinal);
+    this.#disconnectedNodes.add(node);
+    await this.#runHook('DHT_TEST_NODE_CUT', toNodeArgument(node));
+    return node;
+  }
+
+  /** Powers off the Kubernetes node that runs the pod. */
+  async powerOffHost(ordinal: number): Promise<string> {
+    const { node } = this.pod(ordinal);
+    this.#poweredOffNodes.add(node);
+    await this.#runHook('DHT_TEST_NODE_KILL', toNodeArgument(node));
+    return node;
+  }
+
+  async restoreHosts(): Promise<void> {
+    for (const node of this.#disconnectedNodes) await this.#runHook('DHT_TEST_NODE_HEAL', toNodeArgument(node));
+    this.#disconnectedNodes.clear();
+    for (const node of this.#poweredOffNodes) await this.#runHook('DHT_TEST_NODE_START', toNodeArgument(node));
+    this.#poweredOffNodes.clear();
+  }
+
+  /**
+   * Like `kubectl drain`: cordons the pod's Kubernetes node and evicts its pods, retrying while the disruption budget
+   * rejects the eviction.
+   */
+  async drainHost(ordinal: number): Promise<string> {
+    const { node } = this.pod(ordinal);
+    await this.#cordon(node, true);
+    try {
+      for (const pod of this.#pods.filter((other) => other.node === node)) {
+        const podOrdinal = Number(pod.name.slice(pod.name.lastIndexOf('-') + 1));
+        await until(() => this.evict(podOrdinal), 120_000, `${pod.name} is evicted`);
+      }
+    } finally {
+      await this.#cordon(node, false);
+    }
+    return node;
+  }
+
+  async heal(): Promise<void> {
+    await this.healPartitions();
+    await this.restoreHosts();
+  }
+
+  async waitUntilReady(ordinals: readonly number[], timeoutMs: number): Promise<number> {
+    return await until(
+      () => {
+        const { nodes } = this;
+        return Promise.resolve(ordinals.every((ordinal) => nodes[ordinal]?.isReady === true));
+      },
+      timeoutMs,
+      `pods ${ordinals.join(', ')} are ready`,
+    );
+  }
+
+  pause(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  resume(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  setLinkFault(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  swapAddresses(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  impersonate(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  fillDisk(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  freeDisk(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  corruptFiles(): Promise<number> {
+    return this.#rejectUnsupported();
+  }
+  setApiFault(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  shiftClock(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  slowDown(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  setProtocolVersion(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  replaceCertificate(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  rotateSecret(): Promise<void> {
+    return this.#rejectUnsupported();
+  }
+  bootstrapNewCluster(): Promise<ReadonlySet<string>> {
+    return this.#rejectUnsupported();
+  }
+
+  async findHealthProblem(): Promise<string | null> {
+    try {
+      const pods = await this.#listPods();
+      if (pods.length !== this.#replicas) return `${pods.length} pods, expected ${this.#replicas}`;
+      const unready = pods.filter(({ isReady, isTerminating }) => !isReady || isTerminating);
+      if (unready.length > 0)
+        return unready
+          .map(({ name, isTerminating }) => `${name} is ${isTerminating ? 'terminating' : 'not ready'}`)
+          .join(', ');
+      const nodes = pods.map((pod, i) => new PodNode(i, pod.name, pod, this.#getUrls(pod)));
+      return await findClusterProblem(nodes, this.#replicas);
+    } catch (error) {
+      return error instanceof Error ? error.message : String(error);
+    }
+  }
+
+  waitUntilHealthy(timeoutMs: number): Promise<number> {
+    return pollUntilHealthy(() => this.findHealthProblem(), timeoutMs);
+  }
+
+  async #isRoutable(serviceUrl: string): Promise<boolean> {
+    const pod = (await this.client.listPods(this.release)).find(({ isReady }) => isReady);
+    const urls = [serviceUrl, `${adminUrl(pod?.ip ?? '')}/livez`];
+    const responds = (): Promise<boolean> => Promise.all(urls.map((url) => http('GET', url))).then(Boolean);
+    // Retried because the Service's routes lag behind pod readiness.
+    return await until(responds, ROUTABLE_TIMEOUT_MS, 'the pods respond').then(
+      () => true,
+      () => false,
+    );
+  }
+
+  /** Lists the pods and, with port forwarding, opens listeners for new ones. */
+  async #listPods(): Promise<readonly PodState[]> {
+    const pods = await this.client.listPods(this.release);
+    for (const { name } of this.#usesPortForward ? pods : []) {
+      if (this.#forwarded.has(name)) continue;
+      const forward = (port: number): Promise<string> =>
+        forwardPort(this.client.config, this.client.namespace, port, () => name);
+      this.#forwarded.set(name, { gateway: await forward(GATEWAY_PORT), admin: await forward(ADMIN_PORT) });
+    }
+    return pods;
+  }
+
+  /** Emulates the Service: each connection goes to the next ready pod. */
+  #forwardService(): Promise<string> {
+    let nextIndex = 0;
+    return forwardPort(this.client.config, this.client.namespace, GATEWAY_PORT, () => {
+      const ready = this.#pods.filter(({ isReady, isTerminating }) => isReady && !isTerminating);
+      return ready[nextIndex++ % ready.length]?.name ?? null;
+    });
+  }
+
+  #getUrls(pod: PodState | null): PodUrls {
+    if (pod === null || pod.ip === '') return { gateway: UNREACHABLE_URL, admin: UNREACHABLE_URL };
+    return this.#forwarded.get(pod.name) ?? { gateway: `http://${pod.ip}:${GATEWAY_PORT}`, admin: adminUrl(pod.ip) };
+  }
+
+  #rejectUnsupported(): Promise<never> {
+    return Promise.reject(new Error(this.explainUnsupported()));
+  }
+
+  #markKilled(ordinal: number): void {
+    const pod = this.#pods.find(({ name }) => name === this.podName(ordinal));
+    if (pod !== undefined) this.#killed.set(pod.name, { uid: pod.uid, restarts: pod.restarts });
+  }
+
+  async #waitForRollout(): Promise<void> {
+    const set = { namespace: this.client.namespace, name: fullname(this.release) };
+    await until(
+      async () => {
+        const { metadata, status } = await this.client.apps.readNamespacedStatefulSet(set);
+        return (
+          status?.observedGeneration === metadata?.generation &&
+          status?.updateRevision === status?.currentRevision &&
+          status?.readyReplicas === this.#replicas
+        );
+      },
+      600_000,
+      'the new revision is rolled out',
+    );
+  }
+
+  async #cordon(name: string, unschedulable: boolean): Promise<void> {
+    const node = await this.client.core.readNode({ name });
+    await this.client.core.replaceNode({ name, body: { ...node, spec: { ...node.spec, unschedulable } } });
+  }
+
+  async #runHook(variable: string, ...args: readonly string[]): Promise<void> {
+    const program = process.env[variable] ?? '';
+    if (program === '') throw new Error(`${variable} is not set`);
+    await runCommand(program, args);
+  }
+
+  async #ignoreNotFound(call: Promise<unknown>): Promise<void> {
+    await call.catch((error: unknown) => {
+      if ((error as { code?: number }).code !== 404) throw error;
+    });
+  }
+}

@@ -1,0 +1,373 @@
+/**
+ * Scenarios that need Kubernetes or the DHT_TEST_NODE_* hooks. Each starts on a healthy cluster. Local scenarios that
+ * have no variant here and need no local-only capability also run on Kubernetes unchanged.
+ */
+import { isCommandSet, until } from '../../deploy/kube/kube-client.ts';
+import { SCENARIOS } from './catalog.ts';
+import { KILL_METHOD_TEXT } from './cluster-kill.ts';
+import { ClusterNemesis } from './cluster-nemesis.ts';
+import { CLUSTER_CAPABILITIES, type ClusterRing } from './cluster-ring.ts';
+import { formatKillStats, measureKill, type KillStats } from './kill-stats.ts';
+import { formatAvailability } from './oracle.ts';
+import { STRICT_LIMITS, type AvailabilityLimits, type ScenarioContext } from './scenario.ts';
+
+export interface ClusterScenario {
+  readonly number: number;
+  readonly name: string;
+  readonly description: string;
+  readonly replicas: number;
+  /** The DHT_TEST_* hook variables that must be set. */
+  readonly hooks: readonly string[];
+  readonly steps: (ring: ClusterRing, context: ScenarioContext) => Promise<void>;
+}
+
+const KILLS = 10;
+const HEALTHY_TIMEOUT_MS = 420_000;
+const MAX_DETECTION_MS = 3_000;
+/** Time for a pod that is scaled in to drain its requests and hand its data over to the remaining nodes. */
+const SCALE_IN_TIMEOUT_MS = 420_000;
+const MIN_REPLICAS = 3;
+const MAX_REPLICAS = 5;
+/** Longer than the cluster takes to remove a node that was killed while leaving. */
+const SELF_RECOVERY_TIMEOUT_MS = 180_000;
+
+function createKillScenario(count: number): ClusterScenario {
+  return {
+    number: 1,
+    name: 'kill-pod',
+    description: `kills one pod of three under load, ${count} times: detection, availability, repair`,
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      const kills: KillStats[] = [];
+      for (let i = 0; i < count; i++) {
+        const ordinal = i % ring.replicas;
+        context.note(`kill ${ring.podName(ordinal)}`);
+        const stats = await measureKill(ring, context.target, ordinal, context.enforcesTiming);
+        kills.push(stats);
+        const { method, detection, restartMs, recoveryMs, availability } = stats;
+        context.note(
+          `death confirmed after ${KILL_METHOD_TEXT[method]}; suspect after ${formatSeconds(detection.suspectMs)}, ` +
+            `down after ${formatSeconds(detection.downMs)}, ready after ${(restartMs / 1000).toFixed(1)} s, fully ` +
+            `replicated ${(recoveryMs / 1000).toFixed(1)} s later; ${formatAvailability(availability)}`,
+        );
+        const { failed, requests, longestOutageMs } = availability;
+        checkAvailability(`kill ${i + 1}`, failed / requests, longestOutageMs, STRICT_LIMITS, context);
+        // A deleted pod keeps running during its grace period.
+        for (const ms of method === 'delete' ? [] : detection.suspectMs)
+          if (ms > MAX_DETECTION_MS)
+            context.reportLimitExceeded(`kill ${i + 1}: suspect only after ${ms.toFixed(0)} ms`);
+      }
+      for (const line of formatKillStats(kills)) context.report(line);
+    },
+  };
+}
+
+export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
+  createKillScenario(KILLS),
+  {
+    number: 2,
+    name: 'delete-pod',
+    description: 'deletes one pod with grace period 0 and one with the default, and evicts the third',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      await context.observe(
+        'three pods deleted',
+        async () => {
+          for (const [ordinal, grace] of [
+            [0, 0],
+            [1, undefined],
+          ] as const) {
+            context.note(`delete ${ring.podName(ordinal)}${grace === 0 ? ' with grace 0' : ''}`);
+            await ring.deletePod(ordinal, grace);
+            await ring.waitUntilReady([ordinal], HEALTHY_TIMEOUT_MS);
+            await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          }
+          context.note(`evict ${ring.podName(2)}`);
+          if (!(await ring.evict(2))) context.fail('the eviction was rejected');
+          await ring.waitUntilReady([2], HEALTHY_TIMEOUT_MS);
+        },
+        STRICT_LIMITS,
+      );
+    },
+  },
+  {
+    number: 5,
+    name: 'rollout-restart',
+    description: 'kubectl rollout restart under load',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      await context.observe(
+        'rollout restart',
+        async () => {
+          context.note('rollout restart');
+          await ring.rollingRestart();
+        },
+        STRICT_LIMITS,
+      );
+    },
+  },
+  {
+    number: 6,
+    name: 'scale-pods',
+    description: 'kubectl scale from three to five and back',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      for (const replicas of [5, 3]) {
+        await context.observe(
+          `scaling to ${replicas}`,
+          async () => {
+            context.note(`scale to ${replicas}`);
+            await ring.scale(replicas);
+            await ring.waitUntilHealthy(SCALE_IN_TIMEOUT_MS);
+          },
+          STRICT_LIMITS,
+        );
+      }
+    },
+  },
+  {
+    number: 8,
+    name: 'kill-leaving-node',
+    description: 'deletes one pod of four with grace period 0 while it is leaving',
+    replicas: 4,
+    hooks: [],
+    steps: async (ring, context) => {
+      context.note('scale to three and delete the leaving pod with grace period 0');
+      await ring.scale(3);
+      await context.sleep(2_000);
+      await ring.deletePod(3, 0);
+      context.report(`healthy after ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+    },
+  },
+  {
+    number: 9,
+    name: 'scale-pods-to-zero',
+    description: 'scales to zero and back to three',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      context.note('scale to zero');
+      await ring.scale(0);
+      await until(
+        async () => (await ring.client.listPods(ring.release)).length === 0,
+        SCALE_IN_TIMEOUT_MS,
+        'all pods have terminated',
+      );
+      context.note('scale to three');
+      await ring.scale(3);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+    },
+  },
+  {
+    number: 11,
+    name: 'cancel-scale-in',
+    description: 'scales from five to three, then back to five while two pods are leaving',
+    replicas: 5,
+    hooks: [],
+    steps: async (ring, context) => {
+      context.note('scale to three');
+      await ring.scale(3);
+      await context.sleep(12_000);
+      context.note('scale to five');
+      await ring.scale(5);
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+    },
+  },
+  {
+    number: 14,
+    name: 'lose-claim',
+    description: 'deletes the first pod and its PersistentVolumeClaim',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      await context.observe(
+        'claim and pod deleted',
+        async () => {
+          context.note(`claim and pod of ${ring.podName(0)} deleted`);
+          await ring.loseVolume(0);
+          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        },
+        STRICT_LIMITS,
+      );
+    },
+  },
+  {
+    number: 18,
+    name: 'network-policy',
+    description: 'isolates one pod, then all pods, with NetworkPolicies',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      for (const isolated of [[2], [0, 1, 2]]) {
+        context.note(`isolate ${isolated.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
+        for (const ordinal of isolated) await ring.partition(ordinal);
+        await context.sleep(20_000);
+        await ring.healPartitions();
+        const recoveryMs = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        context.report(`healthy ${(recoveryMs / 1000).toFixed(1)} s after removing the policies`);
+      }
+    },
+  },
+  {
+    number: 18,
+    name: 'disconnect-node',
+    description: 'disconnects and reconnects a Kubernetes node',
+    replicas: 3,
+    hooks: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
+    steps: async (ring, context) => {
+      context.note(`${await ring.disconnectHost(1)} is disconnected`);
+      await context.sleep(30_000);
+      await ring.restoreHosts();
+      context.report(
+        `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`,
+      );
+    },
+  },
+  {
+    number: 19,
+    name: 'kill-machine',
+    description: 'powers a Kubernetes node off and on',
+    replicas: 3,
+    hooks: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
+    steps: async (ring, context) => {
+      context.note(`${await ring.powerOffHost(1)} is powered off`);
+      await context.sleep(30_000);
+      await ring.restoreHosts();
+      context.report(
+        `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`,
+      );
+    },
+  },
+  {
+    number: 26,
+    name: 'drain',
+    description: 'cordons and drains a Kubernetes node',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      await context.observe(
+        'drain',
+        async () => {
+          context.note(`${await ring.drainHost(0)} is drained`);
+          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        },
+        STRICT_LIMITS,
+      );
+    },
+  },
+  {
+    number: 27,
+    name: 'upgrade',
+    description: 'changes the configuration with a Helm upgrade, then reinstalls on the existing volumes',
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      await context.observe(
+        'helm upgrade',
+        async () => {
+          context.note('helm upgrade');
+          await ring.upgrade('logging.level=debug');
+        },
+        STRICT_LIMITS,
+      );
+      context.note('helm uninstall');
+      await ring.uninstall();
+      context.note('helm install');
+      await ring.install();
+      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+    },
+  },
+];
+
+/** Local scenarios that have no Kubernetes variant and can run unchanged. */
+const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
+  ({ number, needs }) =>
+    !CLUSTER_SCENARIOS.some((specific) => specific.number === number) &&
+    needs.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
+).map((scenario) => ({ ...scenario, hooks: [] }));
+
+/**
+ * Every scenario that can run on a cluster.
+ *
+ * @param minutes - The duration of `watch` and `random`.
+ * @param kills - The number of kills in `kill-pod`.
+ */
+export function listClusterScenarios(minutes: number, kills = KILLS): readonly ClusterScenario[] {
+  const specific = CLUSTER_SCENARIOS.map((scenario) =>
+    scenario.name === 'kill-pod' ? createKillScenario(kills) : scenario,
+  );
+  return [createWatchScenario(minutes), ...specific, ...SHARED_SCENARIOS, createRandomScenario(minutes)].sort(
+    (a, b) => a.number - b.number,
+  );
+}
+
+/** Injects no faults, so that the oracle can check externally injected ones. */
+function createWatchScenario(minutes: number): ClusterScenario {
+  return {
+    number: 0,
+    name: 'watch',
+    description: `checks the cluster for ${minutes} minutes while faults are injected externally`,
+    replicas: 3,
+    hooks: [],
+    steps: (_ring, context) => context.sleep(minutes * 60_000),
+  };
+}
+
+function createRandomScenario(minutes: number): ClusterScenario {
+  return {
+    number: 30,
+    name: 'random',
+    description: `random chaos for ${minutes} minutes`,
+    replicas: 3,
+    hooks: [],
+    steps: async (ring, context) => {
+      const nemesis = new ClusterNemesis(
+        ring,
+        context.random,
+        { minReplicas: MIN_REPLICAS, maxReplicas: MAX_REPLICAS },
+        (label) => {
+          context.note(label);
+        },
+      );
+      const run = nemesis.run();
+      await Promise.race([context.sleep(minutes * 60_000), run]);
+      nemesis.end();
+      await run;
+      // If two nodes were killed before they finished leaving, some token ranges have no quorum until they return.
+      const isHealthy = await ring.waitUntilHealthy(SELF_RECOVERY_TIMEOUT_MS).then(
+        () => true,
+        () => false,
+      );
+      if (!isHealthy) {
+        context.note(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
+        await ring.scale(MAX_REPLICAS);
+      }
+      context.report(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);
+    },
+  };
+}
+
+/** Returns the required hook variables that are not set. */
+export const findMissingHooks = ({ hooks }: ClusterScenario): readonly string[] =>
+  hooks.filter((name) => !isCommandSet(name));
+
+function checkAvailability(
+  label: string,
+  errorRate: number,
+  outageMs: number,
+  { maxErrorRate, maxOutageMs }: AvailabilityLimits,
+  context: ScenarioContext,
+): void {
+  if (maxErrorRate !== null && errorRate > maxErrorRate)
+    context.reportLimitExceeded(`${label}: ${(100 * errorRate).toFixed(2)} % of requests failed`);
+  if (maxOutageMs !== null && outageMs > maxOutageMs)
+    context.reportLimitExceeded(`${label}: unavailable for ${outageMs.toFixed(0)} ms`);
+}
+
+/** The list is empty if the process restarted before any peer suspected it. */
+const formatSeconds = (times: readonly number[]): string =>
+  times.length === 0 ? '(not observed)' : `${times.map((ms) => (ms / 1000).toFixed(2)).join(' and ')} s`;

@@ -1,0 +1,173 @@
+/**
+ * The availability probe. Sends requests through the Service at a fixed rate, each on a new connection and without
+ * retries. The load is open-loop, because a closed loop would under-sample outages (coordinated omission).
+ */
+import { signRequest, type S3Request } from '../../../src/cli/canary/s3-client.ts';
+import type { Target } from '../histories/target.ts';
+import { startRequest } from '../../support/http-or-https.ts';
+
+const REQUEST_TIMEOUT_MS = 5_000;
+const KEY_COUNT = 100;
+const BODY = Buffer.alloc(4096, 'availability');
+
+export interface Availability {
+  readonly requests: number;
+  readonly failed: number;
+  /**
+   * The longest outage: the time between the last successful request before a run of failures and the first one after
+   * it.
+   */
+  readonly longestOutageMs: number;
+  /** Latency of successful requests, in milliseconds. */
+  readonly median: number;
+  readonly p99: number;
+  readonly reasons: ReadonlyMap<string, number>;
+}
+
+const PRELOAD_CONCURRENCY = 8;
+const PRELOAD_TIMEOUT_MS = 120_000;
+
+interface Sample {
+  readonly sentAt: number;
+  readonly ms: number;
+  readonly failure: string | null;
+}
+
+export class Probe {
+  readonly #url: string;
+  readonly #target: Target;
+  readonly #samples: Sample[] = [];
+  readonly #inFlight = new Set<Promise<void>>();
+  readonly #timer: ReturnType<typeof setInterval>;
+  #sent = 0;
+
+  /** The mix is 80% GET and 20% PUT. */
+  constructor(url: string, target: Target, perSecond: number) {
+    this.#target = target;
+    this.#url = url;
+    const startedAt = performance.now();
+    this.#timer = setInterval(() => {
+      // Catch up after a late timer, to keep the rate constant.
+      while (this.#sent < ((performance.now() - startedAt) / 1000) * perSecond) {
+        const request: Promise<void> = this.#send(this.#sent++).then(() => {
+          this.#inFlight.delete(request);
+        });
+        this.#inFlight.add(request);
+      }
+    }, 5);
+  }
+
+  /** Stores every key first, so that a 404 is a failure. */
+  static async begin(url: string, target: Target, perSecond: number): Promise<Probe> {
+    const store = (i: number): Promise<string | null> => sendOnce(buildRequest('PUT', url, target, i));
+    let next = 0;
+    const deadline = performance.now() + PRELOAD_TIMEOUT_MS;
+    await Promise.all(
+      Array.from({ length: PRELOAD_CONCURRENCY }, async () => {
+        for (let i = next++; i < KEY_COUNT; i = next++) {
+          for (let failure = await store(i); failure !== null; failure = await store(i)) {
+            if (performance.now() > deadline) throw new Error(`Cannot store probe/${i}: ${failure}`);
+          }
+        }
+      }),
+    );
+    return new Probe(url, target, perSecond);
+  }
+
+  async end(): Promise<Availability> {
+    clearInterval(this.#timer);
+    await Promise.all(this.#inFlight);
+    return computeAvailability(this.#samples);
+  }
+
+  async #send(i: number): Promise<void> {
+    const sentAt = performance.now();
+    const failure = await sendOnce(
+      buildRequest(i % 5 === 0 ? 'PUT' : 'GET', this.#url, this.#target, (i * 7) % KEY_COUNT),
+    );
+    this.#samples.push({ sentAt, ms: performance.now() - sentAt, failure });
+  }
+}
+
+export function computeAvailability(samples: readonly Sample[]): Availability {
+  const inOrder = [...samples].sort((a, b) => a.sentAt - b.sentAt);
+  const reasons = new Map<string, number>();
+  let longestOutageMs = 0;
+  let lastSuccessAt: number | null = null;
+  let hasFailed = false;
+  for (const { sentAt, failure } of inOrder) {
+    if (failure !== null) {
+      hasFailed = true;
+      reasons.set(failure, (reasons.get(failure) ?? 0) + 1);
+      continue;
+    }
+    if (hasFailed && lastSuccessAt !== null) longestOutageMs = Math.max(longestOutageMs, sentAt - lastSuccessAt);
+    lastSuccessAt = sentAt;
+    hasFailed = false;
+  }
+  const times = inOrder
+    .filter(({ failure }) => failure === null)
+    .map(({ ms }) => ms)
+    .sort((a, b) => a - b);
+  return {
+    requests: inOrder.length,
+    failed: inOrder.length - times.length,
+    longestOutageMs,
+    median: quantile(times, 0.5),
+    p99: quantile(times, 0.99),
+    reasons,
+  };
+}
+
+/** Returns the `q` quantile of a sorted array, or 0 if it is empty. */
+export function quantile(sorted: readonly number[], q: number): number {
+  return sorted[Math.min(sorted.length - 1, Math.ceil(q * sorted.length) - 1)] ?? 0;
+}
+
+function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index: number): S3Request {
+  const body = method === 'PUT' ? BODY : null;
+  if (target.api === 'v1')
+    return { method, url: `${url}/v1/objects/probe/${index}`, headers: target.authHeaders, body };
+  const request = { method, url: `${url}/${target.bucket}/probe/${index}`, headers: {}, body };
+  return signRequest(request, target.accessKey, Date.now());
+}
+
+/** Returns the failure reason, or null on success. */
+function sendOnce({ method, url, headers, body }: S3Request): Promise<string | null> {
+  return new Promise((resolve) => {
+    const call = startRequest(
+      url,
+      { method, agent: false, headers: body === null ? headers : { ...headers, 'content-length': body.length } },
+      (response) => {
+        let bytes = 0;
+        response.on('data', (chunk: Buffer) => {
+          bytes += chunk.length;
+        });
+        response.on('error', (error) => {
+          done(error.message);
+        });
+        response.on('end', () => {
+          const { statusCode = 0 } = response;
+          done(
+            statusCode >= 300
+              ? String(statusCode)
+              : method === 'GET' && bytes !== BODY.length
+                ? `${bytes} bytes`
+                : null,
+          );
+        });
+      },
+    );
+    const timer = setTimeout(() => {
+      call.destroy(new Error('timeout'));
+    }, REQUEST_TIMEOUT_MS);
+    const done = (failure: string | null): void => {
+      clearTimeout(timer);
+      resolve(failure);
+    };
+    call.on('error', (error: Error & { code?: string }) => {
+      done(error.code ?? error.message);
+    });
+    call.end(body ?? undefined);
+  });
+}

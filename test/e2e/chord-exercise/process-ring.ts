@@ -1,0 +1,105 @@
+/** Adapts the shared process launcher to `ExerciseRing`. */
+import { execFile } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { KEY_BITS, type ExerciseRing, type ChordNodeState } from './exercise-ring.ts';
+
+const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
+const NODE_COUNT = 12;
+const START_TIMEOUT_MS = 15_000;
+
+export class ProcessRing implements ExerciseRing {
+  readonly names: readonly string[];
+  readonly #ring: RealRing;
+
+  private constructor(ring: RealRing) {
+    this.#ring = ring;
+    this.names = ring.nodes.map(({ name }) => name);
+  }
+
+  static async open(): Promise<ProcessRing> {
+    const ring = await RealRing.create({ flags: ['--key-bits', `${KEY_BITS}`, '--tokens', '1', '--candidates', '1'] });
+    for (let i = 0; i < NODE_COUNT; i++) await ring.add();
+    return new ProcessRing(ring);
+  }
+
+  /** Waits for the admin port only, so that the steps can measure how long the join takes. */
+  async start(name: string, seed: string | null): Promise<void> {
+    const node = this.#getNode(name);
+    this.#ring.start(node, seed === null ? [] : ['--join', seed]);
+    await until(async () => (await node.view().catch(() => null)) !== null, START_TIMEOUT_MS, `${name} responds`);
+  }
+
+  getState(name: string): Promise<ChordNodeState> {
+    return this.#getNode(name).admin('/v1/node?files=true');
+  }
+
+  async put(gateway: string, file: string, body: Buffer): Promise<void> {
+    const response = await fetch(this.#getNode(gateway).objectUrl(file), { method: 'PUT', body: new Uint8Array(body) });
+    const text = await response.text();
+    if (!response.ok) throw new Error(`PUT ${file} through ${gateway}: ${response.status} ${text}`);
+  }
+
+  async get(gateway: string, file: string): Promise<Buffer | null> {
+    const response = await fetch(this.#getNode(gateway).objectUrl(file));
+    const body = Buffer.from(await response.arrayBuffer());
+    if (response.status === 404) return null;
+    if (!response.ok) throw new Error(`GET ${file} through ${gateway}: ${response.status} ${body.toString()}`);
+    return body;
+  }
+
+  async leave(name: string): Promise<void> {
+    await this.#getNode(name).admin('/v1/node/leave', { method: 'POST' });
+  }
+
+  async kill(name: string): Promise<void> {
+    const node = this.#getNode(name);
+    node.kill('SIGKILL');
+    await node.exited;
+  }
+
+  hasExited(name: string): boolean {
+    return this.#getNode(name).process?.exitCode === 0;
+  }
+
+  async waitFor(timeoutMs: number, findProblem: () => Promise<string | null>): Promise<void> {
+    let problem: string | null = null;
+    await until(async () => (problem = await findProblem()) === null, timeoutMs, 'the step completes').catch(
+      (error: unknown) => {
+        throw new Error(`${String(error)}: ${String(problem)}`, { cause: error });
+      },
+    );
+  }
+
+  /** Runs `dht get` against the first running node. */
+  runGetCommand(file: string, target: string): Promise<{ readonly exitCode: number | null; readonly output: string }> {
+    const env = { ...process.env, DHT_URL: this.#ring.nodes.find(({ isRunning }) => isRunning)?.url };
+    return new Promise((resolve) => {
+      const child = execFile(process.execPath, [MAIN, 'get', file, '-o', target], { env }, (_, stdout, stderr) => {
+        resolve({ exitCode: child.exitCode, output: stdout + stderr });
+      });
+    });
+  }
+
+  /** Returns the last log lines of every node that was started. */
+  tailLogs(): string {
+    return this.#ring.nodes
+      .filter(({ logFile }) => existsSync(logFile))
+      .map(({ name, logFile }) => `--- ${name}\n${readFileSync(logFile, 'utf8').split('\n').slice(-15).join('\n')}`)
+      .join('\n');
+  }
+
+  resolveTempPath(name: string): string {
+    return path.join(this.#ring.directory, name);
+  }
+
+  close(): Promise<void> {
+    for (const node of this.#ring.nodes) node.kill('SIGKILL');
+    return this.#ring.stop();
+  }
+
+  #getNode(name: string): RealNode {
+    return this.#ring.nodes[this.names.indexOf(name)] as RealNode;
+  }
+}

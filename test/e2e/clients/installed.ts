@@ -1,0 +1,107 @@
+/**
+ * Locates the client programs. Python and npm packages are installed once, under node_modules/.cache; other programs
+ * must be on the PATH. A missing program fails the tests that need it.
+ */
+import { execFile, execFileSync, spawnSync, type ExecFileOptions } from 'node:child_process';
+import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+const CLIENTS_DIRECTORY = import.meta.dirname;
+const CACHE_DIRECTORY = path.resolve(CLIENTS_DIRECTORY, '../../../node_modules/.cache/s3-clients');
+const VENV_DIRECTORY = path.join(CACHE_DIRECTORY, 'python');
+/** Working directory from which Node clients resolve their packages. */
+export const NODE_DIRECTORY = path.join(CACHE_DIRECTORY, 'node');
+const PROGRAMS = {
+  aws: { args: ['--version'], version: /aws-cli\/2\./, source: 'version 2 of the AWS CLI (conda-forge: awscli)' },
+  mc: { args: ['--version'], version: /MinIO/, source: 'the MinIO client (conda-forge: minio-client)' },
+  minio: { args: ['--version'], version: /MinIO/, source: 'the MinIO server (conda-forge: minio-server)' },
+  nginx: { args: ['-v'], version: /nginx\//, source: 'nginx (Debian: nginx-light)' },
+  rclone: { args: ['version'], version: /rclone v/, source: 'rclone (conda-forge: rclone)' },
+  restic: { args: ['version'], version: /restic \d/, source: 'restic (conda-forge: restic)' },
+} as const;
+
+/**
+ * Runs a program and returns its stdout.
+ *
+ * @throws Error with stdout and stderr if it fails or times out.
+ */
+export function run(
+  file: string,
+  args: readonly string[],
+  { input, ...options }: ExecFileOptions & { readonly input?: string | Buffer } = {},
+): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const child = execFile(
+      file,
+      args,
+      { maxBuffer: 64 * 1024 * 1024, timeout: 300_000, ...options },
+      (error, stdout, stderr) => {
+        const text = stdout.toString();
+        if (error === null) resolve(text);
+        else
+          reject(
+            new Error(
+              `${path.basename(file)} ${args.join(' ')}: ${error.code ?? error.signal}\n${text}${stderr.toString()}`,
+            ),
+          );
+      },
+    );
+    child.stdin?.end(input);
+  });
+}
+
+/** Returns the path of an executable in the virtual environment, installing requirements.txt first if needed. */
+export function requirePythonProgram(name: string): string {
+  const program = path.join(VENV_DIRECTORY, 'bin', name);
+  if (isInstalled('requirements.txt', VENV_DIRECTORY)) return program;
+  execFileSync('python3', ['-m', 'venv', VENV_DIRECTORY]);
+  execFileSync(path.join(VENV_DIRECTORY, 'bin/pip'), [
+    'install',
+    '--quiet',
+    '-r',
+    path.join(CLIENTS_DIRECTORY, 'requirements.txt'),
+  ]);
+  writeStamp('requirements.txt', VENV_DIRECTORY);
+  return program;
+}
+
+/** Installs the dependencies in package.json, unless they are up to date. */
+export function installNodePackages(): void {
+  if (isInstalled('package.json', NODE_DIRECTORY)) return;
+  mkdirSync(NODE_DIRECTORY, { recursive: true });
+  copyFileSync(path.join(CLIENTS_DIRECTORY, 'package.json'), path.join(NODE_DIRECTORY, 'package.json'));
+  execFileSync('npm', ['install', '--silent', '--no-audit', '--no-fund'], { cwd: NODE_DIRECTORY });
+  writeStamp('package.json', NODE_DIRECTORY);
+}
+
+/**
+ * Finds a program on the PATH, skipping unrelated programs of the same name (`mc` is also Midnight Commander).
+ *
+ * @returns The path of the executable.
+ * @throws Error with installation instructions if there is none.
+ */
+export function requireProgram(name: keyof typeof PROGRAMS): string {
+  const { args, version, source } = PROGRAMS[name];
+  const executable = [...(process.env['PATH'] ?? '').split(path.delimiter), '/usr/sbin']
+    .map((directory) => path.join(directory, name))
+    .filter((file) => existsSync(file))
+    .find((file) => {
+      const { stdout, stderr } = spawnSync(file, args, { encoding: 'utf8' });
+      return version.test(stdout + stderr);
+    });
+  if (executable === undefined) throw new Error(`${name} is not on the PATH. Install ${source}.`);
+  return executable;
+}
+
+const getStampPath = (manifest: string, directory: string): string => path.join(directory, `.installed-${manifest}`);
+
+function isInstalled(manifest: string, directory: string): boolean {
+  const file = getStampPath(manifest, directory);
+  return (
+    existsSync(file) && readFileSync(file, 'utf8') === readFileSync(path.join(CLIENTS_DIRECTORY, manifest), 'utf8')
+  );
+}
+
+function writeStamp(manifest: string, directory: string): void {
+  writeFileSync(getStampPath(manifest, directory), readFileSync(path.join(CLIENTS_DIRECTORY, manifest)));
+}

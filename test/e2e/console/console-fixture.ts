@@ -1,0 +1,121 @@
+/** Starts a cluster with authentication enabled, and a browser for the console of its first node. */
+import { existsSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { chromium, type Browser, type Page } from 'playwright-core';
+import { reservePorts, RealRing, type RealNode } from '../../support/real-ring.ts';
+
+const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+export const ROOT = { id: 'rootkey', secret: 'root-secret' };
+const ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT.id, DHT_ROOT_SECRET_KEY: ROOT.secret };
+const BROWSERS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
+const START_TIMEOUT_MS = 90_000;
+const UI_TIMEOUT_MS = 30_000;
+
+/** Path of the Chromium executable, or null if none is installed. */
+export const BROWSER: string | null =
+  [process.env['DHT_TEST_BROWSER'] ?? '', ...BROWSERS].find((path) => path !== '' && existsSync(path)) ?? null;
+
+export class ConsoleFixture {
+  readonly ring: RealRing;
+  readonly browser: Browser;
+  readonly #ports: readonly number[];
+
+  private constructor(ring: RealRing, browser: Browser, ports: readonly number[]) {
+    this.ring = ring;
+    this.browser = browser;
+    this.#ports = ports;
+  }
+
+  static async start(nodeCount: number): Promise<ConsoleFixture> {
+    const ring = await RealRing.create();
+    const browser = await chromium.launch({ executablePath: BROWSER ?? '', args: ['--no-sandbox'] });
+    const fixture = new ConsoleFixture(ring, browser, await reservePorts(nodeCount));
+    try {
+      for (let i = 0; i < nodeCount; i++) {
+        const node = await ring.add();
+        fixture.startNode(node);
+        await ring.waitUntilReady(node, START_TIMEOUT_MS);
+      }
+      return fixture;
+    } catch (error) {
+      await fixture.stop();
+      throw error;
+    }
+  }
+
+  /** Starts or restarts a node. */
+  startNode(node: RealNode): void {
+    const [bootstrapNode] = this.ring.nodes;
+    const seeds = bootstrapNode === undefined || bootstrapNode === node ? [] : ['--join', bootstrapNode.name];
+    const flags = ['--console-port', String(this.#ports[node.index]), '--s3-domain', 's3.localhost'];
+    this.ring.start(node, [...flags, ...seeds], null, ENVIRONMENT);
+  }
+
+  get url(): string {
+    return `http://localhost:${this.#ports[0] ?? 0}/`;
+  }
+
+  /** Opens the sign-in page in a new browser context. */
+  async open(options: Parameters<Browser['newContext']>[0] = {}): Promise<Page> {
+    const context = await this.browser.newContext({ viewport: { width: 1200, height: 760 }, ...options });
+    context.setDefaultTimeout(UI_TIMEOUT_MS);
+    const page = await context.newPage();
+    await page.goto(this.url);
+    return page;
+  }
+
+  async openSignedIn(options: Parameters<Browser['newContext']>[0] = {}, key = ROOT): Promise<Page> {
+    const page = await this.open(options);
+    await signIn(page, key);
+    await page.getByRole('heading', { name: 'Buckets' }).waitFor();
+    return page;
+  }
+
+  async stop(): Promise<void> {
+    await this.browser.close();
+    await this.ring.stop();
+  }
+}
+
+export async function signIn(page: Page, { id, secret }: typeof ROOT): Promise<void> {
+  await page.getByLabel('Access key', { exact: true }).fill(id);
+  await page.getByLabel('Secret key').fill(secret);
+  await page.getByRole('button', { name: 'Sign in' }).click();
+}
+
+export async function createBucket(page: Page, name: string): Promise<void> {
+  await page.getByRole('navigation', { name: 'Console' }).getByRole('link', { name: 'Buckets' }).click();
+  await page.getByRole('button', { name: 'Create bucket' }).click();
+  await page.getByLabel('Name').fill(name);
+  await page.getByRole('button', { name: 'Create', exact: true }).click();
+  await page.getByRole('grid').waitFor();
+}
+
+export interface TestFile {
+  readonly name: string;
+  readonly mimeType: string;
+  readonly buffer: Buffer;
+}
+
+export function createTextFile(name: string, text: string): TestFile {
+  return { name, mimeType: 'text/plain', buffer: Buffer.from(text) };
+}
+
+export async function upload(page: Page, files: readonly TestFile[]): Promise<void> {
+  await page.getByLabel('Files to upload').setInputFiles([...files]);
+  await page.getByText(/^\d+ files? uploaded$/).waitFor();
+  await page.getByRole('button', { name: 'Close' }).click();
+}
+
+/** Returns the accessibility violations that axe-core reports for the page. */
+export async function findA11yViolations(page: Page): Promise<readonly string[]> {
+  await page.evaluate(AXE);
+  return await page.evaluate(async () => {
+    interface AxeResults {
+      readonly violations: readonly { readonly id: string; readonly nodes: readonly { readonly html: string }[] }[];
+    }
+    const { axe } = globalThis as unknown as { readonly axe: { run(): Promise<AxeResults> } };
+    const { violations } = await axe.run();
+    return violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`);
+  });
+}

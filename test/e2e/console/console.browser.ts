@@ -1,0 +1,441 @@
+/** End-to-end tests of the console in Chromium against a three-node cluster. */
+import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { mkdir, mkdtemp, open, readFile, rm, writeFile } from 'node:fs/promises';
+import os from 'node:os';
+import path from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import type { Page } from 'playwright-core';
+import type { CapacityView } from '../../../src/node/status/node-service.ts';
+import {
+  findA11yViolations,
+  BROWSER,
+  ConsoleFixture,
+  createBucket,
+  ROOT,
+  signIn,
+  createTextFile,
+  upload,
+} from './console-fixture.ts';
+import { buildPlaybackScript, recordVideo, createSilentWav } from './media.ts';
+
+const describeWithBrowser = BROWSER === null ? describe.skip : describe;
+if (BROWSER === null) console.warn('Skipping browser tests: Chromium not found');
+
+/** Uploading 1 GiB takes about 50 s of CPU time; the rest is headroom for a loaded machine. */
+const LARGE_UPLOAD_TIMEOUT_MS = 240_000;
+
+/** Writes a sparse 1 GiB file in which each MiB starts with its index, so that misordered parts are detected. */
+async function writeLargeFile(file: string): Promise<void> {
+  const handle = await open(file, 'w');
+  await handle.truncate(2 ** 30);
+  for (let i = 0; i < 1024; i++) await handle.write(`MiB ${i}`, i * 2 ** 20);
+  await handle.close();
+}
+
+async function computeSha256(bytes: AsyncIterable<Uint8Array>): Promise<string> {
+  const digest = createHash('sha256');
+  for await (const chunk of bytes) digest.update(chunk);
+  return digest.digest('hex');
+}
+
+describeWithBrowser('console', () => {
+  let fixture: ConsoleFixture;
+
+  beforeAll(async () => {
+    fixture = await ConsoleFixture.start(3);
+  });
+
+  afterAll(() => fixture.stop());
+
+  const findEntry = (page: Page, text: string): ReturnType<Page['locator']> => page.getByRole('grid').getByText(text);
+
+  test('rejects invalid credentials, signs in, and signs out', async () => {
+    const page = await fixture.open();
+    await signIn(page, { id: ROOT.id, secret: 'wrong' });
+    await page.getByText('Invalid access key or secret key.').waitFor();
+    await signIn(page, ROOT);
+    await page.getByRole('heading', { name: 'Buckets' }).waitFor();
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await page.getByRole('heading', { name: 'Sign in' }).waitFor();
+    await page.context().close();
+  });
+
+  test('a sign-in link works only once', async () => {
+    const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
+    const response = await fetch(`${fixture.ring.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
+    const { path: link } = (await response.json()) as { path: string };
+    const [first, second] = [await fixture.open(), await fixture.open()];
+    const openLink = async (page: Page): Promise<void> => {
+      await page.goto('about:blank');
+      await page.goto(fixture.url + link.slice(1));
+    };
+    await openLink(first);
+    await first.getByRole('heading', { name: 'Buckets' }).waitFor();
+    expect(first.url()).toBe(`${fixture.url}#/`);
+    await openLink(second);
+    await second.getByText('The sign-in link has expired').waitFor();
+    await second.getByLabel('Access key').waitFor();
+    await Promise.all([first, second].map((page) => page.context().close()));
+  });
+
+  test('uploads, previews, downloads, tags and shares an object', async () => {
+    const page = await fixture.openSignedIn();
+    await createBucket(page, 'letters');
+    await upload(page, [createTextFile('a & b.txt', 'hello, world'), createTextFile('ä.txt', 'other')]);
+    await findEntry(page, 'a & b.txt').click();
+    await page.locator('pre').getByText('hello, world').waitFor();
+    const downloadEvent = page.waitForEvent('download');
+    await page.getByRole('link', { name: 'Download' }).first().click();
+    expect(await readFile(await (await downloadEvent).path(), 'utf8')).toBe('hello, world');
+
+    await page.getByText('Tags', { exact: true }).click();
+    await page.getByLabel('Key', { exact: true }).fill('state');
+    await page.getByLabel('Value').fill('sent');
+    await page.getByRole('button', { name: 'Add' }).click();
+    await page.getByText('state: sent').waitFor();
+
+    await page.getByText('Share with a presigned URL').click();
+    await page.getByRole('button', { name: 'Create presigned URL' }).click();
+    const url = await page.getByRole('textbox', { name: 'Presigned URL' }).inputValue();
+    expect(await (await fetch(url)).text()).toBe('hello, world');
+    await page.context().close();
+  });
+
+  test('opens, shares and deletes a key containing ".." without accessing another bucket', async () => {
+    const page = await fixture.openSignedIn();
+    await createBucket(page, 'payroll');
+    await upload(page, [createTextFile('pay.txt', 'confidential')]);
+    await createBucket(page, 'inbox');
+    const put = { headers: { 'x-console': '1', 'content-type': 'text/plain' }, data: 'injected' };
+    expect((await page.request.put(`${fixture.url}gateway/inbox/..%2Fpayroll%2Fpay.txt`, put)).status()).toBe(200);
+    await page.goto(`${fixture.url}#/files/inbox/../payroll/`);
+    await findEntry(page, 'pay.txt').click();
+    await page.locator('pre').getByText('injected').waitFor();
+    await page.getByText('Share with a presigned URL').click();
+    await page.getByRole('button', { name: 'Create presigned URL' }).click();
+    expect(await (await fetch(await page.getByRole('textbox', { name: 'Presigned URL' }).inputValue())).text()).toBe(
+      'injected',
+    );
+    await page.keyboard.press('Escape');
+    await page.getByRole('grid').focus();
+    await page.keyboard.press('Control+a');
+    await page.keyboard.press('Delete');
+    await page.getByText('1 object deleted.').waitFor();
+    expect(await (await page.request.get(`${fixture.url}gateway/payroll/pay.txt`)).text()).toBe('confidential');
+    await page.context().close();
+  });
+
+  test('does not treat its own hostname as a virtual-hosted bucket', async () => {
+    const page = await fixture.open();
+    await page.goto(fixture.url.replace('localhost', 'console.s3.localhost'));
+    await signIn(page, ROOT);
+    await createBucket(page, 'hosted');
+    await upload(page, [createTextFile('a.txt', '1')]);
+    await findEntry(page, 'a.txt').click();
+    await page.getByText('Share with a presigned URL').click();
+    await page.getByRole('button', { name: 'Create presigned URL' }).click();
+    expect(await page.getByRole('textbox', { name: 'Presigned URL' }).inputValue()).toMatch(
+      /\/\/s3.localhost:\d+\/hosted\//,
+    );
+    await page.context().close();
+  });
+
+  test('undoes a delete, confirms an overwrite, and restores a version', async () => {
+    const page = await fixture.openSignedIn();
+    await createBucket(page, 'drafts');
+    await upload(page, [createTextFile('one.txt', '1'), createTextFile('two.txt', '2')]);
+    await page.getByRole('grid').focus();
+    await page.keyboard.press('Control+a');
+    await page.keyboard.press('Delete');
+    await page.getByText('2 objects deleted.').waitFor();
+    expect(await findEntry(page, 'one.txt').count()).toBe(0);
+    await page.getByRole('button', { name: 'Undo' }).click();
+    await findEntry(page, 'one.txt').waitFor();
+
+    await page.getByLabel('Files to upload').setInputFiles([createTextFile('one.txt', 'new')]);
+    await page.getByText('An object with this key already exists.').waitFor();
+    await page.getByRole('button', { name: 'Overwrite' }).click();
+    await page.getByText('1 file uploaded').waitFor();
+    await findEntry(page, 'one.txt').click();
+    await page.locator('pre').getByText('new').waitFor();
+    await page.getByText('Versions', { exact: true }).click();
+    await page.getByRole('button', { name: 'Restore' }).first().click();
+    await page.getByText('Version restored.').waitFor();
+    await page.context().close();
+  });
+
+  test('shows an object that was uploaded while the listing was in flight', async () => {
+    const page = await fixture.openSignedIn();
+    await createBucket(page, 'late');
+    const uploaded = Promise.withResolvers<undefined>();
+    await page.route('**/gateway/late?list-type=2*', async (route) => {
+      const response = await route.fetch();
+      await uploaded.promise;
+      await route.fulfill({ response });
+    });
+    await page.reload();
+    await upload(page, [createTextFile('late.txt', '1')]);
+    uploaded.resolve(undefined);
+    await page.getByText('1 item').waitFor();
+    await findEntry(page, 'late.txt').waitFor();
+    await page.context().close();
+  });
+
+  test('uploads dropped files and directories recursively', async () => {
+    const page = await fixture.openSignedIn();
+    await createBucket(page, 'dropped');
+    const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-console-'));
+    await mkdir(path.join(directory, 'trip/day 1'), { recursive: true });
+    await writeFile(path.join(directory, 'note.txt'), 'a file');
+    await writeFile(path.join(directory, 'trip/plan.txt'), 'in a folder');
+    await writeFile(path.join(directory, 'trip/day 1/sea.txt'), 'in a subfolder');
+    const files = ['note.txt', 'trip'].map((name) => path.join(directory, name));
+    const cdp = await page.context().newCDPSession(page);
+    for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
+      await cdp.send('Input.dispatchDragEvent', {
+        type,
+        x: 600,
+        y: 400,
+        data: { items: [], files, dragOperationsMask: 1 },
+      });
+    await page.getByText('3 files uploaded').waitFor();
+    await page.getByRole('button', { name: 'Close' }).click();
+    await findEntry(page, 'note.txt').waitFor();
+    await findEntry(page, 'trip').click();
+    await findEntry(page, 'plan.txt').waitFor();
+    await findEntry(page, 'day 1').click();
+    await findEntry(page, 'sea.txt').click();
+    await page.locator('pre').getByText('in a subfolder').waitFor();
+    await rm(directory, { recursive: true });
+    await page.context().close();
+  });
+
+  test('plays audio and video previews', async () => {
+    const page = await fixture.openSignedIn();
+    await createBucket(page, 'media');
+    await upload(page, [
+      { name: 'tone.wav', mimeType: 'audio/wav', buffer: createSilentWav() },
+      { name: 'video.webm', mimeType: 'video/webm', buffer: await recordVideo(page) },
+    ]);
+    const playPreview = async (name: string, element: 'audio' | 'video'): Promise<unknown> => {
+      await findEntry(page, name).click();
+      await page.locator(element).waitFor();
+      const state = await page.evaluate(buildPlaybackScript(element));
+      await page.keyboard.press('Escape');
+      return state;
+    };
+    expect(await playPreview('tone.wav', 'audio')).toEqual({ seconds: 1, width: 0 });
+    expect(await playPreview('video.webm', 'video')).toMatchObject({ width: 64 });
+    await page.context().close();
+  });
+
+  test(
+    'a 1 GiB multipart upload completes intact although the node is killed and restarted',
+    async () => {
+      const page = await fixture.openSignedIn();
+      await createBucket(page, 'videos');
+      const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-console-'));
+      const file = path.join(directory, 'video.bin');
+      await writeLargeFile(file);
+      const [node, other] = fixture.ring.nodes;
+      if (node === undefined || other === undefined) throw new Error('no node');
+      let partCount = 0;
+      const tenPartsUploaded = new Promise<void>((resolve) => {
+        page.on('response', (response) => {
+          if (response.url().includes('partNumber=') && ++partCount === 10) resolve();
+        });
+      });
+      await page.getByLabel('Files to upload').setInputFiles(file);
+      await tenPartsUploaded;
+      node.kill('SIGKILL');
+      await node.exited;
+      await page.getByText('Retrying').waitFor();
+      fixture.startNode(node);
+      await page.getByText('1 file uploaded').waitFor({ timeout: LARGE_UPLOAD_TIMEOUT_MS });
+      const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
+      const stored = await fetch(other.objectUrl('videos/video.bin'), { headers });
+      if (stored.body === null) throw new Error('no body');
+      expect(await computeSha256(stored.body)).toBe(await computeSha256(createReadStream(file)));
+      await rm(directory, { recursive: true });
+      await page.context().close();
+    },
+    2 * LARGE_UPLOAD_TIMEOUT_MS,
+  );
+
+  test('renders only the visible rows of a 100,000-object listing', async () => {
+    const page = await fixture.openSignedIn();
+    await createBucket(page, 'many');
+    await page.route('**/gateway/many?list-type=2*', async (route) => {
+      const from = Number(new URL(route.request().url()).searchParams.get('continuation-token') ?? 0);
+      const files = Array.from(
+        { length: 1000 },
+        (_, i) => `<Contents><Key>file-${String(from + i).padStart(6, '0')}</Key><Size>1</Size></Contents>`,
+      );
+      const next = from + 1000 < 100_000 ? `<NextContinuationToken>${from + 1000}</NextContinuationToken>` : '';
+      await route.fulfill({ contentType: 'application/xml', body: `<R>${files.join('')}${next}</R>` });
+    });
+    await page.reload();
+    await page.getByText('100,000 items').waitFor({ timeout: 60_000 });
+    await page.getByRole('grid').focus();
+    await page.keyboard.press('End');
+    await findEntry(page, 'file-099999').waitFor();
+    expect(await page.getByRole('row').count()).toBeLessThan(60);
+    await page.context().close();
+  });
+
+  test('creates a user, shows the secret key once, and limits the user to authorized views', async () => {
+    const page = await fixture.openSignedIn();
+    await page.getByRole('link', { name: 'Users' }).click();
+    await page.getByRole('button', { name: 'Create user' }).click();
+    await page.getByLabel('Name').fill('ann');
+    await page.getByRole('button', { name: 'Create user and access key' }).click();
+    const id = await page.getByRole('textbox', { name: 'Access key' }).inputValue();
+    const secret = await page.getByRole('textbox', { name: 'Secret key' }).inputValue();
+    await page.keyboard.press('Escape');
+    await page.getByText(id).waitFor();
+    expect(await page.content()).not.toContain(secret);
+
+    const userPage = await fixture.openSignedIn({}, { id, secret });
+    await userPage.getByText('No buckets.').waitFor();
+    expect(await userPage.getByRole('navigation', { name: 'Console' }).innerText()).toBe('Buckets');
+    await Promise.all([page, userPage].map((openPage) => openPage.context().close()));
+  });
+
+  test('reports a node failure and its recovery', async () => {
+    const page = await fixture.openSignedIn();
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
+    const node = fixture.ring.nodes[2];
+    if (node === undefined) throw new Error('no node');
+    node.kill('SIGKILL');
+    await node.exited;
+    await page.getByRole('heading', { name: 'Reduced redundancy' }).waitFor();
+    await page.getByRole('row', { name: node.name }).getByText('down', { exact: true }).waitFor();
+    await page.route('**/admin/v1/ring/preview?remove=*', async (route) => {
+      // `arcs` is the API's field name for token ranges.
+      const json = { refusal: null, command: null, arcs: 1, bytes: 1, receivers: [], seconds: 1, risks: [] };
+      await route.fulfill({ json: { ...json, bytesPerSecond: 1 } });
+    });
+    await page.getByRole('button', { name: `Remove ${node.name}` }).click();
+    await page.getByText('The node is down, so its data will be re-replicated').waitFor();
+    await page.keyboard.press('Escape');
+    fixture.startNode(node);
+    await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
+    await page.context().close();
+  });
+
+  test('previews a membership change, adds a node with the displayed command, and removes that node', async () => {
+    const page = await fixture.openSignedIn();
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
+    const names = fixture.ring.nodes.map(({ name }) => name);
+    await page.getByRole('button', { name: `Remove ${names[1]}` }).click();
+    await page.getByText('Only 2 nodes would remain, but the replication factor is 3.').waitFor();
+    expect(await page.getByRole('button', { name: 'Remove node' }).count()).toBe(0);
+    await page.keyboard.press('Escape');
+
+    await page.getByRole('button', { name: 'Add node' }).click();
+    await page.getByText('During the rebalance, each object has at least 3 replicas.').waitFor();
+    expect(await findA11yViolations(page)).toEqual([]);
+    const command = await page.getByRole('textbox', { name: 'Start command' }).inputValue();
+    await page.keyboard.press('Escape');
+    const child = spawn(`exec ${command}`, { shell: true, stdio: 'ignore' });
+    const exitCode = new Promise((resolve) => {
+      child.once('exit', resolve);
+    });
+    try {
+      const fourthNodeStatus = page
+        .getByRole('row')
+        .filter({ hasNotText: new RegExp(names.join('|')) })
+        .getByText('up');
+      await fourthNodeStatus.waitFor();
+      await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
+      const [name = ''] =
+        /localhost:\d+/.exec((await fourthNodeStatus.locator('xpath=ancestor::tr').textContent()) ?? '') ?? [];
+      await page.getByRole('button', { name: `Remove ${name}` }).click();
+      await page.getByText('If one fails, there is no spare node to re-replicate to').waitFor();
+      await page.getByRole('button', { name: 'Remove node' }).click();
+      await page.getByText(`${name} is leaving and handing off its data.`).waitFor();
+      await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+      expect(await exitCode).toBe(0);
+    } finally {
+      child.kill('SIGKILL');
+    }
+    await page.context().close();
+  });
+
+  test('shows the usage history and the disk-full forecast', async () => {
+    const page = await fixture.openSignedIn();
+    await page.route('**/admin/v1/ring/capacity', async (route) => {
+      const response = await route.fetch();
+      const capacityView = (await response.json()) as CapacityView;
+      // Nodes record a sample at startup.
+      expect(capacityView.history.length).toBeGreaterThan(0);
+      expect(capacityView.members.every(({ capacity }) => (capacity?.totalBytes ?? 0) > 0)).toBe(true);
+      const json: CapacityView = {
+        ...capacityView,
+        history: Array.from({ length: 60 }, (_, day) => ({ atMs: day * 86_400_000, bodyBytes: (day + 1) * 2 ** 30 })),
+        firstFull: { name: 'a:1', seconds: 40 * 86_400, measuredSeconds: 7 * 86_400 },
+      };
+      await route.fulfill({ json });
+    });
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByText('At the growth rate of the last 7 days, a:1 will fill up first, in about 40 days').waitFor();
+    await page.getByLabel('Time range').selectOption('30 days');
+    await page.getByRole('img', { name: 'From 30.0 GiB to 60.0 GiB' }).waitFor();
+    await page.context().close();
+  });
+
+  test('hides the add and remove node actions from the viewer role', async () => {
+    const page = await fixture.openSignedIn();
+    const reader = { id: 'reader-key', secret: 'reader-secret' };
+    const sendAsRoot = async (method: string, path: string, value: object): Promise<void> => {
+      const init = {
+        method,
+        headers: { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` },
+        body: JSON.stringify(value),
+      };
+      expect((await fetch(`${fixture.ring.nodes[0]?.url}${path}`, init)).ok).toBe(true);
+    };
+    await sendAsRoot('PUT', '/v1/users/reader', { roles: ['see'] });
+    await sendAsRoot('POST', '/v1/users/reader/keys', { accessKey: reader.id, secretKey: reader.secret });
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await signIn(page, reader);
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+    expect(await page.getByRole('button', { name: /Add node|Remove/ }).count()).toBe(0);
+    await page.context().close();
+  });
+
+  test.each(['light', 'dark'] as const)(
+    'has no accessibility violations in %s mode and fits a phone screen',
+    async (colorScheme) => {
+      const page = await fixture.open({ colorScheme, viewport: { width: 390, height: 800 } });
+      await page.getByLabel('Access key').waitFor();
+      expect(await findA11yViolations(page)).toEqual([]);
+      await signIn(page, ROOT);
+      const checkPage = async (): Promise<void> => {
+        expect(await findA11yViolations(page)).toEqual([]);
+        expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(390);
+      };
+      await page.getByRole('heading', { name: 'Buckets' }).waitFor();
+      await createBucket(page, `theme-${colorScheme}`);
+      await upload(page, [createTextFile('one.txt', '1')]);
+      await checkPage();
+      await findEntry(page, 'one.txt').click();
+      await page.getByText('Properties').waitFor();
+      await checkPage();
+      await page.keyboard.press('Escape');
+      await page.getByRole('link', { name: 'Cluster' }).click();
+      await page.getByRole('heading', { name: '3 nodes' }).waitFor();
+      await page.getByText('on the fullest disk').waitFor();
+      await checkPage();
+      await page.getByRole('link', { name: 'Users' }).click();
+      await page.getByRole('button', { name: 'Create user' }).click();
+      await checkPage();
+      await page.context().close();
+    },
+  );
+});

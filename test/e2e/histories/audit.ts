@@ -1,0 +1,187 @@
+/**
+ * The final audit of a quiescent cluster: reads every key through every node, checks the listings, and inspects every
+ * replica. The reads are recorded in the history, so the checker verifies them too.
+ */
+import { hash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import pMap from 'p-map';
+import type { ExplainView } from '../../../src/node/status/node-service.ts';
+import { pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
+import { collectWrittenLengths } from './history-check.ts';
+import { AUDITOR, toHistoryEntries } from './history-file.ts';
+import { encodeWorkloadBody, KnownVersions, type ClientDeps, type GatewayEndpoint } from './register-client.ts';
+import { createS3Client, sendRequest, type Target } from './target.ts';
+import { extractVersionIds } from './version-check.ts';
+import { VersionedClient } from './versioned-client.ts';
+import { createClient } from './workload.ts';
+
+/** A local process or a pod. */
+export interface AuditedNode extends GatewayEndpoint {
+  readonly explain: (key: string) => Promise<ExplainView>;
+}
+
+/** Time allowed for an audit read to succeed, and for all replicas to converge. */
+const AUDIT_TIMEOUT_MS = 60_000;
+const AUDIT_CONCURRENCY = 8;
+
+/**
+ * Reads every key through every node. On S3 it also lists the versions of each key and reads every version that was
+ * ever seen, deleted ones included. Throws if a read does not succeed in time.
+ */
+export async function auditReads(
+  nodes: readonly AuditedNode[],
+  deps: ClientDeps,
+  keys: readonly string[],
+  random: SimRandom,
+): Promise<void> {
+  const { target, history } = deps;
+  const auditDeps = { ...deps, onOutcome: () => undefined };
+  await forEachConcurrently(
+    keys.flatMap((key) => nodes.map((node) => ({ key, node }))),
+    async ({ key, node }) => {
+      const reader = createClient(
+        AUDITOR,
+        auditDeps,
+        random.fork(`${AUDITOR} ${key} ${node.name}`),
+        new KnownVersions(),
+      );
+      await retryRead(`"${key}" through ${node.name}`, () => reader.get(key, node));
+    },
+  );
+  if (target.api !== 's3') return;
+  const reader = new VersionedClient(AUDITOR, auditDeps, target, random.fork(AUDITOR), new KnownVersions());
+  await forEachConcurrently(keys, (key) => retryRead(`the versions of "${key}"`, () => reader.listVersions(key)));
+  const versions = [...Map.groupBy(toHistoryEntries(history.lines), ({ key }) => key)].flatMap(([key, entries]) =>
+    [...new Set(entries.flatMap(extractVersionIds))].map((id) => ({ key, id })),
+  );
+  await forEachConcurrently(versions, ({ key, id }) =>
+    retryRead(`version ${id} of "${key}"`, () => reader.get(key, undefined, id)),
+  );
+}
+
+async function retryRead(description: string, read: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + AUDIT_TIMEOUT_MS;
+  while (!(await read())) {
+    if (performance.now() > deadline) throw new Error(`Cannot read ${description}`);
+    await sleep(200);
+  }
+}
+
+async function listKeys(node: AuditedNode, target: Target, prefix: string): Promise<ReadonlySet<string>> {
+  if (target.api === 's3') {
+    const result = await createS3Client(target, () => node.url).listKeys(prefix);
+    if (result.kind !== 'ok') throw new Error(`Listing through ${node.name} failed: ${result.reason}`);
+    return new Set(result.keys);
+  }
+  const names = new Set<string>();
+  let cursor: string | undefined;
+  do {
+    const url = `${node.url}/v1/objects?${new URLSearchParams({ prefix, ...(cursor !== undefined && { cursor }) })}`;
+    const { status, body } = await sendRequest({ method: 'GET', url, headers: target.authHeaders, body: null });
+    if (status !== 200) throw new Error(`Listing through ${node.name} failed: ${body.toString()}`);
+    const page = JSON.parse(body.toString()) as { objects: { name: string }[]; cursor?: string };
+    for (const { name } of page.objects) names.add(name);
+    cursor = page.cursor;
+  } while (cursor !== undefined);
+  return names;
+}
+
+/**
+ * The workload writes each key under `set/` exactly once. Checks that every node lists each such key whose write was
+ * acknowledged, and none whose write definitely failed.
+ */
+export async function auditListings(
+  nodes: readonly AuditedNode[],
+  { target, history: { lines } }: ClientDeps,
+  prefix = '',
+): Promise<string[]> {
+  const violations: string[] = [];
+  const setPrefix = `${prefix}set/`;
+  const writes = toHistoryEntries(lines).filter(({ key, op }) => key.startsWith(setPrefix) && op.f === 'put');
+  const acknowledged = writes.filter(({ result }) => result?.kind === 'stored').map(({ key }) => key);
+  const possible = new Set(writes.filter(({ result }) => result?.kind !== 'precondition-failed').map(({ key }) => key));
+  for (const node of nodes) {
+    const names = await listKeys(node, target, setPrefix);
+    for (const key of acknowledged)
+      if (!names.has(key)) violations.push(`${node.name} does not list "${key}", which was acknowledged`);
+    for (const name of names)
+      if (!possible.has(name)) violations.push(`${node.name} lists "${name}", which was never written`);
+  }
+  return violations;
+}
+
+/**
+ * Waits for every replica to durably store the value that the audit read.
+ *
+ * @returns The number of keys still under-replicated, and a message for each key that no quorum stores.
+ */
+export async function auditReplicas(
+  nodes: readonly AuditedNode[],
+  deps: ClientDeps,
+  keys: readonly string[],
+  random: SimRandom,
+  timeoutMs = AUDIT_TIMEOUT_MS,
+): Promise<{ underReplicated: number; lost: string[]; waitedMs: number }> {
+  const { target, history } = deps;
+  const lengths = collectWrittenLengths(history.lines);
+  const startedAt = performance.now();
+  const lost: string[] = [];
+  let pendingKeys: readonly string[] = keys;
+  for (;;) {
+    const isLast = performance.now() - startedAt > timeoutMs;
+    const finalValues = new Map(
+      toHistoryEntries(history.lines).flatMap(({ client, key, op, result }) =>
+        client === AUDITOR && op.f === 'get' && result?.kind === 'value' ? [[key, result.value] as const] : [],
+      ),
+    );
+    const stillPending: string[] = [];
+    const changed: string[] = [];
+    await forEachConcurrently(pendingKeys, async (key) => {
+      const value = finalValues.get(key) ?? null;
+      const body = value === null ? null : encodeWorkloadBody(value, lengths.get(value) ?? 0);
+      const { preferenceList } = await pick(random, nodes).explain(
+        target.api === 's3' ? `${target.bucket}/${key}` : key,
+      );
+      const holders = findHolders(preferenceList, body, target);
+      if (holders.length === preferenceList.length) return;
+      stillPending.push(key);
+      if (holders.length === 0) changed.push(key);
+      if (isLast && 2 * holders.length <= preferenceList.length) {
+        lost.push(
+          // `holds` is the admin API's field name for the record that a replica stores.
+          `"${key}" should be ${value ?? 'absent'}, but its replicas store: ` +
+            `${preferenceList.map(({ node, holds }) => `${node} ${JSON.stringify(holds)}`).join('; ')}`,
+        );
+      }
+    });
+    pendingKeys = stillPending;
+    if (pendingKeys.length === 0 || isLast)
+      return { underReplicated: pendingKeys.length, lost, waitedMs: performance.now() - startedAt };
+    // An S3 write takes several rounds and can apply after its client timed out and the key was audited. Audit the key
+    // again; the history check decides whether the change was legal.
+    if (target.api === 's3' && changed.length > 0) await auditReads(nodes, deps, changed, random);
+    await sleep(500);
+  }
+}
+
+/** Returns the replicas that durably hold `body`, or no object if it is null. */
+function findHolders(
+  replicas: ExplainView['preferenceList'],
+  body: Buffer | null,
+  { api }: Target,
+): readonly unknown[] {
+  const digest = body === null ? null : hash('sha256', body, 'hex');
+  const exact = replicas.filter(({ holds }) =>
+    digest === null ? holds !== null && holds.kind !== 'object' : holds?.sha256 === digest && holds.durable,
+  );
+  if (api === 'v1' || exact.length > 0) return exact;
+  // Digests cannot identify a delete marker or a multipart object, whose records have empty bodies, so compare the
+  // record versions instead.
+  const empty = replicas.filter(({ holds }) => holds?.kind === 'object' && holds.size === 0 && holds.durable);
+  const groups = [...Map.groupBy(empty, ({ holds }) => holds?.version).values()];
+  return groups.toSorted((a, b) => b.length - a.length)[0] ?? [];
+}
+
+async function forEachConcurrently<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
+  await pMap(items, work, { concurrency: AUDIT_CONCURRENCY });
+}

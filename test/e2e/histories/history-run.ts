@@ -1,0 +1,73 @@
+/** Runs the recorded workload on a local chaos cluster under overlapping faults. The chaos oracle checks the result. */
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { LocalNemesis } from '../chaos/local-nemesis.ts';
+import { LocalRing } from '../chaos/local-ring.ts';
+import { runScenario, type OracleResult } from '../chaos/oracle.ts';
+import type { Scenario } from '../chaos/scenario.ts';
+import type { Api } from './target.ts';
+
+export interface HistoryRunOptions {
+  readonly api: Api;
+  readonly seed: number;
+  readonly seconds: number;
+  readonly nodes: number;
+  readonly clients: number;
+  /** Path of the history file. */
+  readonly file: string;
+  /** Additional environment variables for the nodes. */
+  readonly environment: Readonly<Record<string, string>>;
+  readonly keepsDataOnFailure: boolean;
+  readonly print: (line: string) => void;
+}
+
+export interface HistoryRunResult extends OracleResult {
+  readonly faultCount: number;
+}
+
+const HEALTHY_TIMEOUT_MS = 120_000;
+/** Shorter than the default timeout, with which clients would spend most of each fault blocked on one request. */
+const S3_IDLE_TIMEOUT_MS = 5_000;
+
+export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {
+  const ring = await LocalRing.create({ replicas: options.nodes, environment: options.environment });
+  let faultCount = 0;
+  const scenario: Scenario = {
+    number: 0,
+    name: 'histories',
+    description: 'overlapping process, network and membership faults',
+    replicas: options.nodes,
+    needs: [],
+    steps: async (_, context) => {
+      const nemesis = new LocalNemesis(ring, context.random, (event) => {
+        context.note(event);
+      });
+      const faults = nemesis.run();
+      try {
+        await Promise.race([faults, sleep(options.seconds * 1000)]);
+      } finally {
+        nemesis.end();
+      }
+      await faults;
+      faultCount = [...nemesis.counts.values()].reduce((sum, count) => sum + count, 0);
+      context.report(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ') || 'none'}`);
+    },
+  };
+  let keepsData = options.keepsDataOnFailure;
+  try {
+    await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+    const outcome = await runScenario(ring, scenario, {
+      ...options,
+      directory: path.dirname(options.file),
+      historyFile: options.file,
+      healthyTimeoutMs: HEALTHY_TIMEOUT_MS,
+      isUnthrottled: true,
+      ...(options.api === 's3' && { idleTimeoutMs: S3_IDLE_TIMEOUT_MS }),
+    });
+    keepsData &&= outcome.violations.length > 0;
+    return { ...outcome, faultCount };
+  } finally {
+    const directory = await ring.stop(keepsData);
+    if (keepsData) options.print(`Node data and logs: ${directory}`);
+  }
+}

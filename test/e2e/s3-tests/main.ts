@@ -1,0 +1,115 @@
+/**
+ * Runs the ceph/s3-tests conformance suite against a local cluster.
+ *
+ *   git clone https://github.com/ceph/s3-tests && npm run test:release -- s3 -- --suite s3-tests
+ *
+ * Exits with 1 if a test listed in `passing.txt` fails.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
+import { RealRing } from '../../support/real-ring.ts';
+import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
+import { summarizeByGroup, getLogPath, runSuite, type SuiteUser } from './suite.ts';
+
+const USAGE = `Usage: npm run test:release -- s3 -- --suite DIR [OPTION...]
+
+Runs ceph/s3-tests against a local cluster, which takes 10 to 30 minutes. Requires Python 3 with venv; dependencies
+are installed in DIR/.venv. Exits with 1 if a test listed in test/e2e/s3-tests/passing.txt fails.
+
+  --suite DIR        a clone of https://github.com/ceph/s3-tests
+  --nodes 1          number of nodes
+  --jobs 4           number of parallel tests
+  --only EXPRESSION  run only the tests that match this pytest -k expression
+  --tls              use HTTPS
+  --save             write the names of the passing tests to passing.txt`;
+const PASSING_LIST = path.resolve(import.meta.dirname, 'passing.txt');
+const ROOT_KEY = { id: 'suite-root', secret: 'suite-root-secret' };
+const AUTHORIZATION = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+/** Length of a lifecycle day. Must match `lc_debug_interval` in the suite's configuration. */
+const DAY_SECONDS = 10;
+
+const { values } = parseToolArguments(USAGE, {
+  options: {
+    suite: { type: 'string' },
+    nodes: { type: 'string', default: '1' },
+    jobs: { type: 'string', default: '4' },
+    only: { type: 'string' },
+    tls: { type: 'boolean', default: false },
+    save: { type: 'boolean', default: false },
+  },
+});
+if (values.suite === undefined) exitWithUsage(USAGE, '--suite is missing');
+
+async function createUser(url: string, name: string): Promise<SuiteUser> {
+  const request = async (method: string, route: string, body: object): Promise<unknown> => {
+    const response = await fetch(`${url}/v1/users/${name}${route}`, {
+      method,
+      headers: { authorization: AUTHORIZATION },
+      body: JSON.stringify(body),
+    });
+    if (!response.ok)
+      throw new Error(`${method} request for user ${name} failed: ${response.status} ${await response.text()}`);
+    return await response.json();
+  };
+  await request('PUT', '', { mayCreateBuckets: true });
+  const { accessKey, secretKey } = (await request('POST', '/keys', {})) as { accessKey: string; secretKey: string };
+  return { name, accessKey, secretKey };
+}
+
+const cluster = await RealRing.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
+try {
+  const flags: string[] = [];
+  if (values.tls) {
+    const [certificate, key] = ['certificate.pem', 'key.pem'].map((name) => path.join(cluster.directory, name));
+    writeFileSync(certificate ?? '', CERTIFICATE);
+    writeFileSync(key ?? '', CERTIFICATE_KEY, { mode: 0o600 });
+    flags.push('--tls-cert-file', certificate ?? '', '--tls-key-file', key ?? '');
+    process.env['NODE_TLS_REJECT_UNAUTHORIZED'] = '0';
+    // Three tests always verify the server certificate.
+    process.env['REQUESTS_CA_BUNDLE'] = certificate;
+    process.env['SSL_CERT_FILE'] = certificate;
+  }
+  for (let i = 0; i < Number(values.nodes); i++) {
+    const node = await cluster.add();
+    const [bootstrapNode] = cluster.nodes;
+    if (values.tls) node.scheme = 'https';
+    node.authorization = AUTHORIZATION;
+    const joinFlags = bootstrapNode === undefined || bootstrapNode === node ? [] : ['--join', bootstrapNode.name];
+    cluster.start(node, [...flags, ...joinFlags], null, {
+      DHT_ROOT_ACCESS_KEY: ROOT_KEY.id,
+      DHT_ROOT_SECRET_KEY: ROOT_KEY.secret,
+    });
+    await cluster.waitUntilReady(node);
+  }
+  await cluster.waitUntilStable();
+  const url = cluster.nodes[0]?.url ?? '';
+  const users = {
+    main: await createUser(url, 'main'),
+    alt: await createUser(url, 'alt'),
+    tenant: await createUser(url, 'tenant'),
+  };
+  console.log(`Running the suite against ${url}. Log: ${getLogPath(values.suite)}`);
+  const { passed, failed } = await runSuite({
+    suite: path.resolve(values.suite),
+    directory: cluster.directory,
+    url,
+    users,
+    jobs: Number(values.jobs),
+    filter: values.only ?? null,
+    print: (line) => {
+      console.log(line);
+    },
+  });
+  for (const line of summarizeByGroup(passed, failed)) console.log(line);
+  console.log(`${passed.length} passed, ${failed.length} failed`);
+  if (values.save) writeFileSync(PASSING_LIST, `${passed.toSorted().join('\n')}\n`);
+  const failedNames = new Set(failed);
+  const regressions = readFileSync(PASSING_LIST, 'utf8')
+    .split('\n')
+    .filter((name) => failedNames.has(name));
+  for (const name of regressions) console.error(`Regression: ${name}`);
+  if (regressions.length > 0) process.exitCode = 1;
+} finally {
+  await cluster.stop();
+}

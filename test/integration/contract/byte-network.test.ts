@@ -1,0 +1,222 @@
+/** Contract tests for ByteNetwork, run against the Node (plain and TLS) and simulated implementations. */
+import { describe, expect, test } from '@jest/globals';
+import { createHash } from 'node:crypto';
+import type { ByteNetwork, ByteStream } from '../../../src/common/ports/byte-network.ts';
+import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
+import { NodeNetwork } from '../../../src/platform/runtime/node-network.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
+import { Simulation } from '../../simulation/harness/simulation.ts';
+
+const HOST = '127.0.0.1';
+
+interface Harness {
+  readonly network: ByteNetwork;
+  sleep(ms: number): Promise<void>;
+}
+
+type Run = (main: (harness: Harness) => Promise<void>) => Promise<void>;
+
+const secret = parseClusterSecret('a secret for tests, long enough for the limit');
+
+function onNodeNetwork(options: ConstructorParameters<typeof NodeNetwork>[0]): Run {
+  return (main) =>
+    main({ network: new NodeNetwork(options), sleep: (ms) => new Promise((resolve) => setTimeout(resolve, ms)) });
+}
+
+const onSimNetwork: Run = async (main) => {
+  const sim = new Simulation({ seed: 5, durationMsMax: 600_000, eventsMax: 1_000_000, linesMax: 0 });
+  const network = new SimNetwork(
+    { clock: sim.clock, random: sim.random.fork('network') },
+    { ...HEALTHY_NETWORK, splitProbability: 0.3 },
+  );
+  const result = await sim.run(() =>
+    main({ network: network.endpoint(`${HOST}:1`), sleep: (ms) => sim.clock.sleep(ms) }),
+  );
+  if (result.violations.length > 0) throw new Error(result.violations.join('\n'));
+};
+
+/** One end of a stream. Records its events. */
+class Endpoint {
+  readonly stream: ByteStream;
+  readonly received: Buffer[] = [];
+  onBytes: (bytes: Buffer) => void = () => undefined;
+  drains = 0;
+  closes: (Error | null)[] = [];
+
+  constructor(stream: ByteStream) {
+    this.stream = stream;
+    stream.start({
+      onBytes: (bytes) => {
+        this.received.push(Buffer.from(bytes));
+        this.onBytes(bytes);
+      },
+      onDrain: () => {
+        this.drains++;
+      },
+      onClose: (error) => {
+        this.closes.push(error);
+      },
+    });
+  }
+
+  get bytes(): Buffer {
+    return Buffer.concat(this.received);
+  }
+}
+
+async function until(harness: Harness, condition: () => boolean): Promise<void> {
+  for (let i = 0; i < 2000 && !condition(); i++) await harness.sleep(5);
+  expect(condition()).toBe(true);
+}
+
+/** Returns two connected endpoints. */
+async function connectPair(
+  harness: Harness,
+): Promise<{ client: Endpoint; server: Endpoint; close: () => Promise<void> }> {
+  const accepted: Endpoint[] = [];
+  const listener = await harness.network.listen(HOST, 0, (stream) => {
+    accepted.push(new Endpoint(stream));
+  });
+  const client = new Endpoint(await harness.network.dial({ host: HOST, port: listener.port }, 2000));
+  await until(harness, () => accepted.length === 1);
+  return { client, server: accepted[0]!, close: () => listener.close() };
+}
+
+const createPattern = (length: number): Buffer => {
+  const bytes = Buffer.alloc(length);
+  for (let i = 0; i < length; i++) bytes[i] = (i * 31 + (i >> 8)) & 255;
+  return bytes;
+};
+const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
+
+describe.each<readonly [string, Run]>([
+  ['SimNetwork', onSimNetwork],
+  ['NodeNetwork, plain', onNodeNetwork({ secret: null })],
+  ['NodeNetwork, TLS', onNodeNetwork({ secret })],
+])('%s', (_name, run) => {
+  test('transfers bytes in both directions, in order', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      client.stream.write([Buffer.from('hello '), Buffer.alloc(0), Buffer.from('there')]);
+      server.stream.write([Buffer.from('good ')]);
+      server.stream.write([Buffer.from('day')]);
+      await until(harness, () => server.bytes.length === 11 && client.bytes.length === 8);
+      expect([server.bytes.toString(), client.bytes.toString()]).toEqual(['hello there', 'good day']);
+      client.stream.destroy();
+      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      await close();
+    }));
+
+  test('transfers several megabytes in chunks of varying size', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      const bytes = createPattern(3_000_000);
+      let offset = 0;
+      for (let size = 1; offset < bytes.length; size = (size * 7 + 3) % 200_000)
+        client.stream.write([bytes.subarray(offset, (offset += size))]);
+      await until(harness, () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === bytes.length);
+      expect(sha256(server.bytes)).toBe(sha256(bytes));
+      expect(client.stream.queuedBytes()).toBe(0);
+      client.stream.destroy();
+      await close();
+    }));
+
+  test('signals backpressure and drain', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      server.stream.pause();
+      let writes = 0;
+      // The kernel buffers absorb several megabytes, so keep writing until the stream stops draining.
+      for (let drains = -1; drains < client.drains && writes < 2000; await harness.sleep(100)) {
+        drains = client.drains;
+        do writes++;
+        while (client.stream.write([Buffer.alloc(64 * 1024)]) && writes < 2000);
+      }
+      expect(writes).toBeLessThan(2000);
+      expect(client.stream.queuedBytes()).toBeGreaterThan(0);
+      expect(server.received.length).toBeLessThan(2);
+      const drainsBefore = client.drains;
+      server.stream.resume();
+      await until(harness, () => client.drains === drainsBefore + 1);
+      await until(harness, () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === writes * 64 * 1024);
+      client.stream.destroy();
+      await close();
+    }));
+
+  test('end() flushes earlier writes, then closes both ends cleanly', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      client.stream.write([createPattern(1_000_000)]);
+      client.stream.end();
+      client.stream.write([Buffer.from('too late')]);
+      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      expect(sha256(server.bytes)).toBe(sha256(createPattern(1_000_000)));
+      expect([client.closes, server.closes]).toEqual([[null], [null]]);
+      await close();
+    }));
+
+  test('delivers nothing while paused, and preserves order when the receiver pauses after each chunk', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      let isPaused = false;
+      let deliveriesWhilePaused = 0;
+      server.onBytes = () => {
+        if (isPaused) deliveriesWhilePaused++;
+        isPaused = true;
+        server.stream.pause();
+      };
+      client.stream.write([createPattern(1_000_000)]);
+      client.stream.end();
+      await until(harness, () => {
+        isPaused = false;
+        server.stream.resume();
+        return server.closes.length === 1;
+      });
+      expect([deliveriesWhilePaused, sha256(server.bytes)]).toEqual([0, sha256(createPattern(1_000_000))]);
+      await close();
+    }));
+
+  test('destroy() closes both ends exactly once and delivers nothing afterward', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      server.stream.write([Buffer.from('x')]);
+      client.stream.destroy();
+      client.stream.destroy();
+      client.stream.end();
+      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      await harness.sleep(50);
+      expect(client.closes).toEqual([null]);
+      expect(client.received).toEqual([]);
+      expect(server.closes.length).toBe(1);
+      server.stream.write([Buffer.from('y')]);
+      await close();
+    }));
+
+  test('reports the bound port and rejects a port in use', () =>
+    run(async (harness) => {
+      const listener = await harness.network.listen(HOST, 0, () => {});
+      expect(listener.port).toBeGreaterThan(0);
+      await expect(harness.network.listen(HOST, listener.port, () => {})).rejects.toMatchObject({ code: 'EADDRINUSE' });
+      await listener.close();
+      await (await harness.network.listen(HOST, listener.port, () => {})).close();
+    }));
+
+  test('rejects a connection to a closed port', () =>
+    run(async (harness) => {
+      const listener = await harness.network.listen(HOST, 0, () => {});
+      await listener.close();
+      await expect(harness.network.dial({ host: HOST, port: listener.port }, 1000)).rejects.toMatchObject({
+        code: 'ECONNREFUSED',
+      });
+    }));
+
+  test('closing a listener leaves existing streams open', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      await close();
+      client.stream.write([Buffer.from('still here')]);
+      await until(harness, () => server.bytes.toString() === 'still here');
+      client.stream.destroy();
+      await until(harness, () => server.closes.length === 1);
+    }));
+});

@@ -1,0 +1,412 @@
+/**
+ * Runs a random workload on a simulated disk with a crash or disk error at a chosen operation. A second crash is then
+ * injected during recovery, followed by a full recovery. The store is compared with a model at each stage.
+ */
+import { createHash } from 'node:crypto';
+import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { SimDisk, SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import {
+  tokenRange,
+  ballot,
+  bodyId,
+  keyAt,
+  liveRecord,
+  openStore,
+  tombstone,
+  makeSingleNodeLayout,
+} from '../../unit/storage/store-fixture.ts';
+import { testClock, testRandom, testSimDisk, tick } from '../../unit/storage/test-disk.ts';
+
+const KEYS = 8;
+const CHUNK_BYTES = 300;
+const TICK_MS = 20;
+const OPTIONS: Partial<LocalStoreOptions> = {
+  segmentBytes: 2048,
+  recordCacheBytes: 0,
+  bodyCacheBytes: 0,
+  bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK_BYTES, lagBytesMax: 1200 },
+  maintenance: { checkpointBytes: 3000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+};
+
+export interface CrashRunOptions {
+  readonly steps: number;
+  /** Index of the disk operation before which power is lost. */
+  readonly crashAt: number;
+  readonly fault: { readonly operation: SimDiskOperation; readonly code: string; readonly skip: number } | null;
+  /** Wraps the disk that the store uses. */
+  readonly wrapDisk: (disk: Disk) => Disk;
+  /** Fault applied to the newest checkpoint after the crash, if an older one exists. */
+  readonly newestCheckpoint: 'intact' | 'corrupt' | 'missing';
+}
+
+export interface CrashRunOutcome {
+  readonly operations: number;
+  /** Describes the first violation, or null if there was none. */
+  readonly failure: string | null;
+  /** Number of calls of each disk operation. */
+  readonly counts: ReadonlyMap<SimDiskOperation, number>;
+  readonly checkpoints: number;
+  readonly compactedSegments: number;
+  readonly removedSegments: number;
+  /** Whether recovery had to use the older checkpoint. */
+  readonly usedOlderCheckpoint: boolean;
+}
+
+interface Register {
+  readonly promised: number;
+  /** 0 if nothing is accepted, the ballot for a tombstone, and `1000 * ballot + body number` for an object. */
+  readonly accepted: number;
+  readonly isTombstone: boolean;
+}
+
+/** Expected state of the store. Immutable: each change produces a new model. */
+interface Model {
+  readonly registers: ReadonlyMap<number, Register>;
+  /** Maps each staged body number to its key number. */
+  readonly staged: ReadonlyMap<number, number>;
+  readonly watermark: number;
+  readonly epoch: number;
+}
+
+const EMPTY_MODEL: Model = { registers: new Map(), staged: new Map(), watermark: 0, epoch: 0 };
+
+/** `k` is a key number. `n` is the step number, which also serves as the ballot and the body ID. */
+type Change =
+  | { readonly kind: 'promise' | 'stage' | 'stage-large' | 'delete'; readonly k: number; readonly n: number }
+  /** Accepts a record that references a staged body. */
+  | { readonly kind: 'accept'; readonly k: number; readonly n: number; readonly body: number }
+  | { readonly kind: 'release'; readonly k: number; readonly accepted: number }
+  | { readonly kind: 'watermark' | 'layout'; readonly n: number };
+
+const makeKey = (k: number): ObjectKey => keyAt(k * 2 ** 45 + 1000, k);
+const isLarge = (n: number): boolean => n % 4 === 3;
+const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
+const FULL_RING = tokenRange(0, 0);
+/**
+ * The token range whose keys the store drops when the workload changes the cluster layout. It covers the last two keys.
+ */
+const DISCARDED_RANGE = tokenRange(6 * 2 ** 45, 2 ** 48 - 1);
+const isDiscarded = (k: number): boolean => k >= 6;
+
+function makeBody(n: number): Buffer {
+  const bytes = Buffer.alloc(isLarge(n) ? 301 + ((n * 97) % 900) : (n * 37) % 300);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = i + n;
+  return bytes;
+}
+
+const makeLayout = (epoch: number): Layout => makeSingleNodeLayout(epoch, null);
+
+function nextChange(model: Model, random: Random, n: number): Change {
+  const k = random.below(KEYS);
+  const staged = [...model.staged].filter(([, owner]) => owner < KEYS);
+  const [body, owner] = staged[random.below(Math.max(1, staged.length))] ?? [0, 0];
+  const register = model.registers.get(k);
+  switch (random.below(12)) {
+    case 0:
+      return { kind: 'promise', k, n };
+    case 1:
+      return { kind: 'delete', k, n };
+    case 2:
+      return register === undefined ? { kind: 'watermark', n } : { kind: 'release', k, accepted: register.accepted };
+    case 3:
+      return random.below(3) === 0 ? { kind: 'layout', n } : { kind: 'watermark', n };
+    default:
+      return body === 0 || random.below(3) === 0
+        ? { kind: isLarge(n) ? 'stage-large' : 'stage', k, n }
+        : { kind: 'accept', k: owner, n, body };
+  }
+}
+
+function applyToModel(model: Model, change: Change): Model {
+  const registers = new Map(model.registers);
+  const staged = new Map(model.staged);
+  switch (change.kind) {
+    case 'promise': {
+      const { accepted = 0, isTombstone = false } = registers.get(change.k) ?? {};
+      return { ...model, registers: registers.set(change.k, { promised: change.n, accepted, isTombstone }) };
+    }
+    case 'delete':
+      return {
+        ...model,
+        registers: registers.set(change.k, { promised: change.n, accepted: change.n, isTombstone: true }),
+      };
+    case 'stage':
+    case 'stage-large':
+      return { ...model, staged: staged.set(change.n, change.k) };
+    case 'accept':
+      staged.delete(change.body);
+      return {
+        ...model,
+        staged,
+        registers: registers.set(change.k, {
+          promised: change.n,
+          accepted: change.n * 1000 + change.body,
+          isTombstone: false,
+        }),
+      };
+    case 'release':
+      registers.delete(change.k);
+      return { ...model, registers };
+    case 'watermark':
+      return { ...model, watermark: change.n };
+    case 'layout':
+      for (const [k, { accepted, isTombstone }] of model.registers) {
+        if (!isDiscarded(k)) continue;
+        registers.delete(k);
+        // The store keeps the dropped key's body as a cache. The model records it under an otherwise unused key number.
+        if (accepted !== 0 && !isTombstone) staged.set(accepted % 1000, KEYS + k);
+      }
+      return { ...model, registers, staged, epoch: change.n };
+  }
+}
+
+async function applyToStore(store: LocalStore, change: Change): Promise<void> {
+  switch (change.kind) {
+    case 'promise':
+      return store.promise(makeKey(change.k), `key ${change.k}`, ballot(change.n), null);
+    case 'delete':
+      return store.accept(makeKey(change.k), `key ${change.k}`, ballot(change.n), tombstone(ballot(change.n)));
+    case 'stage':
+      return store.stage(makeKey(change.k), bodyId(change.n), makeBody(change.n));
+    case 'stage-large': {
+      const bytes = makeBody(change.n);
+      const writer = await store.openBody(makeKey(change.k), bodyId(change.n), 'sha256');
+      if (typeof writer === 'string') throw new Error(writer);
+      try {
+        for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES)
+          await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
+        await writer.finish({ size: bytes.length, sha256: sha256(bytes) });
+      } catch (error) {
+        await writer.abort('drop');
+        throw error;
+      }
+      return undefined;
+    }
+    case 'accept': {
+      const bytes = makeBody(change.body);
+      const record = liveRecord(ballot(change.n), bodyId(change.body), bytes.length);
+      return store.accept(makeKey(change.k), `key ${change.k}`, ballot(change.n), {
+        ...record,
+        body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', sha256: sha256(bytes) },
+      });
+    }
+    case 'release': {
+      const accepted = change.accepted < 1000 ? change.accepted : Math.floor(change.accepted / 1000);
+      return store.release([{ key: makeKey(change.k), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) }]);
+    }
+    case 'watermark':
+      return store.raiseWatermark(FULL_RING, ballot(change.n));
+    case 'layout':
+      return store.adoptLayout(makeLayout(change.n), [DISCARDED_RANGE]);
+  }
+}
+
+/** Describes the first difference between the store and the model, or returns null if they match. */
+async function findDifference(store: LocalStore, model: Model): Promise<string | null> {
+  if ((store.layout()?.epoch ?? 0) !== model.epoch)
+    return `epoch ${store.layout()?.epoch ?? 0}, expected ${model.epoch}`;
+  // This hash bucket is outside DISCARDED_RANGE, so layout changes do not clear its tombstone GC watermark.
+  // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
+  if (store.watermark(keyAt(5)).hlc !== model.watermark)
+    return `watermark ${store.watermark(keyAt(5)).hlc}, expected ${model.watermark}`;
+  const actual = store.scan(FULL_RING, null, 1000).entries.map(({ key }) => key);
+  const expected = [...model.registers.keys()].map(makeKey).sort();
+  if (actual.toSorted().join() !== expected.join()) return `registers ${actual.join()}, expected ${expected.join()}`;
+  for (const [k, register] of model.registers) {
+    const head = store.head(makeKey(k));
+    const body = register.accepted >= 1000 && !register.isTombstone ? register.accepted % 1000 : null;
+    const accepted = body === null ? register.accepted : Math.floor(register.accepted / 1000);
+    if (head?.promised.hlc !== register.promised || head.accepted.hlc !== accepted) {
+      return `key ${k}: ${head?.promised.hlc}, ${head?.accepted.hlc}, expected ${register.promised}, ${accepted}`;
+    }
+    if (accepted === 0) continue;
+    const loaded = await store.load(makeKey(k), head);
+    if (loaded?.name !== `key ${k}` || loaded.record.version.hlc !== accepted) return `record of key ${k}`;
+    if (body !== null && !(await hasBody(store, k, body))) return `body ${body} of key ${k}`;
+  }
+  for (const [n, k] of model.staged) if (!(await hasBody(store, k, n))) return `staged body ${n}`;
+  const names = store.scanNames('', null, 1000).entries.length;
+  const acceptedCount = [...model.registers.values()].filter(({ accepted }) => accepted !== 0).length;
+  return names === acceptedCount ? null : `${names} names, expected ${acceptedCount}`;
+}
+
+async function hasBody(store: LocalStore, k: number, n: number): Promise<boolean> {
+  const expected = makeBody(n);
+  return (await store.readBody(makeKey(k), bodyId(n), 0, 1e6))?.bytes.equals(expected) === true;
+}
+
+/** One process lifetime, from startup to a crash or clean shutdown. Its results are ignored once it has ended. */
+interface Lifetime {
+  hasEnded: boolean;
+}
+
+export class CrashRun {
+  readonly #seed: string;
+  readonly #options: CrashRunOptions;
+  readonly #disk: SimDisk;
+  #operations = 0;
+  readonly #counts = new Map<SimDiskOperation, number>();
+  #isFirstLifetime = true;
+  #crashAt: number;
+  #current: Lifetime = { hasEnded: false };
+  #previousModel: Model = EMPTY_MODEL;
+  /** The model including the change in flight. */
+  #model: Model = EMPTY_MODEL;
+  #isChangeComplete = true;
+  #maintenance = { checkpoints: 0, compactedSegments: 0, removedSegments: 0 };
+
+  constructor(seed: string, options: Partial<CrashRunOptions> = {}) {
+    this.#seed = seed;
+    this.#options = {
+      steps: 60,
+      crashAt: Infinity,
+      fault: null,
+      wrapDisk: (disk) => disk,
+      newestCheckpoint: 'intact',
+      ...options,
+    };
+    this.#crashAt = this.#options.crashAt;
+    this.#disk = testSimDisk(seed, (operation, count) => {
+      this.#operations = count;
+      this.#counts.set(operation, (this.#counts.get(operation) ?? 0) + 1);
+      if (count !== this.#crashAt) return;
+      this.#crash();
+    });
+  }
+
+  async run(): Promise<CrashRunOutcome> {
+    let failure = await this.#runLifetime((store, lifetime) => this.#runWorkload(store, lifetime));
+    const operations = this.#operations;
+    const counts = new Map(this.#counts);
+    this.#disk.clearFaults();
+    this.#isFirstLifetime = false;
+    const usedOlderCheckpoint = await this.#corruptCheckpoint();
+    if (failure === null && (this.#crashAt !== Infinity || this.#options.fault !== null)) {
+      // Crash again at a varying point during recovery, then recover fully.
+      this.#crashAt = this.#operations + 1 + ((operations * 7) % 25);
+      failure =
+        (await this.#runLifetime((store, lifetime) => this.#check(store, lifetime))) ??
+        (await this.#runLifetime(async (store, lifetime) => {
+          const violation = await this.#check(store, lifetime);
+          return violation ?? this.#runWorkload(store, lifetime, 5);
+        }));
+    }
+    return { operations, failure, counts, usedOlderCheckpoint, ...this.#maintenance };
+  }
+
+  async #corruptCheckpoint(): Promise<boolean> {
+    const { newestCheckpoint } = this.#options;
+    const checkpoints = this.#disk
+      .files()
+      .map(([path]) => path)
+      .filter((path) => path.endsWith('.ckpt'));
+    const newest = checkpoints.at(-1);
+    if (newestCheckpoint === 'intact' || newest === undefined || checkpoints.length === 1) return false;
+    if (newestCheckpoint === 'corrupt') this.#disk.flipBit(newest, 80, 1);
+    else {
+      const port = this.#disk.boot();
+      await port.remove(newest);
+      await port.syncDirectory(newest.slice(0, newest.lastIndexOf('/')));
+    }
+    return true;
+  }
+
+  async #runLifetime(work: (store: LocalStore, lifetime: Lifetime) => Promise<string | null>): Promise<string | null> {
+    const lifetime: Lifetime = { hasEnded: false };
+    this.#current = lifetime;
+    let outcome: string | null = null;
+    let isFinished = false;
+    // Keep advancing the clock, because a log that is out of space retries on a timer.
+    const clock = testClock();
+    const run = (async () => {
+      const opened = await openStore(this.#options.wrapDisk(this.#disk.boot()), OPTIONS, {
+        clock,
+        onFailure: () => {
+          if (!lifetime.hasEnded) this.#crash();
+        },
+        onCorruption: (detail) => {
+          outcome ??= detail;
+        },
+      });
+      if (opened.kind !== 'opened') return `failed to open the store: ${JSON.stringify(opened)}`;
+      const { fault } = this.#options;
+      if (fault !== null && this.#isFirstLifetime) this.#disk.failNext(fault.operation, fault.code, fault.skip);
+      const violation = await work(opened.store, lifetime);
+      await opened.store.close();
+      return violation;
+    })()
+      .catch((error: unknown) => String(error))
+      .then((violation) => {
+        if (!lifetime.hasEnded) outcome ??= violation;
+        isFinished = true;
+      });
+    while (!isFinished && !lifetime.hasEnded) {
+      await tick();
+      clock.advance(TICK_MS);
+    }
+    if (isFinished) await run;
+    return outcome;
+  }
+
+  async #runWorkload(store: LocalStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
+    const random = testRandom(`${this.#seed} workload ${this.#operations}`);
+    const first = this.#model === EMPTY_MODEL ? 1 : 500;
+    for (let n = first; n < first + steps; n++) {
+      const change = nextChange(this.#model, random, n);
+      this.#previousModel = this.#model;
+      this.#model = applyToModel(this.#model, change);
+      this.#isChangeComplete = false;
+      try {
+        await applyToStore(store, change);
+      } catch (error) {
+        if (lifetime.hasEnded) return null;
+        // A failed body file write or a full disk only rejects the change. Any other error is fatal.
+        const isDiskFull = error instanceof DhtError && error.code === 'DHT_ERR_DISK_FULL';
+        if (change.kind !== 'stage-large' && !isDiskFull) throw error;
+        this.#model = this.#previousModel;
+      }
+      if (lifetime.hasEnded) return null;
+      this.#isChangeComplete = true;
+      if (n % 7 === 0) await tick();
+      if (lifetime.hasEnded) return null;
+    }
+    await tick();
+    if (lifetime.hasEnded) return null;
+    this.#disk.clearFaults();
+    this.#maintenance = store.maintenanceStats();
+    return findDifference(store, this.#model);
+  }
+
+  /**
+   * Checks that the recovered state matches the model with or without the interrupted change, and adopts that model.
+   */
+  async #check(store: LocalStore, lifetime: Lifetime): Promise<string | null> {
+    const currentDifference = await findDifference(store, this.#model);
+    if (currentDifference === null) return this.#adoptModel(this.#model, lifetime);
+    if (this.#isChangeComplete) return currentDifference;
+    const previousDifference = await findDifference(store, this.#previousModel);
+    return previousDifference === null
+      ? this.#adoptModel(this.#previousModel, lifetime)
+      : `state matches neither the new model (${currentDifference}) nor the previous one (${previousDifference})`;
+  }
+
+  #adoptModel(model: Model, lifetime: Lifetime): null {
+    if (lifetime.hasEnded) return null;
+    this.#previousModel = model;
+    this.#model = model;
+    this.#isChangeComplete = true;
+    return null;
+  }
+
+  #crash(): void {
+    this.#current.hasEnded = true;
+    this.#disk.crash();
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * Crashes the local store at every disk operation of short workloads that cover every kind of write, as well as segment
+ * rollover, checkpoints and compaction. After each crash, and a second one during recovery, the store must match its
+ * state from just before or just after the interrupted change.
+ *
+ * The same is checked with disk errors instead of crashes. The harness itself must detect a disk that skips fsyncs.
+ */
+import { describe, expect, test } from '@jest/globals';
+import type { Disk } from '../../../src/common/ports/disk.ts';
+import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
+import { CrashRun } from './crash-run.ts';
+
+/** Wraps a disk so that it skips an fsync required for durability. */
+function skipFsync(skipped: 'checkpoint fsync' | 'directory fsync'): (disk: Disk) => Disk {
+  return (disk) => ({
+    makeDirectory: (path) => disk.makeDirectory(path),
+    list: (path) => disk.list(path),
+    open: async (path, mode) => {
+      const file = await disk.open(path, mode);
+      if (skipped !== 'checkpoint fsync' || !path.includes('.ckpt')) return file;
+      return {
+        read: (position, length) => file.read(position, length),
+        write: (position, chunks) => file.write(position, chunks),
+        writeDurably: (position, chunks) => file.write(position, chunks),
+        sync: () => Promise.resolve(),
+        truncate: (length) => file.truncate(length),
+        size: () => file.size(),
+        close: () => file.close(),
+      };
+    },
+    rename: (from, to) => disk.rename(from, to),
+    remove: (path) => disk.remove(path),
+    syncDirectory: (path) =>
+      skipped === 'directory fsync' && path.endsWith('/log') ? Promise.resolve() : disk.syncDirectory(path),
+    space: (path) => disk.space(path),
+    lock: (directory) => disk.lock(directory),
+  });
+}
+
+describe('crash recovery', () => {
+  test.each([1, 2, 3])(
+    'keeps each change atomic and durable across a crash at any operation and a second one in recovery (workload %i)',
+    async (workload) => {
+      const baseline = await new CrashRun(`every ${workload}`).run();
+      expect(baseline.failure).toBeNull();
+      expect(baseline.checkpoints).toBeGreaterThan(2);
+      expect(baseline.compactedSegments).toBeGreaterThan(0);
+      expect(baseline.removedSegments).toBeGreaterThan(0);
+      expect(baseline.operations).toBeGreaterThan(150);
+      for (let crashAt = 1; crashAt <= baseline.operations; crashAt++) {
+        const outcome = await new CrashRun(`every ${workload}`, { crashAt }).run();
+        expect({ crashAt, failure: outcome.failure }).toEqual({ crashAt, failure: null });
+      }
+    },
+    120_000,
+  );
+
+  test.each(['corrupt', 'missing'] as const)(
+    'survives a crash at any operation when the newest checkpoint is %s',
+    async (newestCheckpoint) => {
+      const { operations } = await new CrashRun('older').run();
+      let fallbackCount = 0;
+      for (let crashAt = 1; crashAt <= operations; crashAt++) {
+        const { failure, usedOlderCheckpoint } = await new CrashRun('older', { crashAt, newestCheckpoint }).run();
+        expect({ crashAt, failure }).toEqual({ crashAt, failure: null });
+        if (usedOlderCheckpoint) fallbackCount++;
+      }
+      expect(fallbackCount).toBeGreaterThan(operations / 2);
+    },
+    120_000,
+  );
+
+  test('survives crashes at random points of long workloads', async () => {
+    for (let seed = 0; seed < 60; seed++) {
+      const outcome = await new CrashRun(`long ${seed}`, { steps: 150, crashAt: 100 + ((seed * 7919) % 1500) }).run();
+      expect({ seed, failure: outcome.failure }).toEqual({ seed, failure: null });
+    }
+  }, 120_000);
+});
+
+describe('disk errors', () => {
+  const OPERATIONS: readonly SimDiskOperation[] = ['write', 'sync', 'open', 'rename', 'remove', 'sync-directory'];
+
+  test.each(['EIO', 'ENOSPC'])(
+    '%s at any operation loses no acknowledged change',
+    async (code) => {
+      for (const operation of OPERATIONS) {
+        const { counts } = await new CrashRun(`errors ${operation}`).run();
+        const count = counts.get(operation) ?? 0;
+        expect(count).toBeGreaterThan(0);
+        for (let skip = 0; skip < count; skip += Math.ceil(count / 40)) {
+          const { failure } = await new CrashRun(`errors ${operation}`, { fault: { operation, code, skip } }).run();
+          expect({ operation, skip, failure }).toEqual({ operation, skip, failure: null });
+        }
+      }
+    },
+    120_000,
+  );
+});
+
+describe('the crash harness', () => {
+  test.each(['checkpoint fsync', 'directory fsync'] as const)(
+    'detects a skipped %s',
+    async (skipped) => {
+      const options = { wrapDisk: skipFsync(skipped) };
+      const { operations } = await new CrashRun('forgetful', options).run();
+      let violations = 0;
+      for (let crashAt = 20; crashAt <= operations; crashAt++) {
+        if ((await new CrashRun('forgetful', { ...options, crashAt }).run()).failure !== null) violations++;
+      }
+      expect(violations).toBeGreaterThan(0);
+    },
+    120_000,
+  );
+});

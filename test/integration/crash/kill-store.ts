@@ -1,0 +1,45 @@
+/** Store configuration for the SIGKILL test: the real disk, with small segments and frequent checkpoints. */
+import { performance } from 'node:perf_hooks';
+import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
+import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { mustOpenStore } from '../../unit/storage/store-fixture.ts';
+
+export const KILL_KEYS = 300;
+
+export function makeKillBody(n: number): Buffer {
+  return Buffer.alloc(100 + (n % 900), n & 255);
+}
+
+export function openKillStore(directory: string): Promise<LocalStore> {
+  return mustOpenStore(
+    new NodeDisk(),
+    {
+      directory,
+      segmentBytes: 64 * 1024,
+      maintenance: { checkpointBytes: 100_000, minLiveFraction: 0.5, bytesPerSecond: 2 ** 30 },
+      recordCacheBytes: 0,
+      bodyCacheBytes: 0,
+    },
+    {
+      onFailure: (error) => {
+        throw error as Error;
+      },
+      onCorruption: (detail) => {
+        throw new Error(detail);
+      },
+      clock: {
+        monotonicNow: () => performance.now() as MonotonicMs,
+        wallNow: () => Date.now() as WallMs,
+        after: (delayMs, fn) => {
+          const timer = setTimeout(fn, delayMs);
+          return {
+            cancel: () => {
+              clearTimeout(timer);
+            },
+          };
+        },
+      },
+    },
+  );
+}

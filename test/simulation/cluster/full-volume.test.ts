@@ -1,0 +1,114 @@
+/** Behavior on nearly full volumes, and automatic recovery once space is freed. */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnNodes } from './run-scenario.ts';
+
+/** Time for a node to measure its disk usage and report it to its peers. */
+const PROPAGATION_MS = 6_000;
+
+function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead: () => void): Promise<PutOutcome> {
+  let remaining = 4;
+  const source = {
+    next: () => {
+      onRead();
+      return Promise.resolve(remaining-- > 0 ? Buffer.alloc(128 * 1024, remaining) : null);
+    },
+  };
+  return scenario.program(coordinator).service.objects.putStream({
+    name,
+    source,
+    expectedSize: null,
+    verify: () => null,
+    contentType: '',
+    meta: [],
+    condition: { kind: 'none' },
+    opId: null,
+  });
+}
+
+describe('a cluster with nearly full volumes', () => {
+  test('accepts writes and replicates to all nodes when one of three volumes is nearly full', async () => {
+    await runOnNodes(3, async (scenario, nodes) => {
+      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+      // Write enough data that the size of a checkpoint is negligible in the disk usage.
+      for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
+      c.fillVolume(0.93);
+      await scenario.sleep(PROPAGATION_MS);
+      expect(await scenario.put(a, 'file', 'content')).toBe('stored');
+      expect(await scenario.put(c, 'file 2', 'content')).toBe('stored');
+      await scenario.sleep(1000);
+      for (const node of [a, b, c]) await scenario.checkBodies(node);
+      expect(scenario.program(c).service.view().storage.level).toBe('full');
+      expect(scenario.program(a).service.ring().warnings.join()).toContain('Nearly full: node:3');
+    });
+  });
+
+  test.each([0.86, 0.93])('repairs a previously partitioned node at volume usage %d', async (usage) => {
+    await runOnNodes(3, async (scenario, nodes) => {
+      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+      for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
+      c.fillVolume(usage);
+      await scenario.sleep(PROPAGATION_MS);
+      for (const other of [a, b]) scenario.partition(other, c);
+      for (let i = 0; i < 5; i++) expect(await scenario.put(a, `missed ${i}`, 'content')).toBe('stored');
+      await scenario.sleep(20_000);
+      for (const other of [a, b]) scenario.heal(other, c);
+      await scenario.sleep(60_000);
+      expect(scenario.program(c).service.view().storage.level).not.toBe('ample');
+      expect(scenario.program(c).service.ring().repair.underReplicatedObjects).toBe(0);
+      await scenario.waitUntilQuiescent();
+    });
+  });
+
+  test('rejects uploads up front but serves reads and deletes when two volumes are nearly full', async () => {
+    await runOnNodes(3, async (scenario, nodes) => {
+      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+      await scenario.put(a, 'file', 'x'.repeat(50_000));
+      for (const node of [b, c]) node.fillVolume(0.93);
+      await scenario.sleep(PROPAGATION_MS);
+      const startMs = scenario.sim.clock.nowMs();
+      let reads = 0;
+      expect(
+        await putLarge(scenario, a, 'large', () => {
+          reads++;
+        }),
+      ).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_DISK_FULL' });
+      expect(reads).toBe(0);
+      for (const node of nodes) expect(await scenario.put(node, 'file 2', 'content')).toBe('not-applied');
+      expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(100);
+      expect((await scenario.get(b, 'file'))?.length).toBe(50_000);
+      expect(
+        (await scenario.program(c).service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null }))
+          .kind,
+      ).toBe('deleted');
+      for (const node of [b, c]) node.fillVolume(null);
+      await scenario.sleep(PROPAGATION_MS + 10_000);
+      expect(await scenario.put(a, 'file 2', 'content')).toBe('stored');
+      expect(await scenario.get(b, 'file 2')).toBe('content');
+    });
+  });
+
+  test('fails writes promptly even if the coordinator has not yet learned that two volumes are full', async () => {
+    await runOnNodes(3, async (scenario, nodes) => {
+      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+      await scenario.put(a, 'file', 'x'.repeat(50_000));
+      for (const node of [b, c]) node.fillVolume(1);
+      const startMs = scenario.sim.clock.nowMs();
+      const outcomes = await Promise.all([
+        scenario.put(a, 'file 2', 'y'.repeat(60_000)),
+        scenario.put(b, 'file 3', 'z'.repeat(60_000)),
+      ]);
+      expect(outcomes.every((outcome) => outcome !== 'stored')).toBe(true);
+      expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(35_000);
+      for (const node of [b, c]) node.fillVolume(null);
+      await scenario.sleep(PROPAGATION_MS + 10_000);
+      await scenario.waitUntilQuiescent();
+      expect(await scenario.put(a, 'file 2', 'content')).toBe('stored');
+      for (const node of nodes) expect(await scenario.get(node, 'file 2')).toBe('content');
+      for (const node of nodes) await scenario.checkBodies(node);
+    });
+  });
+});

@@ -1,0 +1,141 @@
+/** Disaster recovery after permanent quorum loss. Any object held by a surviving node must be readable afterward. */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnNodes } from './run-scenario.ts';
+
+/** Time for every node to declare a failed peer down. */
+const FAILURE_DETECTION_MS = 12_000;
+const OBJECT_KEYS = Array.from({ length: 24 }, (_, i) => `file ${i}`);
+
+function recover(scenario: Scenario, node: SimNode, acceptDataLoss = true): Promise<RecoverOutcome> {
+  return scenario.program(node).service.recover(acceptDataLoss);
+}
+
+function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
+  const program = scenario.program(node);
+  const { keyBits } = must(program.layout(), 'a layout');
+  return program.store.head(objectKey(name, keyBits))?.kind === 'object';
+}
+
+describe('recovery after permanent quorum loss', () => {
+  test('one of two nodes lost: the survivor serves all objects and admits new nodes', async () => {
+    await runOnNodes(2, async (scenario, [survivor, lost]) => {
+      const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
+      for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
+      expect(scenario.program(a).service.ring().warnings.join()).toContain(
+        'one node failure makes its data unavailable',
+      );
+      b.lose();
+      await scenario.sleep(FAILURE_DETECTION_MS);
+      const rejection = await recover(scenario, a, false);
+      expect(rejection).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
+      expect(rejection.kind === 'failed' ? rejection.detail : '').toContain('Members to remove permanently: node:2.');
+      expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
+      await scenario.waitUntilQuiescent();
+      const ring = scenario.program(a).service.ring();
+      expect(ring.warnings.join()).toContain('recovered with possible data loss');
+      expect(ring.recoveries).toMatchObject([{ by: 'node:1', lost: ['node:2'] }]);
+      for (const name of OBJECT_KEYS) expect(await scenario.get(a, name)).toBe(`body of ${name}`);
+      const c = scenario.add('node:3', ['node:1'], 1);
+      await scenario.waitUntilQuiescent();
+      a.crash();
+      a.start();
+      await scenario.waitUntilQuiescent();
+      for (const name of OBJECT_KEYS) expect(await scenario.get(c, name)).toBe(`body of ${name}`);
+      expect(await scenario.put(c, 'new', 'content')).toBe('stored');
+    });
+  });
+
+  test('one of two nodes lost: recovery succeeds after the survivor restarts', async () => {
+    await runOnNodes(2, async (scenario, [survivor, lost]) => {
+      const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
+      for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
+      b.lose();
+      a.crash();
+      a.start();
+      await scenario.until(
+        () => a.program() !== null,
+        () => 'the survivor starts',
+      );
+      expect(await recover(scenario, a)).toMatchObject({ kind: 'failed' });
+      await scenario.sleep(FAILURE_DETECTION_MS);
+      expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
+      await scenario.waitUntilQuiescent();
+      for (const name of OBJECT_KEYS) expect(await scenario.get(a, name)).toBe(`body of ${name}`);
+    });
+  });
+
+  test('two of three nodes lost: every object on the survivor is readable', async () => {
+    await runOnNodes(3, async (scenario, nodes) => {
+      const [a, b, c] = [must(nodes[0], 'a node'), must(nodes[1], 'a node'), must(nodes[2], 'a node')];
+      // Node c will survive with every object. Node b misses the second half of them.
+      for (const name of OBJECT_KEYS.slice(0, 12)) await scenario.put(a, name, `body of ${name}`);
+      scenario.partition(a, b);
+      for (const name of OBJECT_KEYS.slice(12)) await scenario.put(a, name, `body of ${name}`);
+      a.lose();
+      b.lose();
+      await scenario.sleep(FAILURE_DETECTION_MS);
+      expect(await recover(scenario, c)).toMatchObject({ kind: 'recovered' });
+      await scenario.waitUntilQuiescent();
+      for (const name of OBJECT_KEYS) expect(await scenario.get(c, name)).toBe(`body of ${name}`);
+    });
+  });
+
+  test('two of five nodes lost: the newest surviving record wins, and a returning node discards its data', async () => {
+    await runOnNodes(5, async (scenario, nodes) => {
+      const [first, second] = [must(nodes[3], 'a node'), must(nodes[4], 'a node')];
+      const survivors = nodes.slice(0, 3);
+      const coordinator = must(survivors[0], 'a node');
+      for (const name of OBJECT_KEYS) await scenario.put(coordinator, name, `old body of ${name}`);
+      await scenario.sleep(2_000);
+      // Partition the coordinator from the other survivors so that at most one survivor gets the overwrites.
+      for (const node of survivors.slice(1)) scenario.partition(coordinator, node);
+      await scenario.sleep(1_000);
+      const writtenKeys: string[] = [];
+      for (const name of OBJECT_KEYS) {
+        if (
+          (await Promise.race([scenario.put(coordinator, name, `new body of ${name}`), scenario.sleep(1_500)])) ===
+          'stored'
+        )
+          writtenKeys.push(name);
+      }
+      for (const node of [first, second]) node.crash();
+      const survivingWrites = writtenKeys.filter((name) => survivors.some((node) => hasObject(scenario, node, name)));
+      for (const node of survivors.slice(1)) scenario.heal(coordinator, node);
+      await scenario.sleep(FAILURE_DETECTION_MS);
+      expect(await recover(scenario, coordinator)).toMatchObject({ kind: 'recovered' });
+      await scenario.until(
+        () =>
+          survivors.every(
+            (node) => node.program()?.layout()?.phase === 'stable' && node.program()?.layout()?.members.length === 3,
+          ),
+        () => 'the survivors form a stable cluster',
+      );
+      expect(survivingWrites.length).toBeGreaterThan(0);
+      for (const name of survivingWrites) expect(await scenario.get(coordinator, name)).toBe(`new body of ${name}`);
+      first.start();
+      await scenario.until(
+        () => first.program()?.layout()?.members.length === 4 && first.program()?.layout()?.phase === 'stable',
+        () => 'the first lost node rejoins',
+      );
+      second.start();
+      await scenario.waitUntilQuiescent();
+      for (const name of survivingWrites) expect(await scenario.get(second, name)).toBe(`new body of ${name}`);
+    });
+  });
+
+  test('is rejected while the voters and every token range have a quorum', async () => {
+    await runOnNodes(3, async (scenario, nodes) => {
+      const a = must(nodes[0], 'a node');
+      expect(await recover(scenario, a)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
+      must(nodes[2], 'a node').crash();
+      await scenario.sleep(FAILURE_DETECTION_MS);
+      const outcome = await recover(scenario, a);
+      expect(outcome.kind === 'failed' ? outcome.detail : '').toContain('nothing to recover');
+    });
+  });
+});

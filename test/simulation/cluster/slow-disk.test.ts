@@ -1,0 +1,45 @@
+/** Slow and stalled disks are reported cluster-wide and do not block requests. */
+import { describe, expect, test } from '@jest/globals';
+import type { SimNode } from '../harness/sim-node.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { runOnThreeNodes } from './run-scenario.ts';
+
+const getWarnings = (scenario: Scenario, node: SimNode): string =>
+  scenario.program(node).service.ring().warnings.join(' ');
+
+describe('a disk', () => {
+  test('with over 1 s of latency raises a cluster-wide warning, which clears on recovery', async () => {
+    await runOnThreeNodes(async (scenario, [a, , c]) => {
+      c.slowDisk(2_000);
+      await scenario.sleep(10_000);
+      expect(getWarnings(scenario, a)).toContain('Slow disks: node:3');
+      expect(scenario.program(c).service.view().storage.isSlow).toBe(true);
+      expect(await scenario.put(a, 'file', 'content')).toBe('stored');
+      expect(await scenario.get(a, 'file')).toBe('content');
+      c.slowDisk(null);
+      await scenario.sleep(30_000);
+      expect(getWarnings(scenario, a)).toBe('');
+    });
+  });
+
+  test('that stalls makes its node exit; the cluster stays available and the node can rejoin', async () => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
+      c.expectExits(true);
+      c.slowDisk(600_000);
+      await scenario.until(
+        () => !c.isUp(),
+        () => 'the process exits',
+      );
+      expect(await scenario.put(a, 'file', 'content')).toBe('stored');
+      c.slowDisk(null);
+      c.crash();
+      c.start();
+      await scenario.waitUntilQuiescent();
+      c.expectExits(false);
+      b.crash();
+      expect(await scenario.get(c, 'file')).toBe('content');
+      b.start();
+      await scenario.waitUntilQuiescent();
+    });
+  });
+});

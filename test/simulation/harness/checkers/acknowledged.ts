@@ -1,0 +1,47 @@
+/**
+ * Checks that, when a write is acknowledged, a majority of the key's replicas hold that version (or a newer one) and
+ * its body (I14). A node that is down counts as holding it, because its data is checked after it restarts. During a
+ * rebalance, the check uses the replica set from before the rebalance (`old`).
+ */
+import { compareBallots, parseBallot } from '../../../../src/common/domain/ballot.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+
+export interface CheckedNode {
+  readonly nodeId: NodeId;
+  readonly store: Pick<RegisterStore, 'head' | 'hasBody' | 'watermark'>;
+}
+
+/**
+ * @param layout - The newest layout.
+ * @param nodes - The running nodes.
+ * @returns The violation, or null.
+ */
+export function checkAcknowledged(
+  name: string,
+  versionText: string,
+  layout: Layout,
+  nodes: readonly CheckedNode[],
+): string | null {
+  const version = parseBallot(versionText);
+  if (version === null) return `"${name}" was acknowledged with invalid version ${versionText}`;
+  const key = objectKey(name, layout.keyBits);
+  const sets = findReplicaSets(layout, hasher(name, layout.keyBits));
+  const replicas = sets.isMoving ? sets.old : sets.new;
+  const missingReplicas = replicas.filter((id) => {
+    const node = nodes.find(({ nodeId }) => nodeId === id);
+    if (node === undefined) return false;
+    const head = node.store.head(key);
+    if (head === null || compareBallots(head.accepted, version) < 0)
+      return compareBallots(node.store.watermark(key), version) < 0;
+    return head.bodyId !== null && !node.store.hasBody(key, head.bodyId);
+  });
+  if (2 * (replicas.length - missingReplicas.length) > replicas.length) return null;
+  return (
+    `"${name}" was acknowledged at version ${versionText}, which ${missingReplicas.length} of its ${replicas.length} ` +
+    "replicas don't hold"
+  );
+}

@@ -1,0 +1,76 @@
+/**
+ * Checks that, after faults stop, all replicas of a key converge and no repair work remains (I20). Runs before any
+ * read, because read repair would hide divergence.
+ *
+ * Each replica purges a tombstone by its own clock, so with clock skew one replica may keep it for hours. A replica
+ * whose watermark (its highest purged ballot) is at or above the tombstone counts as having purged it.
+ */
+import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import type { NodeProgram } from '../sim-node.ts';
+
+interface ReplicaState {
+  readonly address: string;
+  /** Null if the replica holds no value. */
+  readonly accepted: Ballot | null;
+  readonly isTombstone: boolean;
+  readonly watermark: Ballot;
+}
+
+/**
+ * @param programs - All nodes of a quiescent cluster.
+ * @param hadClockFault - Whether any wall clock was skewed during the run.
+ * @returns The divergence, or null.
+ */
+export function checkConvergence(
+  names: readonly string[],
+  programs: readonly NodeProgram[],
+  hadClockFault: boolean,
+): string | null {
+  const layout = programs[0]?.layout() ?? null;
+  if (layout === null) return 'no layout';
+  for (const name of names) {
+    const key = objectKey(name, layout.keyBits);
+    const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).new.map(String);
+    const states = programs
+      .filter((program) => replicas.includes(program.status().nodeId))
+      .map(({ service, store }): ReplicaState => {
+        const head = store.head(key);
+        const { host, port } = service.view();
+        return {
+          address: `${host}:${port}`,
+          accepted: head === null || head.kind === 'none' ? null : head.accepted,
+          isTombstone: head?.kind === 'tombstone',
+          watermark: store.watermark(key),
+        };
+      });
+    if (new Set(states.map(formatAccepted)).size > 1 && !(hadClockFault && isBeingPurged(states))) {
+      const details = states.map((state) => `${state.address} has ${formatAccepted(state)}`);
+      return `the replicas of "${name}" differ: ${details.join(', ')}`;
+    }
+  }
+  for (const { service } of programs) {
+    const { repair } = service.ring();
+    // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
+    if (repair.underReplicatedObjects === 0 && repair.comparisonsLeft === 0 && repair.hintsQueued === 0) continue;
+    const { host, port } = service.view();
+    return `${host}:${port} reports: ${repair.summary}`;
+  }
+  return null;
+}
+
+const formatAccepted = ({ accepted }: ReplicaState): string => (accepted === null ? 'nothing' : formatBallot(accepted));
+
+/** Whether every replica either holds the same tombstone or has purged it. */
+function isBeingPurged(states: readonly ReplicaState[]): boolean {
+  const tombstone = states.find(({ accepted }) => accepted !== null)?.accepted ?? null;
+  return (
+    tombstone !== null &&
+    states.every(({ accepted, isTombstone, watermark }) =>
+      accepted === null
+        ? compareBallots(watermark, tombstone) >= 0
+        : isTombstone && compareBallots(accepted, tombstone) === 0,
+    )
+  );
+}

@@ -1,0 +1,87 @@
+/**
+ * Checks listings: order and duplicates immediately, completeness once the full history is available. A key that
+ * definitely existed for the whole listing must appear, and one that was definitely absent must not. Keys written
+ * concurrently, or by an operation with an unknown outcome, may go either way.
+ */
+import { compareNames } from '../../../../src/common/domain/name-order.ts';
+import type { ObjectEntry } from '../history.ts';
+
+export interface Listing {
+  readonly client: string;
+  readonly prefix: string;
+  readonly delimiter: string | null;
+  /** Logical timestamps taken before the first page request and after the last page response. */
+  readonly startAt: number;
+  readonly endAt: number;
+  /** Object keys and common prefixes, in the order returned. */
+  readonly names: readonly string[];
+  readonly commonPrefixes: readonly string[];
+}
+
+/** Returns violations of prefix, ordering and uniqueness. */
+export function checkOrder({ client, prefix, names, commonPrefixes }: Listing): readonly string[] {
+  return [names, commonPrefixes].flatMap((list) =>
+    list.flatMap((name, i) => {
+      const before = list[i - 1];
+      if (!name.startsWith(prefix)) return [`${client} listed "${name}" under the prefix "${prefix}"`];
+      return before === undefined || compareNames(before, name) < 0
+        ? []
+        : [`${client} listed "${name}" out of order after "${before}"`];
+    }),
+  );
+}
+
+/** Returns violations for keys that the listing omits or wrongly includes, given the full history. */
+export function checkListing(
+  listing: Listing,
+  entries: readonly ObjectEntry[],
+  names: readonly string[],
+): readonly string[] {
+  const { client, prefix, delimiter, startAt, endAt } = listing;
+  const interval = `from logical time ${startAt} to ${endAt}`;
+  const certainPrefixes = new Set<string>();
+  const violations: string[] = [];
+  for (const name of names.filter((candidate) => candidate.startsWith(prefix))) {
+    const existence = inferExistence(name, entries, startAt, endAt);
+    const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+    if (delimiterIndex >= 0) {
+      if (existence === 'present') certainPrefixes.add(name.slice(0, delimiterIndex + (delimiter ?? '').length));
+      if (listing.names.includes(name)) violations.push(`${client} listed "${name}" instead of its common prefix`);
+      continue;
+    }
+    const isListed = listing.names.includes(name);
+    if (existence === 'present' && !isListed)
+      violations.push(`${client} did not list "${name}", which existed ${interval}`);
+    if (existence === 'absent' && isListed) violations.push(`${client} listed "${name}", which was absent ${interval}`);
+  }
+  for (const commonPrefix of certainPrefixes) {
+    if (!listing.commonPrefixes.includes(commonPrefix))
+      violations.push(`${client} did not list the common prefix "${commonPrefix}", which was non-empty ${interval}`);
+  }
+  return violations;
+}
+
+/** Infers from the history whether the key was present or absent for the entire interval. */
+function inferExistence(
+  name: string,
+  entries: readonly ObjectEntry[],
+  startAt: number,
+  endAt: number,
+): 'present' | 'absent' | 'unknown' {
+  const writes = entries.filter(
+    ({ key, op, result }) => key === name && op.kind !== 'get' && result?.kind !== 'precondition-failed',
+  );
+  const startedWrites = writes.filter(({ invokeAt }) => invokeAt <= endAt);
+  if (startedWrites.length === 0) return 'absent';
+  const last = startedWrites
+    .filter(({ returnAt }) => returnAt !== null && returnAt < startAt)
+    .reduce<ObjectEntry | null>(
+      (latest, entry) => (latest === null || entry.invokeAt > latest.invokeAt ? entry : latest),
+      null,
+    );
+  if (last === null) return 'unknown';
+  // Every concurrent or later write must be of the same kind.
+  const competingWrites = startedWrites.filter(({ returnAt }) => (returnAt ?? Infinity) >= last.invokeAt);
+  if (!competingWrites.every(({ op }) => op.kind === last.op.kind)) return 'unknown';
+  return last.op.kind === 'put' ? 'present' : 'absent';
+}

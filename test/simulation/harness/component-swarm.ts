@@ -1,0 +1,67 @@
+/**
+ * Runs many seeds of a single-component simulation in this process. Most components omit the wire protocol and the
+ * filesystem, so they run much faster than a full-node simulation.
+ */
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { runMembershipStress } from './membership/membership-stress.ts';
+import { runLayouts } from './memory/layout-run.ts';
+import { runRegisters } from './memory/register-run.ts';
+import { runS3Ring } from './s3/s3-ring-run.ts';
+import { runS3 } from './s3/s3-run.ts';
+
+export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring';
+export const COMPONENTS: readonly Component[] = ['registers', 'layouts', 'membership', 's3', 's3-ring'];
+
+export interface ComponentRun {
+  /** Null if the run passed. */
+  readonly violation: string | null;
+  readonly counts: Readonly<Record<string, number>>;
+}
+
+export async function runComponent(component: Component, seed: number): Promise<ComponentRun> {
+  switch (component) {
+    case 'registers':
+      return runRegisters(seed, ALL_RULES);
+    case 'layouts':
+      return runLayouts(seed, ALL_RULES);
+    case 's3':
+      return runS3(seed, ALL_RULES);
+    case 's3-ring':
+      return runS3Ring(seed, ALL_RULES);
+    case 'membership': {
+      const { violations, counts } = runMembershipStress(seed);
+      return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };
+    }
+  }
+}
+
+export interface ComponentTotals {
+  readonly seeds: number;
+  readonly failed: number;
+  readonly counts: Readonly<Record<string, number>>;
+}
+
+export function addComponentTotals(a: ComponentTotals, b: ComponentTotals): ComponentTotals {
+  const counts: Record<string, number> = { ...a.counts };
+  for (const [name, count] of Object.entries(b.counts)) counts[name] = (counts[name] ?? 0) + count;
+  return { seeds: a.seeds + b.seeds, failed: a.failed + b.failed, counts };
+}
+
+export const NO_COMPONENT_TOTALS: ComponentTotals = { seeds: 0, failed: 0, counts: {} };
+
+/** Runs the seeds sequentially, stopping after `failedMax` failures. */
+export async function runComponentSeeds(
+  component: Component,
+  from: number,
+  seeds: number,
+  failedMax: number,
+  onFailed: (seed: number, violation: string) => void,
+): Promise<ComponentTotals> {
+  let totals = NO_COMPONENT_TOTALS;
+  for (let seed = from; seed < from + seeds && totals.failed < failedMax; seed++) {
+    const { violation, counts } = await runComponent(component, seed);
+    totals = addComponentTotals(totals, { seeds: 1, failed: violation === null ? 0 : 1, counts });
+    if (violation !== null) onFailed(seed, violation);
+  }
+  return totals;
+}

@@ -1,0 +1,65 @@
+/** Runs the production node as a simulated process. Mirrors the wiring in `main.ts`. */
+import type { Rules } from '../../../src/common/domain/rules.ts';
+import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
+import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
+import type { StartProgram } from './sim-node.ts';
+
+export interface DhtProgramOptions {
+  readonly ring: RingOptions;
+  readonly tuning: NodeTuning;
+  /** Virtual milliseconds before a down member is automatically removed. */
+  readonly outAfterMs: number;
+  /** Returns the protocol versions for each new process of the named node, using that process's `random`. */
+  readonly getVersions: (name: string, random: Random) => VersionSpan;
+  /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
+  readonly rules: Rules;
+}
+
+export function createDhtProgram(options: DhtProgramOptions): StartProgram {
+  return async (adapters, nodeConfig) => {
+    const { exit, ...ports } = adapters;
+    const node = await DhtNode.start(
+      { ...ports, loopDelayMs: () => 0, authorizeBootstrap: null, rules: options.rules },
+      {
+        address: { host: nodeConfig.host, port: nodeConfig.port },
+        advertise: null,
+        listenHost: nodeConfig.host,
+        dataDirectory: '/data',
+        join: nodeConfig.seeds,
+        bootstrapExpect: nodeConfig.bootstrapExpect,
+        isAutoJoinDisabled: false,
+        ring: options.ring,
+        zone: '',
+        weight: 1,
+        outAfterMs: options.outAfterMs,
+        metricsPerPeer: true,
+        transport: 'plaintext',
+        versions: options.getVersions(`${nodeConfig.host}:${nodeConfig.port}`, ports.random),
+        tuning: options.tuning,
+      },
+    );
+    void node.ended.then((end) => {
+      if (end.kind === 'failed') exit(`${end.kind}: ${end.detail}`);
+      else if (end.kind === 'identity-lost')
+        void node.stop().then(() => {
+          exit(`${end.kind}: ${end.detail}`);
+        });
+    });
+    return {
+      service: node,
+      store: node.store,
+      status: () => node.summary(),
+      // Return the store's layout only after it is durable and the node has activated it.
+      layout: () => {
+        const layout = node.store.layout();
+        return layout?.epoch === node.summary().epoch ? layout : null;
+      },
+      logPosition: () => node.store.durablePosition(),
+      changes: () => node.store.appendedPosition(),
+      stop: () => node.stop(),
+    };
+  };
+}

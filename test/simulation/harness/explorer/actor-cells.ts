@@ -1,0 +1,317 @@
+/**
+ * Models client operations (actors) for the register model checker. A cell is the state of one actor. The production
+ * state machines (WriteOperation, ReadTally) cannot be cloned, so a cell stores its inputs, and each step replays them
+ * before applying the next one.
+ *
+ * To keep the state space small, two cells compare equal if they will behave identically from now on. The replies of a
+ * completed phase are therefore ignored in the comparison, unless the operation can still retry.
+ */
+import { assert, must } from '../../../../src/common/domain/assert.ts';
+import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import { listAllReplicas, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
+import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
+import { ReadTally, type AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
+import { WriteOperation, type WriteResult, type WriteStep } from '../../../../src/kv/register/write-operation.ts';
+import type { ModelResult } from '../checkers/object-model.ts';
+import { formatReplyState, formatValue, type AcceptorCell } from './acceptor-cells.ts';
+import { Interner } from './interner.ts';
+import { formatResult } from './linearizability-monitor.ts';
+import {
+  createBallot,
+  toActorOpId,
+  replicaId,
+  toActorTag,
+  getMatchingVersions,
+  type ActorPlan,
+  type RegisterScope,
+} from './register-scope.ts';
+import { permuteBits } from './maintenance-cells.ts';
+
+const NO_NODES: ReadonlySet<NodeId> = new Set();
+
+/** An in-flight ACCEPT, which may reach any replica at any later time. */
+export interface SentAccept {
+  readonly layout: number;
+  readonly value: AcceptedValue;
+}
+
+type Input =
+  | { readonly kind: 'begin'; readonly round: number; readonly layout: number }
+  | { readonly kind: 'promise' | 'read'; readonly replica: number; readonly observed: AcceptorCell }
+  | { readonly kind: 'accepted'; readonly replica: number };
+
+export interface ActorCell {
+  readonly actor: number;
+  readonly phase: 'idle' | 'reading' | 'preparing' | 'accepting' | 'done';
+  /** Number of rounds started. */
+  readonly round: number;
+  readonly layout: number;
+  /** Bitmask of the replicas that replied in this phase. */
+  readonly repliedMask: number;
+  readonly replies: readonly { readonly replica: number; readonly text: string }[];
+  readonly sent: readonly SentAccept[];
+  /** The replicas returned different values, so the read may start a Paxos round to write one back. */
+  readonly isSplit: boolean;
+  /** The operation's result if its ACCEPT reaches a quorum. */
+  readonly expected: string;
+  /** Replies from earlier rounds; empty once no retry can depend on them. */
+  readonly earlierReplies: string;
+  readonly inputs: readonly Input[];
+}
+
+/** A non-null `result` means the operation returns now. A `done` cell without one has an unknown outcome. */
+export interface ActorStep {
+  readonly cell: ActorCell;
+  readonly result: ModelResult | null;
+}
+
+export class ActorCells {
+  readonly #scope: RegisterScope;
+  readonly cells = new Interner<ActorCell>(formatActor);
+
+  constructor(scope: RegisterScope) {
+    this.#scope = scope;
+  }
+
+  plan(cell: ActorCell): ActorPlan {
+    return must(this.#scope.actors[cell.actor], 'the plan');
+  }
+
+  createInitial(actor: number): ActorCell {
+    return {
+      actor,
+      phase: 'idle',
+      round: 0,
+      layout: 0,
+      repliedMask: 0,
+      replies: [],
+      sent: [],
+      isSplit: false,
+      expected: '',
+      earlierReplies: '',
+      inputs: [],
+    };
+  }
+
+  /** Whether a round can start now: the first attempt, a retry after a timeout, or a read's write-back. */
+  canStartRound(cell: ActorCell): boolean {
+    const plan = this.plan(cell);
+    if (cell.phase === 'done' || cell.round >= plan.rounds.length) return false;
+    return plan.kind === 'get' ? cell.isSplit || cell.round > 0 : true;
+  }
+
+  begin(cell: ActorCell, layout: number): ActorCell {
+    const earlierReplies =
+      cell.round === 0
+        ? ''
+        : `${cell.earlierReplies}/${cell.replies
+            .map(({ text }) => text)
+            .sort()
+            .join(',')}${cell.phase}`;
+    const input: Input = { kind: 'begin', round: cell.round, layout };
+    return {
+      ...cell,
+      phase: 'preparing',
+      round: cell.round + 1,
+      layout,
+      repliedMask: 0,
+      replies: [],
+      isSplit: false,
+      expected: '',
+      earlierReplies,
+      inputs: [...cell.inputs, input],
+    };
+  }
+
+  beginRead(cell: ActorCell, layout: number): ActorCell {
+    return { ...cell, phase: 'reading', layout };
+  }
+
+  onPromise(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
+    const updated = this.#withInput(cell, { kind: 'promise', replica, observed });
+    const step = this.#replay(updated).last;
+    if (step.kind === 'wait') return { cell: updated, result: null };
+    if (step.kind === 'finished') return this.#finish(updated, step.result);
+    // The ballot is below that of a purged tombstone. The model checker cannot pick a higher one, so the actor stops.
+    if (step.kind === 'retry')
+      return { cell: { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent }, result: null };
+    assert(step.kind === 'accept', 'rejections are never delivered in a search');
+    const { record } = step;
+    const ballot = this.ballotAt(cell.actor, cell.round - 1, cell.layout);
+    const sent = [...cell.sent, { layout: cell.layout, value: { ballot, record } }];
+    const accepting = { ...updated, phase: 'accepting', sent } as const;
+    // The promises affect later behavior only if the operation can retry.
+    const decidingReplies =
+      cell.round < this.plan(cell).rounds.length
+        ? updated.replies
+            .map(({ text }) => text)
+            .sort()
+            .join(',')
+        : '';
+    const earlierReplies = decidingReplies === '' ? '' : `${cell.earlierReplies}/${decidingReplies}`;
+    return {
+      cell: { ...accepting, repliedMask: 0, replies: [], earlierReplies, expected: this.#predictResult(updated) },
+      result: null,
+    };
+  }
+
+  onAccepted(cell: ActorCell, replica: number): ActorStep {
+    const updated = this.#withInput(cell, { kind: 'accepted', replica });
+    const step = this.#replay(updated).last;
+    return step.kind === 'finished' ? this.#finish(updated, step.result) : { cell: updated, result: null };
+  }
+
+  /** Handles a reply to a single-round read. */
+  read(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
+    const updated = this.#withInput(cell, { kind: 'read', replica, observed });
+    const tally = new ReadTally(this.#getReplicaSets(cell.layout), this.#scope.rules);
+    for (const input of updated.inputs)
+      if (input.kind === 'read') tally.add(replicaId(input.replica), input.observed.accepted);
+    switch (tally.decision) {
+      case 'settled':
+        return { cell: this.#toDone(updated), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
+      case 'split':
+        return { cell: { ...updated, isSplit: true }, result: null };
+      case 'wait':
+        return { cell: updated, result: null };
+      case 'impossible':
+        return { cell: updated, result: null };
+    }
+  }
+
+  /** Returns the cell with replica i renumbered to `to[i]`. */
+  permute(cell: ActorCell, to: readonly number[]): ActorCell {
+    const replies = cell.replies
+      .map(({ replica, text }) => ({ replica: must(to[replica], 'a replica'), text }))
+      .sort((a, b) => a.replica - b.replica);
+    const inputs = cell.inputs.map((input) =>
+      input.kind === 'begin' ? input : { ...input, replica: must(to[input.replica], 'a replica') },
+    );
+    return { ...cell, repliedMask: permuteBits(cell.repliedMask, to), replies, inputs };
+  }
+
+  #withInput(cell: ActorCell, input: Exclude<Input, { readonly kind: 'begin' }>): ActorCell {
+    const reply = { replica: input.replica, text: input.kind === 'accepted' ? '' : formatReplyState(input.observed) };
+    const replies = [...cell.replies, reply].sort((a, b) => a.replica - b.replica);
+    return {
+      ...cell,
+      repliedMask: cell.repliedMask | (1 << input.replica),
+      replies,
+      inputs: [...cell.inputs, input],
+    };
+  }
+
+  /** Keeps only the in-flight messages. */
+  #toDone(cell: ActorCell): ActorCell {
+    return { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent };
+  }
+
+  #finish(cell: ActorCell, result: WriteResult): ActorStep {
+    return { cell: this.#toDone(cell), result: this.#toModelResult(cell, result) };
+  }
+
+  /** Computes the result if the ACCEPT is chosen, using a throwaway state machine. */
+  #predictResult(cell: ActorCell): string {
+    const { machine } = this.#replay(cell);
+    for (const id of listAllReplicas(this.#getReplicaSets(cell.layout))) {
+      const step = machine.onAcceptReply(id, 'accepted', ZERO_BALLOT);
+      if (step.kind !== 'finished') continue;
+      const result = this.#toModelResult(cell, step.result);
+      return result === null ? 'unknown' : formatResult(result);
+    }
+    return 'unknown';
+  }
+
+  #replay(cell: ActorCell): { readonly machine: WriteOperation; readonly last: WriteStep } {
+    const machine = new WriteOperation(this.#buildIntent(cell), this.#scope.rules);
+    let last: WriteStep = { kind: 'wait' };
+    for (const input of cell.inputs) {
+      switch (input.kind) {
+        case 'begin':
+          machine.begin(
+            this.ballotAt(cell.actor, input.round, input.layout),
+            this.#getReplicaSets(input.layout),
+            NO_NODES,
+          );
+          break;
+        case 'promise': {
+          const { promised, accepted, watermark } = input.observed;
+          last = machine.onPrepareReply(replicaId(input.replica), {
+            state: 'promised',
+            promised,
+            accepted,
+            watermark,
+            isStaged: true,
+          });
+          break;
+        }
+        case 'accepted':
+          last = machine.onAcceptReply(replicaId(input.replica), 'accepted', ZERO_BALLOT);
+          break;
+        case 'read':
+          break;
+      }
+    }
+    return { machine, last };
+  }
+
+  ballotAt(actor: number, round: number, layout: number): Ballot {
+    return createBallot(this.#scope, must(this.#scope.actors[actor]?.rounds[round], 'the round'), layout);
+  }
+
+  #getReplicaSets(layout: number): ReplicaSets {
+    return must(this.#scope.layouts[layout], 'the layout');
+  }
+
+  #buildIntent({ actor }: ActorCell): WriteIntent {
+    const { kind, condition: planned } = must(this.#scope.actors[actor], 'the plan');
+    if (kind === 'get') return { kind: 'identity' };
+    const condition: WriteCondition =
+      planned === 'none' || planned === 'absent'
+        ? { kind: planned }
+        : { kind: 'version', versions: getMatchingVersions(this.#scope, planned) };
+    const opId = toActorOpId(actor);
+    if (kind === 'delete') return { kind: 'delete', opId, condition };
+    const body = {
+      bodyId: toActorTag(actor) as BodyId,
+      size: 1,
+      sha256: toActorTag(actor),
+      where: 'inline',
+      chunkCrcs: [],
+    } as const;
+    return { kind: 'put', opId, condition, body, contentType: '', meta: [] };
+  }
+
+  /** Returns null for an unknown outcome. */
+  #toModelResult({ actor }: ActorCell, result: WriteResult): ModelResult | null {
+    const isGet = this.#scope.actors[actor]?.kind === 'get';
+    switch (result.kind) {
+      case 'applied':
+        return result.op.kind === 'deleted'
+          ? { kind: 'deleted', wasPresent: true }
+          : { kind: 'stored', isCreated: result.op.kind === 'created' };
+      case 'unchanged':
+        return isGet ? { kind: 'value', tag: getVisibleTag(result.current) } : { kind: 'deleted', wasPresent: false };
+      case 'precondition-failed':
+        return { kind: 'precondition-failed' };
+      case 'key-reused':
+      case 'earlier-attempt-unknown':
+      case 'unknown':
+        return null;
+    }
+  }
+}
+
+/** Returns the tag that a client would read. */
+export function getVisibleTag(value: AcceptedValue | null): string | null {
+  return value?.record.kind === 'object' ? value.record.body.sha256 : null;
+}
+
+function formatActor(cell: ActorCell): string {
+  const replies = cell.replies.map(({ replica, text }) => `${replica}${text}`).join(' ');
+  const sent = cell.sent.map(({ layout, value }) => `${layout}${formatValue(value)}`).join(' ');
+  const state = `${cell.actor}${cell.phase}${cell.round}.${cell.layout}`;
+  return [state, replies, sent, `${cell.isSplit ? 'split' : ''}${cell.expected}`, cell.earlierReplies].join('|');
+}

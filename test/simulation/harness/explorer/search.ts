@@ -1,0 +1,111 @@
+/**
+ * Exhaustive breadth-first search. A state is a short string of packed integers, and symmetric states are visited once.
+ * The first violation found has a shortest trace, which is rebuilt by replaying actions from the initial state.
+ *
+ * Cost: about 150 bytes per state, bounded by `statesMax`. Source: [Holzmann] "State space search"; protocol#tests.
+ */
+import { must } from '../../../../src/common/domain/assert.ts';
+
+export interface StateSpace {
+  readonly initial: string;
+  /** Calls `visit` for each successor state. `action` is evaluated only when building a trace. */
+  successors(state: string, visit: (next: string, action: () => string) => void): void;
+  /** Returns the same string for all symmetric states. */
+  canonical(state: string): string;
+  /** Returns the violation in this state, or null. */
+  violation(state: string): string | null;
+}
+
+export interface SearchReport {
+  readonly states: number;
+  readonly transitions: number;
+  /** Greatest distance from the initial state, in actions. */
+  readonly depth: number;
+  /** False if the search stopped at `statesMax` or at a violation. */
+  readonly isComplete: boolean;
+  /** Null if no state violates an invariant. */
+  readonly violation: { readonly message: string; readonly trace: readonly string[] } | null;
+}
+
+/** Returns the space that starts after applying, in order, the first action matching each pattern. */
+export function startAfter(space: StateSpace, actions: readonly RegExp[]): StateSpace {
+  let initial = space.initial;
+  for (const pattern of actions) {
+    const matches: string[] = [];
+    space.successors(initial, (next, action) => {
+      if (pattern.test(action())) matches.push(next);
+    });
+    initial = must(matches[0], `an action matching ${pattern.source}`);
+  }
+  return {
+    initial,
+    successors: (state, visit) => {
+      space.successors(state, visit);
+    },
+    canonical: (state) => space.canonical(state),
+    violation: (state) => space.violation(state),
+  };
+}
+
+export function search(space: StateSpace, statesMax: number): SearchReport {
+  const states: string[] = [];
+  const parents: number[] = [];
+  const visited = new Set<string>();
+  const add = (state: string, parent: number): boolean => {
+    if (visited.has(state)) return false;
+    visited.add(state);
+    states.push(state);
+    parents.push(parent);
+    return true;
+  };
+  add(space.canonical(space.initial), -1);
+  let transitions = 0;
+  let depth = 0;
+  let levelEnd = 1;
+  for (let at = 0; at < states.length; at++) {
+    if (at === levelEnd) {
+      depth++;
+      levelEnd = states.length;
+    }
+    const state = states[at] as string;
+    const description = space.violation(state);
+    if (description !== null) {
+      return {
+        states: states.length,
+        transitions,
+        depth,
+        isComplete: false,
+        violation: buildTrace(space, buildPath(states, parents, at)),
+      };
+    }
+    if (states.length >= statesMax)
+      return { states: states.length, transitions, depth, isComplete: false, violation: null };
+    space.successors(state, (next) => {
+      transitions++;
+      add(space.canonical(next), at);
+    });
+  }
+  return { states: states.length, transitions, depth, isComplete: true, violation: null };
+}
+
+function buildPath(states: readonly string[], parents: readonly number[], end: number): string[] {
+  const path: string[] = [];
+  for (let at = end; at >= 0; at = parents[at] as number) path.push(states[at] as string);
+  return path.reverse();
+}
+
+/** Replays the path from the non-canonical initial state, so that replica names stay consistent in the trace. */
+function buildTrace(space: StateSpace, path: readonly string[]): NonNullable<SearchReport['violation']> {
+  const trace: string[] = [];
+  let state = space.initial;
+  for (const goal of path.slice(1)) {
+    const steps: { readonly next: string; readonly action: string }[] = [];
+    space.successors(state, (next, action) => {
+      if (steps.length === 0 && space.canonical(next) === goal) steps.push({ next, action: action() });
+    });
+    const step = must(steps[0], 'the next step of a trace');
+    trace.push(step.action);
+    state = step.next;
+  }
+  return { message: must(space.violation(state), 'the violation'), trace };
+}

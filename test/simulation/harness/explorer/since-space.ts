@@ -1,0 +1,216 @@
+/**
+ * Model checks how a node discards stale data when it skips layouts. For each token range, a layout stores `since`, the
+ * epoch from which each node has continuously replicated that range. In this model, the cluster goes through a sequence
+ * of layouts, and each node may adopt or skip any of them.
+ *
+ * A node that adopts a layout must discard a range if and only if it did not replicate the range in some layout in
+ * between (L10). Discarding less would let stale state vote, and discarding more would lose acknowledged data.
+ */
+import { must } from '../../../../src/common/domain/assert.ts';
+import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
+import { isInTokenRange, type Position } from '../../../../src/common/domain/ring-position.ts';
+import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { createScopeLayout, planScopeLayout, type LayoutChange } from './layout-paxos-scope.ts';
+import { Interner, Memo } from './interner.ts';
+import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
+import { replicaId } from './register-scope.ts';
+import type { StateSpace } from './search.ts';
+
+export interface SinceScope {
+  readonly name: string;
+  /**
+   * How `since` is computed. `moving` is correct and uses the epoch in which the rebalance began. The rest are bugs.
+   */
+  readonly since: 'moving' | 'per-range' | 'stable' | 'ignored';
+  readonly nodes: number;
+  readonly members: number;
+  /** Replication factor. */
+  readonly replicas: number;
+  readonly epochMax: Epoch;
+}
+
+/** The layouts so far, and the index of each node's current layout (-1 for none). */
+interface SinceState {
+  readonly history: readonly number[];
+  readonly adopted: readonly number[];
+}
+
+export class SinceSpace implements StateSpace {
+  readonly #scope: SinceScope;
+  readonly #nodes: readonly NodeId[];
+  readonly #layouts = new Interner<Layout>(serializeLayout);
+  readonly #historyIds = new Interner<readonly number[]>((ids) => ids.join(' '));
+  readonly #nextLayoutCache = new Map<string, readonly number[]>();
+  readonly #violationCache = new Memo<string | null>();
+  readonly initial: string;
+
+  constructor(scope: SinceScope) {
+    this.#scope = scope;
+    this.#nodes = Array.from({ length: scope.nodes }, (_, i) => replicaId(i));
+    const first = this.#layouts.id(createScopeLayout(scope.members, scope.replicas));
+    this.initial = pack({ history: [first], adopted: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)) });
+  }
+
+  successors(packed: string, visit: (next: string, action: () => string) => void): void {
+    const { history, adopted } = this.#unpack(packed);
+    for (let node = 0; node < adopted.length; node++) {
+      for (let at = (adopted[node] as number) + 1; at < history.length; at++) {
+        visit(
+          pack({ history, adopted: adopted.with(node, at) }),
+          () => `${this.#formatNode(node)} adopts layout ${at + 1}`,
+        );
+      }
+    }
+    if (history.length >= this.#scope.epochMax) return;
+    for (const next of this.#findNextLayouts(history, adopted))
+      visit(
+        pack({ history: [...history, next], adopted }),
+        () => `${formatLayoutLabel(this.#layouts.value(next))} is decided: ${formatSince(this.#layouts.value(next))}`,
+      );
+  }
+
+  /** Returns every possible next layout. The proposer may know the current epoch of any subset of the nodes. */
+  #findNextLayouts(history: readonly number[], adopted: readonly number[]): readonly number[] {
+    const key = `${history.at(-1)} ${adopted.join(' ')}`;
+    const cached = this.#nextLayoutCache.get(key);
+    if (cached !== undefined) return cached;
+    const current = this.#layouts.value(must(history.at(-1), 'a layout'));
+    const layoutIds = new Set<number>();
+    for (let reportedMask = 0; reportedMask < 1 << adopted.length; reportedMask++) {
+      const seen = new Map(
+        this.#nodes.map((id, i): [NodeId, Epoch] => [
+          id,
+          (reportedMask & (1 << i)) === 0 ? 0 : (adopted[i] as number) + 1,
+        ]),
+      );
+      for (const change of this.#listChanges()) {
+        const next = planScopeLayout({ nodes: this.#nodes }, current, change, seen);
+        if (next !== null) layoutIds.add(this.#layouts.id(this.#applySinceVariant(current, next, seen)));
+      }
+    }
+    const next = [...layoutIds];
+    this.#nextLayoutCache.set(key, next);
+    return next;
+  }
+
+  #listChanges(): readonly LayoutChange[] {
+    return [
+      'complete',
+      'abort',
+      ...this.#nodes.map((_, join) => ({ join })),
+      ...this.#nodes.map((_, leave) => ({ leave })),
+    ];
+  }
+
+  #applySinceVariant(current: Layout, next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
+    switch (this.#scope.since) {
+      case 'moving':
+        return next;
+      case 'per-range':
+        return sincePerRange(next, seen);
+      case 'stable':
+        return sinceFromStable(current, next, seen);
+      case 'ignored':
+        return { ...next, ranges: next.ranges.map((range) => ({ ...range, since: new Map<NodeId, Epoch>() })) };
+    }
+  }
+
+  /** Checks every adoption possible in this state. */
+  violation(packed: string): string | null {
+    const { history, adopted } = this.#unpack(packed);
+    for (let node = 0; node < adopted.length; node++) {
+      const from = adopted[node] as number;
+      for (let to = Math.max(from, 0) + 1; from >= 0 && to < history.length; to++) {
+        const violation = this.#checkAdoption(history.slice(from, to + 1), node);
+        if (violation !== null) return violation;
+      }
+    }
+    return null;
+  }
+
+  /** Checks an adoption that skips from the first of these layouts to the last. */
+  #checkAdoption(ids: readonly number[], node: number): string | null {
+    return this.#violationCache.get(this.#historyIds.id(ids), node, () => {
+      const layouts = ids.map((id) => this.#layouts.value(id));
+      const self = must(this.#nodes[node], 'a node');
+      const [current, next] = [must(layouts[0], 'a layout'), must(layouts.at(-1), 'a layout')];
+      const { discards } = planAdoption(current, next, self);
+      for (const position of new Set(layouts.flatMap(({ ranges }) => ranges.map((range) => range.end)))) {
+        if (!isReplica(next, position, self)) continue;
+        const hadLostRange = layouts.some((layout) => !isReplica(layout, position, self));
+        const isDiscarded = discards.some((range) => isInTokenRange(position, range.from, range.to));
+        if (hadLostRange !== isDiscarded) {
+          return (
+            `${this.#formatNode(node)} adopts ${formatLayoutLabel(next)} from epoch ${current.epoch} and ` +
+            `${isDiscarded ? 'discards valid data' : 'keeps stale data'} at ${position}`
+          );
+        }
+      }
+      return null;
+    });
+  }
+
+  canonical(packed: string): string {
+    return packed;
+  }
+
+  #unpack(packed: string): SinceState {
+    const count = this.#scope.nodes;
+    const codes = Array.from({ length: packed.length }, (_, i) => packed.charCodeAt(i));
+    return { adopted: codes.slice(0, count).map((code) => code - 1), history: codes.slice(count) };
+  }
+
+  #formatNode(node: number): string {
+    return 'ABCDEF'.charAt(node);
+  }
+}
+
+function pack({ history, adopted }: SinceState): string {
+  return String.fromCharCode(...adopted.map((at) => at + 1), ...history);
+}
+
+function isReplica(layout: Layout, position: Position, self: NodeId): boolean {
+  return findReplicaSets(layout, position).all.includes(self);
+}
+
+function formatSince(layout: Layout): string {
+  return layout.ranges
+    .map(
+      (range) =>
+        `(${range.end}: ${[...range.since].map(([id, epoch]) => `${id.charAt(0).toUpperCase()}${epoch}`).join(' ')})`,
+    )
+    .join(' ');
+}
+
+/** Injected bug that sets `since` to the epoch in which a rebalance ends, instead of the one in which it begins. */
+function sinceFromStable(current: Layout, next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
+  const isMove = next.phase === 'moving';
+  const ends = [...new Set([...current.ranges, ...next.ranges].map((range) => range.end))].sort((a, b) => a - b);
+  const ranges = ends.map((end): LayoutRange => {
+    const before = findReplicaSets(current, end);
+    const after = findReplicaSets(next, end);
+    const since = new Map<NodeId, Epoch>();
+    for (const nodeId of isMove ? before.old : after.old) {
+      const first = before.old.includes(nodeId)
+        ? (current.ranges.find((range) => range.end === before.end)?.since.get(nodeId) ?? 0)
+        : next.epoch;
+      if (first > (seen.get(nodeId) ?? 0)) since.set(nodeId, first);
+    }
+    return { end, old: after.old, new: after.new, since };
+  });
+  return { ...next, ranges };
+}
+
+/** Injected bug: uses one `since` for all replicas of a token range. */
+function sincePerRange(next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
+  const ranges = next.ranges.map((range): LayoutRange => {
+    const members = [...new Set([...range.old, ...range.new])];
+    const minSince = Math.min(...members.map((nodeId) => range.since.get(nodeId) ?? 0));
+    const since = new Map<NodeId, Epoch>();
+    for (const nodeId of members) if (minSince > (seen.get(nodeId) ?? 0)) since.set(nodeId, minSince);
+    return { ...range, since };
+  });
+  return { ...next, ranges };
+}

@@ -1,0 +1,70 @@
+/**
+ * Model checker targets for the register protocol, layout Paxos, and the discarding of stale token ranges
+ * (`SinceSpace`). A scope is a small, finite configuration.
+ */
+import { LARGE_LAYOUT_PAXOS_SCOPES, SMALL_LAYOUT_PAXOS_SCOPES } from './layout-paxos-scopes.ts';
+import type { LayoutPaxosScope } from './layout-paxos-scope.ts';
+import { LayoutPaxosSpace } from './layout-paxos-space.ts';
+import type { RegisterScope } from './register-scope.ts';
+import { LARGE_SCOPES, SMALL_SCOPES } from './register-scopes.ts';
+import { RegisterSpace } from './register-space.ts';
+import type { StateSpace } from './search.ts';
+import { SinceSpace, type SinceScope } from './since-space.ts';
+
+export interface SearchTarget {
+  readonly name: string;
+  readonly createSpace: () => StateSpace;
+}
+
+/** With three members and two replicas, each node holds only some token ranges. A fourth node joins and leaves. */
+export const SINCE_SCOPE: SinceScope = {
+  name: 'three members and a joining node, two replicas, five epochs',
+  since: 'moving',
+  nodes: 4,
+  members: 3,
+  replicas: 2,
+  epochMax: 5,
+};
+
+const SMALL_SINCE_SCOPES: readonly SinceScope[] = [
+  SINCE_SCOPE,
+  {
+    name: 'two members and a joining node, one replica, six epochs',
+    since: 'moving',
+    nodes: 3,
+    members: 2,
+    replicas: 1,
+    epochMax: 6,
+  },
+];
+
+const LARGE_SINCE_SCOPES: readonly SinceScope[] = [
+  { ...SINCE_SCOPE, name: 'three members and a joining node, two replicas, six epochs', epochMax: 6 },
+];
+
+function buildTargets(
+  registers: readonly RegisterScope[],
+  layoutPaxosScopes: readonly LayoutPaxosScope[],
+  sinceScopes: readonly SinceScope[],
+): readonly SearchTarget[] {
+  return [
+    ...registers.map((scope) => ({ name: `register: ${scope.name}`, createSpace: () => new RegisterSpace(scope) })),
+    ...layoutPaxosScopes.map((scope) => ({
+      name: `layout Paxos: ${scope.name}`,
+      createSpace: () => new LayoutPaxosSpace(scope),
+    })),
+    ...sinceScopes.map((scope) => ({ name: `stale ranges: ${scope.name}`, createSpace: () => new SinceSpace(scope) })),
+  ];
+}
+
+export const SMALL_TARGETS: readonly SearchTarget[] = buildTargets(
+  SMALL_SCOPES,
+  SMALL_LAYOUT_PAXOS_SCOPES,
+  SMALL_SINCE_SCOPES,
+);
+
+export const LARGE_TARGETS: readonly SearchTarget[] = buildTargets(
+  LARGE_SCOPES,
+  LARGE_LAYOUT_PAXOS_SCOPES,
+  LARGE_SINCE_SCOPES,
+);

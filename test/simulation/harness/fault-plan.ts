@@ -1,0 +1,246 @@
+/**
+ * Generates a run's fault plan from its seed. Each seed enables a random subset of faults at random rates, because
+ * enabling everything hides bugs that need a mostly healthy cluster. Every seed has at least one crash and one layout
+ * change. One seed in six adds a burst of joins, leaves and disk losses.
+ *
+ * Some seeds end in liveness mode: only a core majority is healed, and it must make progress while the other nodes stay
+ * faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
+ */
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { Fault, FaultKind, FileArea, FileOperation } from './fault.ts';
+import { FAULT_KINDS } from './fault.ts';
+import type { NetworkFaults } from './sim-network.ts';
+import { HEALTHY_NETWORK } from './sim-network.ts';
+import { between, chance, pick, shuffled } from './sim-random.ts';
+
+export interface PlannedFault {
+  /** Virtual milliseconds after cluster startup. */
+  readonly atMs: number;
+  readonly fault: Fault;
+}
+
+/** A fault that is never healed in liveness mode. */
+export type PermanentFault = 'down' | 'partitioned' | 'inbound-blocked' | 'outbound-blocked' | 'paused' | 'disk-full';
+export const PERMANENT_FAULTS: readonly PermanentFault[] = [
+  'down',
+  'partitioned',
+  'inbound-blocked',
+  'outbound-blocked',
+  'paused',
+  'disk-full',
+];
+
+/** In liveness mode, `states` are applied to consecutive nodes, starting at index `first` modulo the node count. */
+export interface LivenessPlan {
+  readonly first: number;
+  readonly states: readonly PermanentFault[];
+}
+
+/** Permanent loss of quorum at the end of a run, which requires operator recovery (disaster.ts). */
+export interface Disaster {
+  /** Index of the first lost machine. Subsequent ones are lost until quorum is gone. */
+  readonly first: number;
+  /** Virtual milliseconds between the last writes and the failure. */
+  readonly writesMs: number;
+  /** Index of the survivor that runs the recovery. */
+  readonly survivorIndex: number;
+  /** That survivor also crashes and restarts. */
+  readonly isSurvivorRestarted: boolean;
+  /** The first lost machine returns with its disk after the recovery. */
+  readonly hasReturningNode: boolean;
+}
+
+export interface FaultPlan {
+  readonly initialNodes: number;
+  /** No node leaves a cluster of this size or smaller. */
+  readonly membersMin: number;
+  readonly durationMs: number;
+  /** Background network faults for the whole run. */
+  readonly network: NetworkFaults;
+  readonly faults: readonly PlannedFault[];
+  /** Null if all nodes are healed at the end. */
+  readonly livenessMode: LivenessPlan | null;
+  /** Null if a majority always survives. */
+  readonly disaster: Disaster | null;
+  /** Whether to inject an extra crash and join if the planned ones could not be injected. */
+  readonly addsFallbackFaults: boolean;
+}
+
+export interface FaultPlanOptions {
+  /** Whether automatic removal happens within a run. Permanent node loss is injected only if it does. */
+  readonly removesLostNodes: boolean;
+  readonly initialNodesMin: number;
+  readonly initialNodesMax: number;
+  readonly durationMs: number;
+  /** Maximum faults in addition to the mandatory crash and layout change. */
+  readonly extraFaultsMax: number;
+  /** Fraction of runs that end in liveness mode. */
+  readonly livenessModeShare: number;
+  /** Fraction of runs that end with a disaster. */
+  readonly disasterShare: number;
+}
+
+const BODY_FILE_OPERATIONS: readonly FileOperation[] = [
+  'open',
+  'write',
+  'sync',
+  'rename',
+  'sync-directory',
+  'remove',
+  'remove',
+  'remove',
+];
+const LOG_FILE_OPERATIONS: readonly FileOperation[] = ['write', 'write', 'write', 'sync', 'open', 'sync-directory'];
+const FILE_OPERATIONS: readonly FileOperation[] = ['open', 'write', 'write', 'rename', 'sync-directory', 'sync'];
+const AREAS: readonly FileArea[] = ['log', 'staging', 'bodies', 'any'];
+const BURST_PROBABILITY = 1 / 6;
+const BURST_MS = 1500;
+const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-during-rebalance', 'crash'];
+
+export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
+  const { durationMs } = options;
+  const initialNodes = options.initialNodesMin + random.below(options.initialNodesMax - options.initialNodesMin + 1);
+  const membersMin = Math.min(initialNodes, pick(random, [1, 2, 3, 3, 3]));
+  const possible = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
+  const enabled = shuffled(random, possible).slice(0, 1 + random.below(possible.length));
+  const extraCount = random.below(options.extraFaultsMax + 1);
+  const kinds: FaultKind[] = ['crash', pick(random, ['join', 'leave'] as const)];
+  for (let i = 0; i < extraCount; i++) kinds.push(pick(random, enabled));
+  const faults = kinds.map((kind) => ({
+    atMs: Math.floor(random.float() * durationMs),
+    fault: drawFault(kind, random),
+  }));
+  if (chance(random, BURST_PROBABILITY)) faults.push(...drawBurst(random, durationMs));
+  return {
+    initialNodes,
+    membersMin,
+    durationMs,
+    network: drawNetworkFaults(random),
+    faults: faults.sort((a, b) => a.atMs - b.atMs),
+    livenessMode: chance(random, options.livenessModeShare)
+      ? { first: random.below(1000), states: [0, 1, 2].map(() => pick(random, PERMANENT_FAULTS)) }
+      : null,
+    addsFallbackFaults: true,
+  };
+}
+
+/** Uses a separate random stream, so it does not affect the seed's other faults. */
+export function drawDisaster(random: Random, share: number): Disaster | null {
+  if (!chance(random, share)) return null;
+  return {
+    first: random.below(1000),
+    writesMs: random.below(30),
+    survivorIndex: random.below(1000),
+    isSurvivorRestarted: chance(random, 0.3),
+    hasReturningNode: chance(random, 0.5),
+  };
+}
+
+function drawBurst(random: Random, durationMs: number): PlannedFault[] {
+  const startMs = random.float() * (durationMs - BURST_MS);
+  return Array.from({ length: 3 + random.below(5) }, () => ({
+    atMs: Math.floor(startMs + random.float() * BURST_MS),
+    fault: drawFault(pick(random, BURST_KINDS), random),
+  }));
+}
+
+/**
+ * A third of runs have a healthy network; the rest draw their own loss, reset and split rates. On a slow network an
+ * operation takes about half a second, so faults often hit operations in flight.
+ */
+function drawNetworkFaults(random: Random): NetworkFaults {
+  if (chance(random, 0.33)) return HEALTHY_NETWORK;
+  const rate = (high: number): number => (chance(random, 0.5) ? random.float() ** 2 * high : 0);
+  return {
+    ...HEALTHY_NETWORK,
+    latencyMaxMs: between(random, 0.5, pick(random, [30, 200])),
+    lossProbability: rate(0.05),
+    resetProbability: rate(0.005),
+    splitProbability: rate(0.3),
+  };
+}
+
+/** Draws a fault duration, which may be too short for the failure detector to notice. */
+const drawDuration = (random: Random): number =>
+  Math.floor(chance(random, 0.3) ? between(random, 50, 1000) : between(random, 1000, 8000));
+
+/** A clock error on a scale from 100 ms to one day. */
+const drawClockError = (random: Random): number =>
+  Math.floor(between(random, -1, 1) * pick(random, [100, 10_000, 3_600_000, 86_400_000]));
+
+function drawFault(kind: FaultKind, random: Random): Fault {
+  const victim = random.below(1000);
+  switch (kind) {
+    case 'crash':
+    case 'kill':
+    case 'wipe':
+    case 'wipe-during-rebalance':
+      return { kind, victim, downMs: drawDuration(random) };
+    case 'body-crash':
+      return { kind, victim, operation: pick(random, BODY_FILE_OPERATIONS), downMs: drawDuration(random) };
+    case 'log-crash':
+      return { kind, victim, operation: pick(random, LOG_FILE_OPERATIONS), downMs: drawDuration(random) };
+    case 'log-kill':
+      return {
+        kind,
+        victim,
+        operation: pick(random, LOG_FILE_OPERATIONS),
+        upMs: Math.floor(between(random, 50, 3000)),
+        downMs: drawDuration(random),
+      };
+    case 'crash-all':
+      return { kind, downMs: drawDuration(random) };
+    case 'long-outage':
+      return { kind, victim, downMs: Math.floor(between(random, 8_000, 25_000)) };
+    case 'old-snapshot':
+      return { kind, victim, ageMs: Math.floor(between(random, 3000, 8000)), downMs: drawDuration(random) };
+    case 'join':
+      return { kind };
+    case 'loss':
+    case 'leave':
+    case 'reset':
+      return { kind, victim };
+    case 'partition':
+      return { kind, sides: 1 + random.below(0xfffe), durationMs: drawDuration(random) };
+    case 'partial-partition':
+      return { kind, links: random.below(2 ** 30) & random.below(2 ** 30), durationMs: drawDuration(random) };
+    case 'one-way-partition':
+      return { kind, from: victim, to: random.below(1000), durationMs: drawDuration(random) };
+    case 'repeat':
+      return { kind, victim, delayMs: drawDuration(random) };
+    case 'delay-spike':
+      return { kind, delayMs: Math.floor(between(random, 20, 1500)), durationMs: drawDuration(random) };
+    case 'clock-skew':
+      return { kind, victim, skewMs: drawClockError(random) };
+    case 'clock-jump':
+      return { kind, victim, jumpMs: drawClockError(random), durationMs: drawDuration(random) };
+    case 'slow-disk':
+      return { kind, victim, syncMs: Math.floor(between(random, 20, 400)), durationMs: drawDuration(random) };
+    case 'disk-error':
+    case 'read-error':
+      return { kind, victim, area: pick(random, AREAS), skip: random.below(6) };
+    case 'staging-error':
+      return {
+        kind,
+        victim,
+        operation: pick(random, ['open', 'write', 'write'] as const),
+        code: pick(random, ['EIO', 'ENOSPC'] as const),
+        skip: random.below(6),
+      };
+    case 'no-space':
+      return {
+        kind,
+        victim,
+        operation: pick(random, FILE_OPERATIONS),
+        area: pick(random, AREAS),
+        skip: random.below(6),
+      };
+    case 'disk-full':
+      return { kind, victim, freeBytes: Math.floor(random.float() ** 2 * 200_000), durationMs: drawDuration(random) };
+    case 'body-corruption':
+    case 'log-corruption':
+      return { kind, victim, position: random.below(2 ** 30) };
+    case 'pause':
+      return { kind, victim, durationMs: drawDuration(random) };
+  }
+}

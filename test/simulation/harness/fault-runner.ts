@@ -1,0 +1,295 @@
+/**
+ * Executes a fault plan on a cluster. Faults overlap freely, with two limits that keep the checks valid: disks are lost
+ * one at a time (disk-losses.ts), and the cluster never shrinks below the planned minimum.
+ *
+ * `finish` heals the network and disks, then resumes or restarts every node.
+ */
+import { assertNever } from '../../../src/common/domain/assert.ts';
+import { DiskLosses } from './disk-losses.ts';
+import type { Fault, FaultKind, FaultByKind } from './fault.ts';
+import { formatFault } from './fault.ts';
+import type { FaultPlan } from './fault-plan.ts';
+import { injectNetworkFault } from './network-faults.ts';
+import type { SimCluster } from './sim-cluster.ts';
+import type { SimNetwork } from './sim-network.ts';
+import { HEALTHY_NETWORK } from './sim-network.ts';
+import type { SimNode } from './sim-node.ts';
+import type { Simulation } from './simulation.ts';
+
+/** Virtual milliseconds to wait for the disk operation that triggers a crash. After that, the crash is skipped. */
+const OPERATION_WAIT_MS = 15_000;
+/** Downtime of the extra crash that is injected if no planned crash happened, in virtual milliseconds. */
+const FALLBACK_DOWNTIME_MS = 1000;
+
+export interface FaultRunnerDeps {
+  readonly sim: Simulation;
+  readonly cluster: SimCluster;
+  readonly network: SimNetwork;
+  /** Starts a new node that joins the cluster. */
+  readonly addNode: () => void;
+}
+
+export class FaultRunner {
+  /** Number of injected faults by kind. */
+  readonly counts = new Map<FaultKind, number>();
+  readonly #deps: FaultRunnerDeps;
+  #membersMin = 1;
+  readonly #losses: DiskLosses;
+  #isFinished = false;
+
+  constructor(deps: FaultRunnerDeps) {
+    this.#deps = deps;
+    this.#losses = new DiskLosses({
+      ...deps,
+      pickRunningNode: (index) => this.#pickRunningNode(index),
+      isFinished: () => this.#isFinished,
+      sleep: (delayMs) => this.#sleep(delayMs),
+    });
+  }
+
+  /** Resolves when all planned faults have ended. */
+  async run(plan: FaultPlan): Promise<void> {
+    const { clock } = this.#deps.sim;
+    this.#deps.network.setFaults(plan.network);
+    if (plan.faults.some(({ fault }) => fault.kind === 'repeat')) this.#deps.network.recordRequests();
+    this.#membersMin = plan.membersMin;
+    await Promise.all(
+      plan.faults.map(async ({ atMs, fault }) => {
+        await clock.sleep(atMs);
+        await this.#injectAndCount(fault);
+      }),
+    );
+    if (!plan.addsFallbackFaults) return;
+    // Every run needs a crash and a layout change, even if the planned ones were skipped.
+    if (!this.hasHappened('crash', 'crash-all'))
+      await this.#injectAndCount({ kind: 'crash-all', downMs: FALLBACK_DOWNTIME_MS });
+    if (!this.hasHappened('join', 'leave')) await this.#injectAndCount({ kind: 'join' });
+  }
+
+  finish(): void {
+    this.#isFinished = true;
+    const { cluster, network } = this.#deps;
+    network.healAll();
+    network.setFaults(HEALTHY_NETWORK);
+    for (const node of cluster.nodes()) {
+      node.disk.clearFaults();
+      node.resume();
+      node.start();
+    }
+  }
+
+  hasHappened(...kinds: readonly FaultKind[]): boolean {
+    return kinds.some((kind) => this.counts.has(kind));
+  }
+
+  async #injectAndCount(fault: Fault): Promise<void> {
+    const wasInjected = await this.#inject(fault);
+    if (wasInjected) this.counts.set(fault.kind, (this.counts.get(fault.kind) ?? 0) + 1);
+    else this.#deps.sim.note('fault', `skipped: ${formatFault(fault)}`);
+  }
+
+  /** Returns false if the fault had no eligible target. */
+  async #inject(fault: Fault): Promise<boolean> {
+    switch (fault.kind) {
+      case 'crash':
+      case 'long-outage':
+        return await this.#crash(this.#pickRunningNode(fault.victim), fault, fault.downMs);
+      case 'kill':
+        return await this.#kill(this.#pickRunningNode(fault.victim), fault);
+      case 'body-crash':
+      case 'log-crash':
+      case 'log-kill':
+        return await this.#crashAtOperation(this.#pickRunningNode(fault.victim), fault);
+      case 'crash-all':
+        return await this.#crashAll(fault, fault.downMs);
+      case 'wipe':
+      case 'wipe-during-rebalance':
+      case 'old-snapshot':
+      case 'body-corruption':
+      case 'log-corruption':
+      case 'loss':
+        return await this.#losses.inject(fault, (node) => {
+          this.#logFault(fault, node);
+        });
+      case 'join':
+        this.#logFault(fault);
+        this.#deps.addNode();
+        return true;
+      case 'leave':
+        return await this.#leave(fault, fault.victim);
+      case 'partition':
+      case 'partial-partition':
+      case 'one-way-partition':
+      case 'delay-spike':
+      case 'reset':
+      case 'repeat':
+        this.#logFault(fault);
+        return await injectNetworkFault({ ...this.#deps, sleep: (delayMs) => this.#sleep(delayMs) }, fault);
+      case 'clock-skew': {
+        const node = this.#pickNode(fault.victim);
+        if (node === null) return false;
+        this.#logFault(fault, node);
+        node.skew.skewMs = fault.skewMs;
+        return true;
+      }
+      case 'slow-disk':
+        return await this.#slowDisk(fault, this.#pickNode(fault.victim), fault.syncMs, fault.durationMs);
+      case 'clock-jump':
+        return await this.#clockJump(this.#pickNode(fault.victim), fault);
+      case 'disk-full':
+        return await this.#diskFull(this.#pickNode(fault.victim), fault);
+      case 'disk-error':
+        return this.#failDisk(fault, (node) => {
+          node.failDisk('sync', fault.area, 'EIO', fault.skip);
+        });
+      case 'read-error':
+        return this.#failDisk(fault, (node) => {
+          node.failDisk('read', fault.area, 'EIO', fault.skip);
+        });
+      case 'staging-error':
+        return this.#failDisk(fault, (node) => {
+          node.failDisk(fault.operation, 'staging', fault.code, fault.skip);
+        });
+      case 'no-space':
+        return this.#failDisk(fault, (node) => {
+          node.failDisk(fault.operation, fault.area, 'ENOSPC', fault.skip);
+        });
+      case 'pause':
+        return await this.#pause(fault, this.#pickRunningNode(fault.victim), fault.durationMs);
+      default:
+        return assertNever(fault);
+    }
+  }
+
+  async #crash(node: SimNode | null, fault: Fault, downMs: number): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    node.crash();
+    await this.#sleep(downMs);
+    node.start();
+    return true;
+  }
+
+  async #kill(node: SimNode | null, fault: FaultByKind<'kill'>): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    node.kill();
+    await this.#sleep(fault.downMs);
+    node.start();
+    return true;
+  }
+
+  async #crashAtOperation(
+    node: SimNode | null,
+    fault: FaultByKind<'body-crash' | 'log-crash' | 'log-kill'>,
+  ): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    const { operation } = fault;
+    const bodyArea = operation === 'remove' || operation === 'sync-directory' ? 'bodies' : 'staging';
+    node.crashAfter(
+      operation,
+      fault.kind === 'body-crash' ? bodyArea : 'log',
+      fault.kind === 'log-kill' ? 'kill' : 'crash',
+    );
+    const wasInjected = await this.#deps.sim.waitUntil(() => this.#isFinished || !node.isUp(), OPERATION_WAIT_MS, 20);
+    node.disk.watchNext(null);
+    if (wasInjected && fault.kind === 'log-kill') {
+      node.start();
+      await this.#sleep(fault.upMs);
+      if (!this.#isFinished) node.crash();
+    }
+    await this.#sleep(fault.downMs);
+    node.start();
+    return wasInjected;
+  }
+
+  async #crashAll(fault: Fault, downMs: number): Promise<boolean> {
+    const nodes = this.#deps.cluster.nodes();
+    this.#logFault(fault);
+    for (const node of nodes) node.crash();
+    await this.#sleep(downMs);
+    for (const node of nodes) node.start();
+    return true;
+  }
+
+  async #leave(fault: Fault, victim: number): Promise<boolean> {
+    const node = this.#pickRunningNode(victim);
+    // Leaving nodes still serve but must not be counted, or every node could leave.
+    const leaving = new Set<string>(
+      this.#deps.cluster
+        .newestLayout()
+        ?.members.flatMap((member) => (member.state === 'leaving' ? [member.nodeId] : [])),
+    );
+    const remainingCount = this.#deps.cluster
+      .views()
+      .filter(({ state, nodeId }) => state === 'serving' && !leaving.has(nodeId)).length;
+    // No node leaves during a disk replacement, because too few might remain to take over its replicas.
+    if (node === null || remainingCount <= this.#membersMin || this.#losses.hasUnrepairedLoss()) return false;
+    this.#logFault(fault, node);
+    const outcome = await Promise.race([node.program()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
+    return outcome?.kind === 'leaving';
+  }
+
+  async #slowDisk(fault: Fault, node: SimNode | null, syncMs: number, durationMs: number): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    node.slowDisk(syncMs);
+    await this.#sleep(durationMs);
+    node.slowDisk(null);
+    return true;
+  }
+
+  async #pause(fault: Fault, node: SimNode | null, durationMs: number): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    node.pause();
+    await this.#sleep(durationMs);
+    node.resume();
+    return true;
+  }
+
+  async #clockJump(node: SimNode | null, fault: FaultByKind<'clock-jump'>): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    node.skew.skewMs += fault.jumpMs;
+    await this.#sleep(fault.durationMs);
+    node.skew.skewMs -= fault.jumpMs;
+    return true;
+  }
+
+  async #diskFull(node: SimNode | null, fault: FaultByKind<'disk-full'>): Promise<boolean> {
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    node.disk.setCapacity(node.disk.usedBytes() + fault.freeBytes);
+    await this.#sleep(fault.durationMs);
+    node.disk.clearFaults();
+    return true;
+  }
+
+  #failDisk(fault: Fault & { readonly victim: number }, fail: (node: SimNode) => void): boolean {
+    const node = this.#pickNode(fault.victim);
+    if (node === null) return false;
+    this.#logFault(fault, node);
+    fail(node);
+    return true;
+  }
+
+  #sleep(delayMs: number): Promise<boolean> {
+    return this.#deps.sim.waitUntil(() => this.#isFinished, delayMs, 100);
+  }
+
+  #pickRunningNode(index: number): SimNode | null {
+    const nodes = this.#deps.cluster.nodes().filter((node) => node.program() !== null && !node.isPaused());
+    return nodes[index % nodes.length] ?? null;
+  }
+
+  #pickNode(index: number): SimNode | null {
+    const nodes = this.#deps.cluster.nodes();
+    return nodes[index % nodes.length] ?? null;
+  }
+
+  #logFault(fault: Fault, node: SimNode | null = null): void {
+    this.#deps.sim.note('fault', node === null ? formatFault(fault) : `${formatFault(fault)}: ${node.name}`);
+  }
+}

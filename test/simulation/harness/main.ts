@@ -1,0 +1,106 @@
+/**
+ * Entry point of `npm run sim`. Replays one full-node run from a seed or case file and prints its transcript, counters
+ * and digest. `--shrink` first minimizes a failing run, saves it as a case file, and prints its message chart.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
+import { parseToolArguments } from '../../support/tool-arguments.ts';
+import { formatFault } from './fault.ts';
+import { MessageChart } from './message-chart.ts';
+import { serializeCase, parseCase, getCaseRules, type RunCase } from './run-case.ts';
+import { shrinkRun } from './shrink-run.ts';
+import { formatErrorStack } from './simulation.ts';
+import { seedToCase, createCaseRun, createSwarmRun } from './swarm-run.ts';
+import { addRun, NO_TOTALS, formatTotals } from './swarm-summary.ts';
+import type { WholeNodeRun } from './whole-node-run.ts';
+
+const SHRINK_OPTIONS = { runsMax: 600, timingVariations: 2 };
+const CHART_ROWS = '150';
+
+const USAGE = `Usage: npm run sim -- [--seed 1] [OPTION...]
+
+Deterministically replays one full-node run. Exits with code 1 on a violation.
+  --seed 1          seed to run
+  --case FILE       run a case file instead of a seed
+  --lines 20000     maximum transcript lines to print
+  --drop RULE,...   disable these protocol rules
+  --chart ROWS      print a message sequence chart instead of the transcript
+  --shrink          minimize a failing run and save it as a case file
+  --out FILE        output path for --shrink`;
+
+const { values } = parseToolArguments(USAGE, {
+  options: {
+    seed: { type: 'string', default: '1' },
+    case: { type: 'string' },
+    lines: { type: 'string', default: '20000' },
+    drop: { type: 'string', default: '' },
+    chart: { type: 'string' },
+    shrink: { type: 'boolean', default: false },
+    out: { type: 'string' },
+  },
+});
+
+let current: WholeNodeRun | null = null;
+process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
+
+const dropped = values.drop.split(',').filter((rule): rule is keyof Rules & string => rule !== '' && rule in ALL_RULES);
+const linesMax = Number(values.lines);
+
+/** Returns the case to replay or shrink, or null to run directly from the seed. */
+function loadCase(): RunCase | null {
+  if (values.case !== undefined) return parseCase(readFileSync(values.case, 'utf8'));
+  const seed = Number(values.seed);
+  if (!values.shrink) return null;
+  return seedToCase(seed, dropped);
+}
+
+/** Executes and prints the run. Returns whether it passed. */
+async function runAndPrint(run: WholeNodeRun, chart: MessageChart | null): Promise<boolean> {
+  current = run;
+  if (chart !== null) run.attachChart(chart);
+  const result = await run.run();
+  if (chart === null) for (const line of result.lines) console.log(line);
+  else console.log(chart.toText());
+  console.log(formatTotals(addRun(NO_TOTALS, result)));
+  for (const violation of result.violations) console.log(`VIOLATION ${violation}`);
+  console.log(`digest ${result.digest}`);
+  return result.violations.length === 0;
+}
+
+const initialCase = loadCase();
+let passed: boolean;
+if (values.shrink && initialCase !== null) {
+  const minimized = await shrinkRun(
+    initialCase,
+    SHRINK_OPTIONS,
+    (run) => {
+      current = run;
+    },
+    (text) => {
+      console.error(text);
+    },
+  );
+  if (minimized === null) {
+    console.log('nothing to shrink: the run passes');
+    passed = true;
+  } else {
+    const file = values.out ?? `sim-case-${minimized.seed}.json`;
+    writeFileSync(file, serializeCase(minimized));
+    passed = await runAndPrint(createCaseRun(minimized, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
+    console.log(
+      `${minimized.plan.faults.length} faults: ` +
+        `${minimized.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${formatFault(fault)}`).join('; ')}`,
+    );
+    console.log(`operations: ${minimized.operations?.join(' ') ?? 'all'}`);
+    console.log(`replay: npm run sim -- --case ${file}`);
+  }
+} else {
+  const chart = values.chart === undefined ? null : new MessageChart(Number(values.chart));
+  passed = await runAndPrint(
+    initialCase === null
+      ? createSwarmRun({ seed: Number(values.seed), linesMax, rules: getCaseRules({ dropped }) })
+      : createCaseRun(initialCase, linesMax),
+    chart,
+  );
+}
+process.exitCode = passed ? 0 : 1;

@@ -1,0 +1,136 @@
+/**
+ * One node of a MembershipRing: a persistent disk, plus a Membership state machine while running. Writes become durable
+ * in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
+ */
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
+import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { EMPTY_SLOT, type LayoutSlot } from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
+import { Membership } from '../../../../src/cluster/membership/membership.ts';
+import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';
+import type { MembershipTimes } from '../../../../src/cluster/membership/membership-options.ts';
+import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
+import type { SimRandom } from '../sim-random.ts';
+
+export interface MembershipDisk {
+  readonly nodeId: NodeId;
+  boot: number;
+  layout: Layout | null;
+  slot: LayoutSlot;
+  caughtUpRanges: ReadonlySet<Position>;
+  promisedBootstrapNode: NodeId | null;
+}
+
+export type WriteEffect = Extract<
+  MembershipEffect,
+  { kind: 'adopt' | 'save-slot' | 'save-bootstrap-node' | 'abandon' }
+>;
+
+export interface MembershipOutcome {
+  joined: boolean;
+  joinFailure: string | null;
+  left: boolean;
+  /** 'recovered', the rejection reason, or null if no recovery was requested. */
+  recovery: string | null;
+}
+
+export class MembershipNode {
+  readonly name: string;
+  readonly #random: SimRandom;
+  readonly #ring: TokenAllocationOptions;
+  readonly #times: MembershipTimes;
+  readonly #needsBootstrapAuthorization: boolean;
+  #wipes = 0;
+  disk: MembershipDisk;
+  machine: Membership | null = null;
+  /** Incremented on each crash, so that events for an earlier process are dropped. */
+  generation = 0;
+  writes: WriteEffect[] = [];
+  writeDoneAtMs = 0;
+  outcome: MembershipOutcome = { joined: false, joinFailure: null, left: false, recovery: null };
+
+  constructor(
+    name: string,
+    random: SimRandom,
+    ring: TokenAllocationOptions,
+    times: MembershipTimes,
+    needsBootstrapAuthorization: boolean,
+  ) {
+    this.name = name;
+    this.#random = random;
+    this.#ring = ring;
+    this.#times = times;
+    this.#needsBootstrapAuthorization = needsBootstrapAuthorization;
+    this.disk = this.#newDisk();
+  }
+
+  get identity(): PeerIdentity {
+    return { nodeId: this.disk.nodeId, name: this.name, advertise: this.name, incarnation: this.disk.boot };
+  }
+
+  start(now: MonotonicMs): void {
+    this.disk.boot += 1;
+    this.outcome = { joined: false, joinFailure: null, left: false, recovery: null };
+    const { nodeId, boot, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
+    this.machine = new Membership(
+      {
+        random: this.#random.fork(`boot-${this.#wipes}-${boot}`),
+        now,
+        durable: { layout, slot, caughtUp: caughtUpRanges, promisedBootstrapNode },
+      },
+      {
+        self: { nodeId, name: this.name, advertise: this.name },
+        boot,
+        zone: '',
+        weight: 1,
+        ring: this.#ring,
+        needsBootstrapAuthorization: this.#needsBootstrapAuthorization,
+        times: this.#times,
+        rules: ALL_RULES,
+      },
+    );
+  }
+
+  crash(): void {
+    this.machine = null;
+    this.generation += 1;
+    const kept = this.#random.below(this.writes.length + 1);
+    for (const write of this.writes.slice(0, kept)) this.apply(write);
+    this.writes = [];
+    this.writeDoneAtMs = 0;
+  }
+
+  wipe(): void {
+    this.#wipes += 1;
+    this.disk = this.#newDisk();
+  }
+
+  apply(write: WriteEffect): void {
+    const { disk } = this;
+    switch (write.kind) {
+      case 'adopt':
+        disk.layout = write.layout;
+        disk.slot = EMPTY_SLOT;
+        disk.caughtUpRanges = new Set();
+        return;
+      case 'save-slot':
+        disk.slot = write.slot;
+        return;
+      case 'save-bootstrap-node':
+        disk.promisedBootstrapNode = write.bootstrapNode;
+        return;
+      case 'abandon':
+        disk.layout = null;
+        disk.slot = EMPTY_SLOT;
+        return;
+    }
+  }
+
+  #newDisk(): MembershipDisk {
+    const nodeId = this.#random.fork(`disk-${this.#wipes}`).hex(16) as NodeId;
+    return { nodeId, boot: 0, layout: null, slot: EMPTY_SLOT, caughtUpRanges: new Set(), promisedBootstrapNode: null };
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Replaces layout consensus in the register simulation, so that many rebalances fit into a few seconds. It picks random
+ * replica sets. `old` and `new` are a token range's replicas before and after a rebalance, and `since` is the epoch
+ * from which each node has replicated the range.
+ */
+import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
+import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { buildRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
+import { getRebalanceProgress } from '../../../../src/cluster/layout/next-layout.ts';
+import { hasher } from '../../../../src/common/domain/hasher.ts';
+import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { chance, pick, type SimRandom } from '../sim-random.ts';
+import type { MemoryNode } from './memory-node.ts';
+
+export const REPLICAS = 3;
+export const KEY_BITS = 48;
+/** Milliseconds after which a stalled range movement is aborted. */
+const ABORT_MS = 1_500;
+
+export class LayoutOracle {
+  readonly #random: SimRandom;
+  readonly #nodes: readonly MemoryNode[];
+  /** Each key has its own token range. */
+  readonly #rangeEnds: readonly Position[];
+  /** The highest durable epoch of each node. */
+  readonly #durableEpochs = new Map<NodeId, Epoch>();
+  #decidedAtMs = 0;
+  newest: Layout;
+  moves = 0;
+
+  constructor(random: SimRandom, nodes: readonly MemoryNode[], names: readonly string[]) {
+    this.#random = random;
+    this.#nodes = nodes;
+    this.#rangeEnds = names.map((name) => hasher(name, KEY_BITS)).sort((a, b) => a - b);
+    const ranges = this.#rangeEnds.map((end): LayoutRange => {
+      const replicas = this.#fillReplicas([]);
+      return { end, old: replicas, new: replicas, since: new Map() };
+    });
+    this.newest = {
+      clusterId: 'f'.repeat(32) as ClusterId,
+      epoch: 1,
+      keyBits: KEY_BITS,
+      replicas: REPLICAS,
+      tokensPerNode: 1,
+      candidatesPerToken: 1,
+      members: this.#members(),
+      voters: [],
+      phase: 'stable',
+      ranges,
+      recoveries: [],
+    };
+  }
+
+  onAdopted(nodeId: NodeId, { epoch }: Layout): void {
+    this.#durableEpochs.set(nodeId, epoch);
+  }
+
+  /** Whether no active replica set contains a wiped node. Only then may another disk be lost. */
+  get isIntact(): boolean {
+    return getAllReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#exists(nodeId)));
+  }
+
+  /** Returns true if a new layout was decided. */
+  tick(nowMs: number, shouldMove: boolean): boolean {
+    const { newest } = this;
+    if (newest.phase === 'stable') {
+      if (!shouldMove && this.isIntact) return false;
+      this.moves++;
+      this.#decide(nowMs, 'moving', (sets) => ({ old: sets.old, new: this.#drawNextReplicas(sets.old) }));
+    } else if (this.#isCaughtUp()) this.#decide(nowMs, 'stable', (sets) => ({ old: sets.new, new: sets.new }));
+    else if (
+      nowMs - this.#decidedAtMs > ABORT_MS &&
+      getAllReplicaSets(newest).every(({ old }) => old.every(this.#exists))
+    )
+      this.#decide(nowMs, 'stable', (sets) => ({ old: sets.old, new: sets.old }));
+    else return false;
+    return true;
+  }
+
+  readonly #exists = (nodeId: NodeId): boolean => this.#nodes.some(({ log }) => log.nodeId === nodeId);
+
+  #members(): Layout['members'] {
+    return this.#nodes.map(({ name, log: { nodeId } }, i) => ({
+      nodeId,
+      name,
+      advertise: name,
+      tokens: [i as Position],
+      zone: '',
+      weight: 1,
+      state: 'member',
+    }));
+  }
+
+  #drawNextReplicas(old: readonly NodeId[]): readonly NodeId[] {
+    const kept = old.filter(this.#exists);
+    const leavingCount = kept.length === REPLICAS && chance(this.#random, 0.6) ? this.#random.below(REPLICAS) : 0;
+    for (let i = 0; i < leavingCount; i++) kept.splice(this.#random.below(kept.length), 1);
+    return this.#fillReplicas(kept);
+  }
+
+  #fillReplicas(kept: readonly NodeId[]): readonly NodeId[] {
+    const replicas = [...kept];
+    while (replicas.length < REPLICAS) {
+      const { nodeId } = pick(this.#random, this.#nodes).log;
+      if (!replicas.includes(nodeId)) replicas.push(nodeId);
+    }
+    return replicas;
+  }
+
+  #isCaughtUp(): boolean {
+    const caughtUp = new Map(
+      this.#nodes.flatMap(({ log, process }) =>
+        process !== null && !process.store.isSyncing && process.store.layout()?.epoch === this.newest.epoch
+          ? [[log.nodeId, process.store.caughtUpRanges()]]
+          : [],
+      ),
+    );
+    return getRebalanceProgress(this.newest, { live: new Set(), caughtUp }) !== 'waiting';
+  }
+
+  #decide(
+    nowMs: number,
+    phase: Layout['phase'],
+    getSets: (sets: ReplicaSets) => Pick<LayoutRange, 'old' | 'new'>,
+  ): void {
+    const { newest } = this;
+    const ranges = buildRanges(
+      newest,
+      this.#rangeEnds,
+      (end) => getSets(findReplicaSets(newest, end)),
+      this.#durableEpochs,
+    );
+    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#members(), ranges };
+    this.#decidedAtMs = nowMs;
+  }
+}

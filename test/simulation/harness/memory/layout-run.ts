@@ -1,0 +1,426 @@
+/**
+ * Randomized simulation of layout consensus, which decides membership and replica placement. Up to six in-memory nodes
+ * serve clients under joins, leaves, crashes, disk and node loss, partitions and unreliable messaging.
+ *
+ * Checks that each epoch has one layout and that the history is linearizable. After faults stop, all nodes must
+ * converge on one stable layout with the expected members, and every key must be readable. The cluster tolerates only
+ * one lost disk at a time, so a disk is lost only after a majority of the other voters has adopted a stable layout.
+ * Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
+ */
+import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
+import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
+import { findMember } from '../../../../src/cluster/ring/placement.ts';
+import { between, chance, pick, shuffled, type SimRandom } from '../sim-random.ts';
+import { Simulation } from '../simulation.ts';
+import { KEY_BITS, REPLICAS } from './layout-oracle.ts';
+import { MemoryClients } from './memory-clients.ts';
+import { MemoryNetwork } from './memory-network.ts';
+import { MemoryNode, type MemoryNodeOptions } from './memory-node.ts';
+import { MemoryLog } from './memory-store.ts';
+import { drawTuning, type SeedReport } from './register-run.ts';
+
+const ADDRESSES: readonly string[] = Array.from({ length: 6 }, (_, i) => `node:${i + 1}`);
+const NAMES = ['k0', 'k1', 'k2', 'k3'];
+const CLIENTS = 4;
+const MAX_THINK_MS = 120;
+/** Duration of the fault phase, in virtual milliseconds. */
+const FAULT_PHASE_MS = 5_000;
+const QUIESCE_TIMEOUT_MS = 30_000;
+
+/** Production timings divided by ten. */
+const TIMES: typeof MEMBERSHIP_TIMES = {
+  ...MEMBERSHIP_TIMES,
+  pingPeriodMs: MEMBERSHIP_TIMES.pingPeriodMs / 10,
+  pingTimeoutMs: MEMBERSHIP_TIMES.pingTimeoutMs / 10,
+  probeTimeoutMs: 35,
+  gossipIntervalMs: 20,
+  suspicionBaseMs: 400,
+  restartGraceMs: 6_000,
+  minObservedDownMs: 1_000,
+  recoveryTimeoutMs: 400,
+  recoverFenceMs: 1_000,
+  forkPollMs: 1_000,
+  retryMs: 50,
+  requestTimeoutMs: 100,
+  pendingChangeTtlMs: 300,
+  joinContactTimeoutMs: 500,
+  progressReportIntervalMs: 100,
+  takeoverDelayMs: 200,
+  proposalBackoffMs: 10,
+  proposalBackoffMaxMs: 200,
+  abortAfterMs: 1_000,
+  catchUpWaitMs: 300,
+};
+
+/** An address at which a node may run. */
+interface Host {
+  readonly node: MemoryNode;
+  /** The host has a disk and a node that is running or will restart. */
+  isOccupied: boolean;
+  isLeaving: boolean;
+}
+
+class LayoutRun {
+  readonly #sim: Simulation;
+  readonly #random: SimRandom;
+  readonly #network: MemoryNetwork;
+  readonly #hosts: readonly Host[];
+  readonly #clients: MemoryClients;
+  /** Zero on some seeds, because layouts change faster in an empty cluster. */
+  readonly #clientCount: number;
+  readonly #decided = new Map<number, { readonly layout: Layout; readonly text: string }>();
+  readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, removals: 0, joins: 0, leaves: 0, partitions: 0 };
+  #isFaultPhase = true;
+
+  constructor(seed: number, rules: Rules) {
+    const sim = new Simulation({
+      seed,
+      linesMax: 0,
+      durationMsMax: FAULT_PHASE_MS + 2 * QUIESCE_TIMEOUT_MS,
+      eventsMax: 2_000_000,
+    });
+    const random = sim.random.fork('faults');
+    this.#sim = sim;
+    this.#random = random;
+    this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
+      lossRate: chance(random, 0.5) ? between(random, 0, 0.2) : 0,
+      duplicateRate: chance(random, 0.5) ? 0.1 : 0,
+      delayMsMax: 2 + random.below(10),
+      slowRate: chance(random, 0.5) ? 0.1 : 0,
+    });
+    const options: MemoryNodeOptions = {
+      zone: '',
+      weight: 1,
+      ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
+      outAfterMs: 1_000,
+      metricsPerPeer: false,
+      tuning: {
+        ...drawTuning(random),
+        tickMs: 20,
+        // With a takeover delay of 0, all voters propose at once and conflict.
+        membership: { ...TIMES, takeoverDelayMs: pick(random, [0, TIMES.takeoverDelayMs]) },
+        antiEntropy: { intervalMs: 3_000, retryMs: 50, retryMaxMs: 500 },
+        confirmRetryMs: 50,
+        peerPositionSaveIntervalMs: 100,
+      },
+      syncMsMax: pick(random, [1, 10, 60]),
+    };
+    this.#hosts = ADDRESSES.map((name) => {
+      const host: Host = {
+        isOccupied: false,
+        isLeaving: false,
+        node: new MemoryNode(
+          {
+            sim,
+            network: this.#network,
+            rules,
+            onLayout: (_nodeId, layout) => {
+              this.#recordLayout(layout);
+            },
+            onStart: ({ member }) => {
+              member.start();
+              const seeds = ADDRESSES.filter((other) => other !== name);
+              member.driver.dispatch({ kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null });
+              if (host.isLeaving) member.driver.dispatch({ kind: 'leave' });
+            },
+          },
+          options,
+          name,
+        ),
+      };
+      return host;
+    });
+    this.#clients = new MemoryClients(sim, this.#nodes, NAMES);
+    this.#clientCount = chance(random, 0.6) ? CLIENTS : 0;
+  }
+
+  get #nodes(): readonly MemoryNode[] {
+    return this.#hosts.map(({ node }) => node);
+  }
+
+  async run(seed: number): Promise<SeedReport> {
+    const { violations } = await this.#sim.run(async () => {
+      this.#bootstrap(1 + this.#random.below(4));
+      this.#scheduleFaults();
+      this.#stopDepartedNodes();
+      this.#clients.start(this.#clientCount, MAX_THINK_MS);
+      await this.#sim.clock.sleep(FAULT_PHASE_MS);
+      this.#stopFaults();
+      await this.#checkEnd();
+    });
+    return { seed, violation: violations[0] ?? null, counts: { ...this.#counts, ...this.#clients.counts } };
+  }
+
+  #bootstrap(count: number): void {
+    const initialHosts = this.#hosts.slice(0, count);
+    const layout = createInitialLayout({
+      clusterId: this.#random.hex(16) as ClusterId,
+      keyBits: KEY_BITS,
+      replicas: REPLICAS,
+      tokensPerNode: 1,
+      candidatesPerToken: 1,
+      members: initialHosts.map(({ node: { name, log } }) => ({
+        nodeId: log.nodeId,
+        name,
+        advertise: name,
+        zone: '',
+        weight: 1,
+      })),
+    });
+    this.#recordLayout(layout);
+    for (const host of initialHosts) {
+      const { log } = host.node;
+      log.durable = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
+      host.isOccupied = true;
+      host.node.start();
+    }
+  }
+
+  // ------------------------------------------------------------------------------------------------------- faults
+
+  #scheduleFaults(): void {
+    const random = this.#random;
+    const kinds: readonly (() => void)[] = [
+      () => {
+        this.#join();
+      },
+      () => {
+        this.#crash();
+      },
+      () => {
+        this.#wipe();
+      },
+      () => {
+        this.#lose();
+      },
+      () => {
+        this.#leave();
+      },
+      () => {
+        this.#partition();
+      },
+    ];
+    const enabled = kinds.filter((_, i) => i === 0 || chance(random, 0.7));
+    const gapMs = between(random, 80, 500);
+    const next = (): void => {
+      if (!this.#isFaultPhase) return;
+      pick(random, enabled)();
+      this.#sim.clock.after(between(random, 0.3, 1.7) * gapMs, next);
+    };
+    this.#sim.clock.after(gapMs, next);
+  }
+
+  #startLater(host: Host): void {
+    const downMsMax = chance(this.#random, 0.3) ? 2_500 : 600;
+    this.#sim.clock.after(between(this.#random, 30, downMsMax), () => {
+      if (host.isOccupied) host.node.start();
+    });
+  }
+
+  #crash(): void {
+    const running = this.#hosts.filter(({ node }) => node.process !== null);
+    if (running.length === 0) return;
+    const host = pick(this.#random, running);
+    host.node.crash();
+    this.#counts.crashes++;
+    this.#startLater(host);
+  }
+
+  /** The node restarts with an empty disk and a new identity. */
+  #wipe(): void {
+    const host = this.#pickDiskLossVictim(3);
+    if (host === null) return;
+    this.#clearHost(host);
+    host.isOccupied = true;
+    this.#counts.wipes++;
+    this.#startLater(host);
+  }
+
+  /** Permanently loses a node and its disk, which requires automatic removal. */
+  #lose(): void {
+    const host = this.#pickDiskLossVictim(4 + this.#hosts.filter(({ isLeaving }) => isLeaving).length);
+    if (host === null) return;
+    this.#clearHost(host);
+    this.#counts.losses++;
+  }
+
+  #clearHost(host: Host): void {
+    host.node.crash();
+    host.node.log = new MemoryLog(this.#random.hex(16) as NodeId);
+    host.isOccupied = false;
+    host.isLeaving = false;
+  }
+
+  /** Picks a member whose disk can safely be lost. The cluster tolerates one such loss at a time. */
+  #pickDiskLossVictim(membersMin: number): Host | null {
+    const { phase, members, voters, epoch } = this.#newest();
+    if (
+      phase !== 'stable' ||
+      members.length < membersMin ||
+      !members.every(({ nodeId }) => this.#findHost(nodeId) !== null)
+    )
+      return null;
+    const victim = this.#findHost(pick(this.#random, members).nodeId);
+    const isUpToDate = (nodeId: NodeId): boolean => {
+      const host = this.#findHost(nodeId);
+      return host !== victim && host?.node.process?.store.layout()?.epoch === epoch;
+    };
+    return isMajority(voters, isUpToDate) ? victim : null;
+  }
+
+  #findHost(nodeId: NodeId): Host | null {
+    return this.#hosts.find(({ isOccupied, node }) => isOccupied && node.log.nodeId === nodeId) ?? null;
+  }
+
+  #join(): void {
+    const free = this.#hosts.filter(({ isOccupied }) => !isOccupied);
+    if (free.length === 0) return;
+    const host = pick(this.#random, free);
+    host.isOccupied = true;
+    host.node.start();
+    this.#counts.joins++;
+  }
+
+  #leave(): void {
+    const { members } = this.#newest();
+    const staying = members
+      .filter(({ state }) => state === 'member')
+      .flatMap(({ nodeId }) => this.#findHost(nodeId) ?? [])
+      .filter(({ isLeaving }) => !isLeaving);
+    // Keep enough members to take over the replicas of a lost one.
+    const areAllPresent = members.every(({ nodeId }) => this.#findHost(nodeId) !== null);
+    if (staying.length < 2 || (staying.length <= 3 && !areAllPresent)) return;
+    const host = pick(this.#random, staying);
+    host.isLeaving = true;
+    host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
+    this.#counts.leaves++;
+    // Wipe a node now, so that the rebalance starts before the failure detector notices the loss.
+    if (chance(this.#random, 0.3))
+      this.#sim.clock.after(between(this.#random, 0, 100), () => {
+        this.#wipe();
+      });
+  }
+
+  /** Stops each node that has left and finished cleanup. */
+  #stopDepartedNodes(): void {
+    this.#sim.clock.after(25, () => {
+      for (const host of this.#hosts) {
+        const core = host.node.process?.core;
+        if (host.isLeaving && core?.member.membership.hasLeft === true && core.repair.cleanup.isDone)
+          this.#clearHost(host);
+      }
+      this.#stopDepartedNodes();
+    });
+  }
+
+  #partition(): void {
+    const { blockedLinks } = this.#network;
+    const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.below(3));
+    const isOneWay = chance(this.#random, 0.3);
+    const links = ADDRESSES.filter((name) => !side.includes(name)).flatMap((name) =>
+      side.flatMap((other) => (isOneWay ? [`${other}>${name}`] : [`${other}>${name}`, `${name}>${other}`])),
+    );
+    for (const link of links) blockedLinks.add(link);
+    this.#counts.partitions++;
+    this.#sim.clock.after(between(this.#random, 100, 2_000), () => {
+      for (const link of links) blockedLinks.delete(link);
+    });
+  }
+
+  // -------------------------------------------------------------------------------------------------------- checks
+
+  #recordLayout(layout: Layout): void {
+    const existing = this.#decided.get(layout.epoch);
+    if (existing?.layout === layout) return;
+    const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
+    if (existing !== undefined && existing.text !== text) this.#sim.abort(`fork at epoch ${layout.epoch}`);
+    this.#decided.set(layout.epoch, { layout, text });
+    if (layout.members.some(({ state }) => state === 'lost')) this.#counts.removals++;
+    this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);
+  }
+
+  #newest(): Layout {
+    return (this.#decided.get(this.#counts.epochs) as { readonly layout: Layout }).layout;
+  }
+
+  #stopFaults(): void {
+    this.#isFaultPhase = false;
+    this.#clients.stop();
+    Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0, slowRate: 0 });
+    this.#network.blockedLinks.clear();
+    for (const { isOccupied, node } of this.#hosts) if (isOccupied) node.start();
+  }
+
+  async #checkEnd(): Promise<void> {
+    if (!(await this.#sim.waitUntil(() => this.#isConverged(), QUIESCE_TIMEOUT_MS, 50))) {
+      this.#sim.fail(`stuck: ${this.#formatStates()}`);
+      return;
+    }
+    for (const name of NAMES)
+      if (!(await this.#isReadable(name))) this.#sim.fail(`${name} can't be read after the faults`);
+    const violation = this.#clients.violation();
+    if (violation !== null) this.#sim.fail(violation);
+  }
+
+  /** Retries like a client, because a layout change may fail an attempt. */
+  async #isReadable(name: string): Promise<boolean> {
+    for (let attempt = 0; attempt < 3; attempt++) {
+      const node = this.#hosts.find((host) => host.isOccupied && !host.isLeaving && !this.#isOrphaned(host))?.node;
+      if (
+        node !== undefined &&
+        node.process !== null &&
+        (await this.#clients.read(name, node.process.core.replication.coordinator))
+      )
+        return true;
+    }
+    return false;
+  }
+
+  #isConverged(): boolean {
+    const newest = this.#newest();
+    const activeHosts = this.#hosts.filter((host) => host.isOccupied && !this.#isOrphaned(host));
+    const lostCount = newest.members.filter(({ nodeId }) => this.#findHost(nodeId) === null).length;
+    // A lost node stays a member if too few nodes remain to replace it.
+    const mayStay = newest.members.length - lostCount < newest.replicas;
+    return (
+      newest.phase === 'stable' &&
+      newest.members.length - lostCount === activeHosts.length &&
+      (lostCount === 0 || mayStay) &&
+      activeHosts.every(
+        ({ isLeaving, node }) =>
+          !isLeaving &&
+          node.process?.store.layout()?.epoch === newest.epoch &&
+          findMember(newest, node.log.nodeId) !== undefined,
+      )
+    );
+  }
+
+  /** Whether the node was removed but cannot discover it, because every peer in its layout is gone. */
+  #isOrphaned({ isLeaving, node }: Host): boolean {
+    const { nodeId: ownId } = node.log;
+    const others = node.process?.store.layout()?.members.filter(({ nodeId }) => nodeId !== ownId) ?? [];
+    const isRemoved = isLeaving || (others.length > 0 && findMember(this.#newest(), ownId) === undefined);
+    return isRemoved && others.every(({ nodeId }) => this.#findHost(nodeId) === null);
+  }
+
+  #formatStates(): string {
+    const { phase, epoch, members } = this.#newest();
+    const hosts = this.#hosts
+      .filter(({ isOccupied }) => isOccupied)
+      .map(({ node: { name, process }, isLeaving }) => {
+        const { kind, detail } = process?.core.member.membership.state ?? { kind: 'down', detail: '' };
+        return `${name}${isLeaving ? ' leaving' : ''} at ${process?.store.layout()?.epoch ?? 0}: ${kind} ${detail}`;
+      });
+    const memberStates = members.map(({ name, state }) => `${name} ${state}`);
+    return `${phase} ${epoch} of ${memberStates.join(', ')}; ${hosts.join(', ')}`;
+  }
+}
+
+/** Runs one seed. Deterministic for a given seed and rules. */
+export function runLayouts(seed: number, rules: Rules): Promise<SeedReport> {
+  return new LayoutRun(seed, rules).run(seed);
+}

@@ -1,0 +1,359 @@
+/**
+ * In-memory node store. The log is an array of records applied to the production StoreState. A change is visible
+ * immediately and durable after the next sync. A crash keeps the synced records and a random prefix of the rest.
+ */
+import { hash } from 'node:crypto';
+import { must } from '../../../../src/common/domain/assert.ts';
+import type { Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
+import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
+import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
+import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { Clock } from '../../../../src/common/ports/clock.ts';
+import type { RepairStore } from '../../../../src/kv/repair/repair.ts';
+import type { LogRecord } from '../../../../src/storage/log/log-record.ts';
+import type {
+  BodyWriter,
+  LayoutSlot,
+  LoadedRecord,
+  RegisterSummary,
+  RegisterStore,
+  StoreTotals,
+} from '../../../../src/storage/register-store.ts';
+import type { VerifyResult } from '../../../../src/storage/scrub.ts';
+import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
+import { StoreState, type RecordLocation } from '../../../../src/storage/store-state.ts';
+
+/** Position of the first record. Lower positions are reserved. */
+const FIRST_POSITION = 16;
+
+interface LogEntry {
+  readonly record: LogRecord;
+  readonly body: Buffer | null;
+}
+
+/** The state that survives a crash. */
+export class MemoryLog {
+  readonly nodeId: NodeId;
+  readonly records: LogEntry[] = [];
+  /** Number of synced records. */
+  durable = 0;
+  boots = 0;
+
+  constructor(nodeId: NodeId) {
+    this.nodeId = nodeId;
+  }
+
+  /** @param kept - Returns how many of the unsynced records survive. */
+  crash(kept: (unsynced: number) => number): void {
+    this.durable += kept(this.records.length - this.durable);
+    this.records.length = this.durable;
+  }
+}
+
+export interface MemoryStoreOptions {
+  readonly keyBits: number;
+  readonly bodies: BodyLimits;
+  /** Returns the latency of the next sync. */
+  readonly syncMs: () => number;
+}
+
+export class MemoryStore implements RepairStore {
+  readonly #log: MemoryLog;
+  readonly #clock: Clock;
+  readonly #options: MemoryStoreOptions;
+  readonly #state: StoreState;
+  #waiters: { readonly end: number; readonly resolve: () => void }[] = [];
+  #isSyncing = false;
+  readonly #ceiling: PromiseCeiling;
+  /**
+   * Log length after the last change to each key. A reply about the key waits until that much of the log is durable.
+   */
+  readonly #changedAt = new Map<ObjectKey, number>();
+  #allChangedAt = 0;
+  readonly incarnation: number;
+  readonly recoveredPosition: number;
+
+  constructor(log: MemoryLog, clock: Clock, options: MemoryStoreOptions) {
+    this.#log = log;
+    this.#clock = clock;
+    this.#options = options;
+    this.#state = new StoreState({ ...options, stagedBodiesMax: 1000 });
+    log.records.forEach((_, i) => {
+      this.#apply(i);
+    });
+    this.#state.names.seal();
+    this.#ceiling = new PromiseCeiling(this.#state.node, log.nodeId);
+    this.incarnation = ++log.boots;
+    this.recoveredPosition = log.durable;
+  }
+
+  // ------------------------------------------------------------------------------------------------------- the log
+
+  #apply(index: number): void {
+    const { record, body } = must(this.#log.records[index], 'a record');
+    const at = FIRST_POSITION + index;
+    const appended = { recordAt: at, recordBytes: 1, bodyAt: body === null ? 0 : at };
+    this.#state.apply(record, appended, body?.length ?? 0, this.#clock.monotonicNow());
+  }
+
+  #append(record: LogRecord, body: Buffer | null): number {
+    const end = this.#log.records.push({ record, body });
+    this.#apply(end - 1);
+    return end;
+  }
+
+  #change(record: LogRecord, body: Buffer | null = null): Promise<void> {
+    const end = this.#append(record, body);
+    if ('key' in record && record.key !== null) this.#changedAt.set(record.key, end);
+    else this.#allChangedAt = end;
+    return this.flushed();
+  }
+
+  /** Resolves when everything written so far is durable. */
+  flushed(): Promise<void> {
+    const end = this.#log.records.length;
+    if (this.#log.durable === end) return Promise.resolve();
+    return new Promise((resolve) => {
+      this.#waiters.push({ end, resolve });
+      if (!this.#isSyncing) this.#sync();
+    });
+  }
+
+  #sync(): void {
+    const ceiling = this.#ceiling.next(this.#clock.wallNow());
+    if (ceiling !== null) this.#append({ kind: 'ceiling', ballot: ceiling }, null);
+    const end = this.#log.records.length;
+    this.#isSyncing = true;
+    this.#clock.after(this.#options.syncMs(), () => {
+      this.#log.durable = end;
+      this.#ceiling.onDurable();
+      const waiters = this.#waiters;
+      this.#waiters = waiters.filter((waiter) => waiter.end > end);
+      if (this.#waiters.length > 0) this.#sync();
+      else this.#isSyncing = false;
+      for (const waiter of waiters) if (waiter.end <= end) waiter.resolve();
+    });
+  }
+
+  get isSyncing(): boolean {
+    return this.#isSyncing;
+  }
+
+  isKeyDurable(key: ObjectKey): boolean {
+    return Math.max(this.#changedAt.get(key) ?? 0, this.#allChangedAt) <= this.#log.durable;
+  }
+
+  whenDurable(key: ObjectKey): Promise<void> {
+    return this.isKeyDurable(key) ? Promise.resolve() : this.flushed();
+  }
+
+  // ----------------------------------------------------------------------------------------------------- registers
+
+  head(key: ObjectKey): RegisterSummary | null {
+    return this.#state.head(key);
+  }
+
+  watermark(key: ObjectKey): Ballot {
+    return this.#state.watermark(key);
+  }
+
+  getRangeWatermark(range: TokenRange): Ballot {
+    return this.#state.getRangeWatermark(range);
+  }
+
+  get recoveredPromiseCeiling(): Ballot {
+    return this.#state.node.floor;
+  }
+
+  load(_key: ObjectKey, head: RegisterSummary): Promise<LoadedRecord | null> {
+    if (head.kind === 'none') return Promise.resolve(null);
+    const entry = this.#log.records[(head.recordAt as RecordLocation).position - FIRST_POSITION];
+    return Promise.resolve(entry?.record.kind === 'accept' ? entry.record : null);
+  }
+
+  promise(
+    key: ObjectKey,
+    name: string,
+    ballot: Ballot,
+    staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
+  ): Promise<void> {
+    const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
+    if (!this.#ceiling.covers(ballot)) return this.#change(record, staged?.bytes);
+    this.#append(record, staged?.bytes ?? null);
+    return this.whenDurable(key);
+  }
+
+  accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
+    const bodyAt = record.kind === 'object' ? this.#bodyAt(key, record.body.bodyId) : 0;
+    return this.#change({ kind: 'accept', key, name, ballot, bodyAt, record });
+  }
+
+  stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
+    return this.#change({ kind: 'stage', key, bodyId }, bytes);
+  }
+
+  /** Opens a writer for a missing body. All bodies in this store are inline. */
+  openBody(key: ObjectKey, bodyId: BodyId): Promise<BodyWriter | 'busy'> {
+    const chunks: Buffer[] = [];
+    return Promise.resolve({
+      length: 0,
+      append: (bytes) => {
+        chunks.push(bytes);
+        return Promise.resolve();
+      },
+      finish: async ({ size, sha256 }) => {
+        const bytes = Buffer.concat(chunks);
+        if (bytes.length !== size || hash('sha256', bytes) !== sha256) return 'mismatch';
+        await this.stage(key, bodyId, bytes);
+        return 'held';
+      },
+      abort: () => Promise.resolve(),
+    });
+  }
+
+  #bodyAt(key: ObjectKey, bodyId: BodyId): number {
+    return this.#state.locateBody(key, bodyId, this.#clock.monotonicNow())?.at ?? 0;
+  }
+
+  hasBody(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#bodyAt(key, bodyId) !== 0;
+  }
+
+  readBody(
+    key: ObjectKey,
+    bodyId: BodyId,
+    offset: number,
+    length: number,
+  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
+    const bytes = this.#log.records[this.#bodyAt(key, bodyId) - FIRST_POSITION]?.body ?? null;
+    return Promise.resolve(
+      bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length },
+    );
+  }
+
+  scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
+    return this.#state.scan(range, after, limit);
+  }
+
+  scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
+    return this.#state.scanNames(...args);
+  }
+
+  scanTombstones(
+    range: TokenRange,
+    after: ObjectKey | null,
+    scanLimit: number,
+  ): ReturnType<RegisterStore['scanTombstones']> {
+    return this.#state.scanTombstones(range, after, scanLimit);
+  }
+
+  raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {
+    return this.#change({ kind: 'watermark', range, watermark });
+  }
+
+  release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
+    const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
+    return keys.length === 0 ? Promise.resolve() : this.#change({ kind: 'release', keys });
+  }
+
+  async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
+    const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    if (purged.length > 0) await this.#change({ kind: 'purge', entries: purged });
+    return purged.length;
+  }
+
+  digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
+    return this.#state.digests(ranges, page);
+  }
+
+  countObjects(ranges: readonly TokenRange[]): number {
+    return this.#state.countObjects(ranges);
+  }
+
+  totals(): StoreTotals {
+    const { registers, objects, tombstones, bodyBytes } = this.#state.index;
+    return { registers, objects, tombstones, bodyBytes, logBytes: this.#log.records.length };
+  }
+
+  // ---------------------------------------------------------------------------------------------------- node state
+
+  get nodeId(): NodeId {
+    return this.#log.nodeId;
+  }
+
+  layout(): Layout | null {
+    return this.#state.node.layout;
+  }
+
+  slot(): LayoutSlot {
+    return this.#state.node.slot;
+  }
+
+  caughtUpRanges(): ReadonlySet<Position> {
+    return this.#state.node.caughtUpRanges;
+  }
+
+  promisedBootstrapNode(): NodeId | null {
+    return this.#state.node.promisedBootstrapNode;
+  }
+
+  getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null {
+    return this.#state.node.getPeerPosition(peer);
+  }
+
+  durablePosition(): number {
+    return this.#log.durable;
+  }
+
+  appendedPosition(): number {
+    return this.#log.records.length;
+  }
+
+  adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void> {
+    return this.#change({ kind: 'adopt-layout', layout, discards });
+  }
+
+  saveSlot(slot: LayoutSlot): Promise<void> {
+    return this.#change({ kind: 'slot', slot });
+  }
+
+  saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
+    return this.#change({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] });
+  }
+
+  savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void> {
+    return this.#change({ kind: 'promised-bootstrap', bootstrapNode });
+  }
+
+  abandonLayout(clusterId: ClusterId): Promise<void> {
+    return this.#change({ kind: 'abandon-layout', clusterId });
+  }
+
+  recordPeerPosition(peer: NodeId, boot: number, position: number): void {
+    void this.#change({ kind: 'peer-position', peer, boot, position });
+  }
+
+  // ---------------------------------------------------------------------------------------- stubs for a healthy disk
+
+  checkCapacity(_key: ObjectKey): DhtError | null {
+    return null;
+  }
+
+  spaceView(): { readonly level: SpaceLevel } {
+    return { level: 'ample' };
+  }
+
+  findName(): Promise<string | null> {
+    return Promise.resolve(null);
+  }
+
+  verify(): Promise<VerifyResult> {
+    return Promise.resolve({ bytes: 0, isIntact: true });
+  }
+
+  requestCheckpoint(): void {}
+}

@@ -1,0 +1,288 @@
+/**
+ * Randomized simulation of the per-key Paxos registers. Up to five in-memory nodes serve clients under rebalances,
+ * crashes, disk wipes, expiring uploads, tombstone GC, clock skew and network faults. Every history is checked for
+ * linearizability. After faults stop, every key must be readable and every tombstone purged.
+ *
+ * The wire protocol, log files and layout consensus are omitted for speed. Each seed enables its own subset of faults,
+ * because enabling all of them hid some injected bugs for tens of thousands of seeds. Source: protocol#registers,
+ * protocol#tests.
+ */
+import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { checkBodies } from '../checkers/bodies.ts';
+import { chance, pick, type SimRandom } from '../sim-random.ts';
+import { Simulation } from '../simulation.ts';
+import { KEY_BITS, LayoutOracle, REPLICAS } from './layout-oracle.ts';
+import { MemoryClients } from './memory-clients.ts';
+import { MemoryNetwork } from './memory-network.ts';
+import { MemoryNode, type MemoryNodeDeps } from './memory-node.ts';
+import { MemoryLog } from './memory-store.ts';
+
+const NODES = Array.from({ length: 5 }, (_, i) => `node:${i + 1}`);
+const NAMES = ['k0', 'k1', 'k2'];
+const CLIENTS = 5;
+const MAX_THINK_MS = 120;
+const GOSSIP_MS = 1_000;
+/** Duration of the fault phase, in virtual milliseconds. */
+const FAULT_PHASE_MS = 6_000;
+const QUIESCE_TIMEOUT_MS = 60_000;
+
+export interface SeedReport {
+  readonly seed: number;
+  /** Null if the run passed. */
+  readonly violation: string | null;
+  readonly counts: Readonly<Record<string, number>>;
+}
+
+/** Probabilities per tick. `crash` and `wipe` apply to each node. */
+interface FaultRates {
+  readonly crash: number;
+  readonly wipe: number;
+  readonly partition: number;
+  readonly move: number;
+  /** Probability that a new layout is pushed to a node. Otherwise the node learns it later from a peer. */
+  readonly announce: number;
+  /** Maximum downtime after a crash. */
+  readonly downMsMax: number;
+}
+
+/** Draws node tuning with timeouts scaled down for short simulations. */
+export function drawTuning(random: SimRandom): NodeTuning {
+  return {
+    ...NODE_TUNING,
+    bodies: { ...BODY_LIMITS, stagingTtlMs: chance(random, 0.4) ? 20 + random.below(400) : BODY_LIMITS.stagingTtlMs },
+    operations: {
+      ...NODE_TUNING.operations,
+      callTimeoutMs: 90,
+      backOffMinMs: 5,
+      backOffMaxMs: 60,
+      resolver: { pendingMax: 100, delayMinMs: 50, delayMaxMs: 500 },
+    },
+    keyRepair: { ...NODE_TUNING.keyRepair, delayMinMs: 100, delayMaxMs: 500 },
+    antiEntropy: { intervalMs: 600_000, retryMs: 50, retryMaxMs: 500 },
+    hints: { ...NODE_TUNING.hints, intervalMs: 50 },
+    tombstoneGc: {
+      ageMs: 1 + random.below(100),
+      minSinceAcceptMs: 1,
+      staggerMs: 20,
+      passDurationMs: 40,
+      stepMs: 1,
+      scanBatchSize: 10,
+      reconciledPerPass: 10,
+    },
+    transferTimeoutMs: 90,
+    repairRetryMs: 50,
+  };
+}
+
+class RegisterRun {
+  readonly #sim: Simulation;
+  readonly #random: SimRandom;
+  readonly #rules: Rules;
+  readonly #network: MemoryNetwork;
+  readonly #nodes: readonly MemoryNode[];
+  readonly #clients: MemoryClients;
+  readonly #oracle: LayoutOracle;
+  readonly #rates: FaultRates;
+  readonly #counts = { crashes: 0, wipes: 0 };
+  #isFaultPhase = true;
+
+  constructor(seed: number, rules: Rules) {
+    const sim = new Simulation({
+      seed,
+      linesMax: 0,
+      durationMsMax: FAULT_PHASE_MS + QUIESCE_TIMEOUT_MS + 1_000,
+      eventsMax: 1_000_000,
+    });
+    const random = sim.random.fork('faults');
+    const drawRate = (probability: number, max: number): number =>
+      chance(random, probability) ? random.float() * max : 0;
+    this.#sim = sim;
+    this.#random = random;
+    this.#rules = rules;
+    this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
+      lossRate: drawRate(0.5, 0.2),
+      duplicateRate: drawRate(0.3, 0.1),
+      delayMsMax: 2 + random.below(30),
+      slowRate: 0,
+    });
+    this.#rates = {
+      crash: drawRate(0.6, 0.012),
+      wipe: drawRate(0.4, 0.003),
+      partition: drawRate(0.4, 0.01),
+      move: drawRate(0.7, 0.1),
+      announce: pick(random, [0.5, 1]),
+      downMsMax: pick(random, [100, 400, 2_000]),
+    };
+    const options = {
+      zone: '',
+      weight: 1,
+      ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
+      outAfterMs: null,
+      metricsPerPeer: false,
+      tuning: drawTuning(random),
+      syncMsMax: 1 + random.below(30),
+    };
+    const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {
+      this.#oracle.onAdopted(nodeId, layout);
+    };
+    const onStart: MemoryNodeDeps['onStart'] = ({ member }) => {
+      member.driver.confirm();
+    };
+    this.#nodes = NODES.slice(0, 4 + random.below(2)).map(
+      (name) => new MemoryNode({ sim, network: this.#network, rules, onLayout, onStart }, options, name),
+    );
+    const skewMsMax = chance(random, 0.5) ? random.below(300) : 0;
+    for (const node of this.#nodes) node.skew.skewMs = random.below(2 * skewMsMax + 1) - skewMsMax;
+    this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, NAMES);
+    this.#clients = new MemoryClients(sim, this.#nodes, NAMES);
+  }
+
+  async run(seed: number): Promise<SeedReport> {
+    const { violations } = await this.#sim.run(async () => {
+      for (const node of this.#nodes) this.#startJoined(node);
+      this.#every(20, () => {
+        if (this.#isFaultPhase) this.#injectFaults();
+      });
+      this.#every(15, () => {
+        const shouldMove = this.#isFaultPhase && chance(this.#random, this.#rates.move);
+        if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldMove)) this.#announce();
+      });
+      this.#every(GOSSIP_MS, () => {
+        this.#announce();
+      });
+      this.#clients.start(CLIENTS, MAX_THINK_MS);
+      await this.#sim.clock.sleep(FAULT_PHASE_MS);
+      this.#stopFaults();
+      await this.#checkEnd();
+    });
+    const purges = this.#nodes.flatMap(({ log }) => log.records.filter(({ record }) => record.kind === 'purge'));
+    const counts = {
+      ...this.#clients.counts,
+      ...this.#counts,
+      moves: this.#oracle.moves,
+      purges: purges.length,
+      bodyFetches: this.#network.requests.get('body-fetch') ?? 0,
+    };
+    return { seed, violation: violations[0] ?? null, counts };
+  }
+
+  /** Starts a node with the newest layout on disk, as if it had joined. */
+  #startJoined(node: MemoryNode): void {
+    const record = { kind: 'adopt-layout', layout: this.#oracle.newest, discards: [] } as const;
+    node.log.durable = node.log.records.push({ record, body: null });
+    this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newest);
+    node.start();
+  }
+
+  #every(periodMs: number, run: () => void): void {
+    this.#sim.clock.after(periodMs, () => {
+      run();
+      this.#every(periodMs, run);
+    });
+  }
+
+  /** Sends the newest layout to nodes that lack it. */
+  #announce(): void {
+    const { newest } = this.#oracle;
+    for (const node of this.#nodes)
+      if (node.process?.store.layout()?.epoch !== newest.epoch && chance(this.#random, this.#rates.announce))
+        this.#network.transmit(
+          pick(this.#random, this.#nodes).name,
+          node.name,
+          () => void node.process?.core.member.driver.adopt(newest),
+        );
+  }
+
+  // ------------------------------------------------------------------------------------------------------- faults
+
+  #injectFaults(): void {
+    const { blockedLinks } = this.#network;
+    const rates = this.#rates;
+    const random = this.#random;
+    const isBlackout = rates.crash > 0 && chance(random, 0.002);
+    for (const node of this.#nodes) {
+      if (node.process === null) continue;
+      if (chance(random, rates.wipe) && this.#oracle.isIntact) this.#wipe(node);
+      else if (isBlackout || chance(random, rates.crash)) this.#crash(node);
+    }
+    if (!chance(random, rates.partition)) return;
+    const isolatedNode = pick(random, NODES);
+    for (const other of NODES) {
+      if (chance(random, 0.8)) blockedLinks.add(`${isolatedNode}>${other}`);
+      if (chance(random, 0.8)) blockedLinks.add(`${other}>${isolatedNode}`);
+    }
+    this.#sim.clock.after(100 + random.below(900), () => {
+      blockedLinks.clear();
+    });
+  }
+
+  #crash(node: MemoryNode): void {
+    node.crash();
+    this.#counts.crashes++;
+    this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
+      node.start();
+    });
+  }
+
+  /** Restarts the node with an empty disk and a new identity. */
+  #wipe(node: MemoryNode): void {
+    node.crash();
+    this.#counts.wipes++;
+    const { nodeId, boots } = node.log;
+    node.log = new MemoryLog(this.#rules.emptyDiskGetsNewId ? (this.#random.hex(16) as NodeId) : nodeId);
+    // Keep the boot count, or peers would detect the regressed incarnation.
+    if (!this.#rules.emptyDiskGetsNewId) node.log.boots = boots;
+    this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
+      this.#startJoined(node);
+    });
+  }
+
+  // -------------------------------------------------------------------------------------------------------- checks
+
+  #stopFaults(): void {
+    this.#isFaultPhase = false;
+    this.#clients.stop();
+    Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0 });
+    this.#network.blockedLinks.clear();
+  }
+
+  async #checkEnd(): Promise<void> {
+    const isUp = (): boolean => this.#nodes.every(({ process }) => process !== null);
+    await this.#sim.waitUntil(isUp, 3_000, 10);
+    for (const { name, process } of this.#nodes)
+      if (process !== null)
+        (await checkBodies(name, process.store, () => false)).forEach((violation) => {
+          this.#sim.fail(violation);
+        });
+    for (const name of NAMES) {
+      const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
+      if (coordinator === undefined || !(await this.#clients.read(name, coordinator)))
+        this.#sim.fail(`${name} can't be read after the faults`);
+    }
+    const violation = this.#clients.violation();
+    if (violation !== null) this.#sim.fail(violation);
+    if (!(await this.#sim.waitUntil(() => this.#findTombstones().length === 0, QUIESCE_TIMEOUT_MS / 2, 20)))
+      this.#sim.fail(`tombstones are never purged: ${this.#findTombstones().join(', ')}`);
+  }
+
+  /** Returns the keys that still have a tombstone on some replica. */
+  #findTombstones(): readonly string[] {
+    return NAMES.filter((name) => {
+      const replicas = findReplicaSets(this.#oracle.newest, hasher(name, KEY_BITS)).old;
+      return this.#nodes.some(
+        ({ process, log }) =>
+          replicas.includes(log.nodeId) && process?.store.head(objectKey(name, KEY_BITS))?.kind === 'tombstone',
+      );
+    });
+  }
+}
+
+/** Runs one seed. Deterministic for a given seed and rules. */
+export function runRegisters(seed: number, rules: Rules): Promise<SeedReport> {
+  return new RegisterRun(seed, rules).run(seed);
+}

@@ -1,0 +1,88 @@
+/** Wraps a network endpoint so that events arrive only while their simulated process is running (see ProcessGate). */
+import type { NodeAddress } from '../../../src/common/domain/node-address.ts';
+import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
+import type { ProcessGate } from './process-gate.ts';
+
+export class ProcessNetwork implements ByteNetwork {
+  readonly #endpoint: ByteNetwork;
+  readonly #gate: ProcessGate;
+
+  constructor(endpoint: ByteNetwork, gate: ProcessGate) {
+    this.#endpoint = endpoint;
+    this.#gate = gate;
+  }
+
+  async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
+    const stream = await this.#gate.guard('dial', () => this.#endpoint.dial(address, timeoutMs));
+    return new ProcessStream(stream, this.#gate);
+  }
+
+  async listen(host: string, port: number, onStream: (stream: ByteStream) => void): Promise<Listener> {
+    const gate = this.#gate;
+    const listener = await gate.guard('listener', () =>
+      this.#endpoint.listen(host, port, (stream) => {
+        if (gate.isDead()) stream.destroy();
+        else gate.deliver(() => onStream(new ProcessStream(stream, gate)));
+      }),
+    );
+    gate.count('listener', 1);
+    return {
+      port: listener.port,
+      close: async () => {
+        await gate.guard('listener', () => listener.close());
+        gate.count('listener', -1);
+      },
+    };
+  }
+}
+
+class ProcessStream implements ByteStream {
+  readonly remote: string;
+  readonly #stream: ByteStream;
+  readonly #gate: ProcessGate;
+
+  constructor(stream: ByteStream, gate: ProcessGate) {
+    this.#stream = stream;
+    this.#gate = gate;
+    this.remote = stream.remote;
+    gate.count('stream', 1);
+  }
+
+  start(handlers: ByteStreamHandlers): void {
+    const gate = this.#gate;
+    this.#stream.start({
+      onBytes: (bytes) => gate.deliver(() => handlers.onBytes(bytes)),
+      onDrain: () => gate.deliver(() => handlers.onDrain()),
+      onClose: (error) => {
+        gate.deliver(() => {
+          gate.count('stream', -1);
+          handlers.onClose(error);
+        });
+      },
+    });
+  }
+
+  write(chunks: readonly Uint8Array[]): boolean {
+    return this.#gate.isDead() ? true : this.#stream.write(chunks);
+  }
+
+  queuedBytes(): number {
+    return this.#stream.queuedBytes();
+  }
+
+  pause(): void {
+    this.#stream.pause();
+  }
+
+  resume(): void {
+    this.#stream.resume();
+  }
+
+  end(): void {
+    if (!this.#gate.isDead()) this.#stream.end();
+  }
+
+  destroy(): void {
+    if (!this.#gate.isDead()) this.#stream.destroy();
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * A simulated cluster on one event queue. Every 100 virtual milliseconds, each node's layout and registers are checked,
+ * and nodes that have left are stopped.
+ */
+import { hash } from 'node:crypto';
+import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
+import { writeLayout } from '../../../src/common/encoding/layout-encoding.ts';
+import type { NodeId } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { NodeView } from '../../../src/node/status/node-service.ts';
+import type { Timer } from '../../../src/common/ports/clock.ts';
+import { LayoutChecker } from './checkers/layouts.ts';
+import { RegisterChecker } from './checkers/registers.ts';
+import { checkReplicaSets } from './checkers/replica-sets.ts';
+import type { SimDiskOptions } from './sim-disk.ts';
+import { SimDisk } from './sim-disk.ts';
+import type { SimNetwork } from './sim-network.ts';
+import type { SimNodeConfig, NodeProgram, StartProgram } from './sim-node.ts';
+import { SimNode } from './sim-node.ts';
+import type { Simulation } from './simulation.ts';
+import type { Gateway } from './workload.ts';
+
+const WATCH_INTERVAL_MS = 100;
+/** Connection limit per peer, counting both directions and replayed connections (I21). */
+const CONNECTIONS_PER_NODE = 30;
+
+export interface SimClusterDeps {
+  readonly sim: Simulation;
+  readonly network: SimNetwork;
+  readonly startProgram: StartProgram;
+}
+
+export interface SimClusterOptions {
+  readonly disk: SimDiskOptions;
+}
+
+export class SimCluster {
+  readonly layouts: LayoutChecker;
+  readonly #registers: RegisterChecker;
+  readonly #deps: SimClusterDeps;
+  readonly #options: SimClusterOptions;
+  readonly #nodes: SimNode[] = [];
+  #watch: Timer | null = null;
+  /** Each node's last sample, used to skip checks when nothing has changed. */
+  readonly #lastSamples = new Map<
+    SimNode,
+    { readonly program: NodeProgram; readonly layout: Layout; readonly changes: number }
+  >();
+
+  constructor(deps: SimClusterDeps, options: SimClusterOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.layouts = new LayoutChecker((violation) => deps.sim.fail(violation));
+    this.#registers = new RegisterChecker((violation) => deps.sim.fail(violation));
+    this.#scheduleCheck();
+  }
+
+  /** Adds a machine and starts its node. */
+  add(nodeConfig: SimNodeConfig): SimNode {
+    const { sim, network, startProgram } = this.#deps;
+    const name = `${nodeConfig.host}:${nodeConfig.port}`;
+    const latencies = {
+      syncLatency: { ...this.#options.disk.syncLatency },
+      otherLatency: { ...this.#options.disk.otherLatency },
+    };
+    const disk = new SimDisk(
+      { clock: sim.clock, random: sim.random.fork(`disk of ${name}`) },
+      { ...this.#options.disk, ...latencies },
+    );
+    const attachment = { endpoint: network.endpoint(name), disconnect: () => network.crash(name) };
+    const node = new SimNode(
+      {
+        sim,
+        disk,
+        latencies,
+        attachment,
+        startProgram,
+        names: () => this.nodes().map((other) => other.name),
+      },
+      nodeConfig,
+    );
+    this.#nodes.push(node);
+    node.start();
+    return node;
+  }
+
+  /** Returns all nodes that have not left or been lost. */
+  nodes(): readonly SimNode[] {
+    return this.#nodes.filter((node) => !node.isGone());
+  }
+
+  programs(): readonly NodeProgram[] {
+    return this.#nodes.flatMap((node) => node.program() ?? []);
+  }
+
+  views(): readonly NodeView[] {
+    return this.programs().map(({ service }) => service.view());
+  }
+
+  gateways(): readonly Gateway[] {
+    return this.#nodes.flatMap((node) => node.gateway() ?? []);
+  }
+
+  /** Whether every node is serving as a member of the same stable layout. */
+  isQuiescent(): boolean {
+    return this.describeInstability() === null;
+  }
+
+  /** Returns why the cluster is not quiescent, or null if it is. */
+  describeInstability(): string | null {
+    const nodes = this.nodes();
+    const down = nodes.find((node) => node.program() === null || node.isPaused());
+    if (down !== undefined) return `${down.name} is not up`;
+    const programs = this.programs();
+    const first = programs[0]?.layout() ?? null;
+    if (first === null) return 'no layout';
+    for (const program of programs) {
+      const { nodeId, state } = program.status();
+      const layout = program.layout();
+      if (state !== 'serving') return `${formatAddress(program)} is ${state}: ${program.service.view().stateDetail}`;
+      if (layout?.epoch !== first.epoch)
+        return `${formatAddress(program)} is in epoch ${layout?.epoch ?? 0}, another in ${first.epoch}`;
+      if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
+      if (!layout.members.some((member) => member.nodeId === nodeId))
+        return `${formatAddress(program)} is not a member`;
+    }
+    if (first.members.length !== nodes.length)
+      return `the layout has ${first.members.length} members, ${nodes.length} nodes are up`;
+    return null;
+  }
+
+  /** Returns the newest layout on any node. */
+  newestLayout(): Layout | null {
+    return this.programs()
+      .flatMap((program) => program.layout() ?? [])
+      .reduce<Layout | null>((a, b) => (a === null || b.epoch > a.epoch ? b : a), null);
+  }
+
+  stopWatching(): void {
+    this.#watch?.cancel();
+    this.#watch = null;
+  }
+
+  #scheduleCheck(): void {
+    this.#watch = this.#deps.sim.clock.after(WATCH_INTERVAL_MS, () => {
+      this.#scheduleCheck();
+      for (const node of this.#nodes) this.#checkNode(node);
+    });
+  }
+
+  #checkNode(node: SimNode): void {
+    const program = node.program();
+    if (program === null) return;
+    const layout = program.layout();
+    const { nodeId, state } = program.status();
+    const changes = program.changes();
+    const before = this.#lastSamples.get(node);
+    const isChanged =
+      before === undefined || before.program !== program || before.layout !== layout || before.changes !== changes;
+    // After a snapshot restore, the node's state is expected to be stale until it detects the rollback.
+    if (isChanged && layout !== null && !node.isRolledBack()) {
+      this.#lastSamples.set(node, { program, layout, changes });
+      const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
+      if (isNew) for (const violation of checkReplicaSets(layout)) this.#deps.sim.fail(violation);
+      this.#registers.observe(node.name, nodeId as NodeId, layout, program.store);
+    }
+    const connections = this.#deps.network.connectionCount(node.name);
+    const maxConnections = CONNECTIONS_PER_NODE * (this.#nodes.length + 1);
+    if (connections > maxConnections)
+      this.#deps.sim.fail(`${node.name} has ${connections} connections, more than ${maxConnections}`);
+    // Check this even if `layout` is null, because a node can finish leaving while it persists a newer layout.
+    if (state === 'left') void node.stopIfLeft();
+  }
+}
+
+function formatAddress({ service }: NodeProgram): string {
+  const { host, port } = service.view();
+  return `${host}:${port}`;
+}
+
+function computeFingerprint(layout: Layout): string {
+  const writer = new BinaryWriter();
+  writeLayout(writer, layout);
+  return hash('sha256', writer.finish());
+}

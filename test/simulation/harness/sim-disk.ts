@@ -1,0 +1,515 @@
+/**
+ * The disk of one simulated machine, which outlives its processes. `boot` returns a Disk port for a new process.
+ * `crash` simulates a power failure: unsynced writes are lost or torn (see SimFile), and each unsynced directory change
+ * is independently kept or lost. A dead process's calls never settle, and its lock is released. `kill` ends only the
+ * process, so its writes stay readable but unsynced.
+ *
+ * Each operation takes effect atomically after its configured latency. With zero latency no timer is used. Source:
+ * [ALICE] "Persistence properties"; protocol#tests.
+ */
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../../src/common/ports/disk.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import { systemError } from './sim-error.ts';
+import { SimFile } from './sim-file.ts';
+
+export type SimDiskOperation =
+  | 'read'
+  | 'write'
+  | 'sync'
+  | 'truncate'
+  | 'open'
+  | 'rename'
+  | 'remove'
+  | 'sync-directory'
+  | 'list'
+  | 'space'
+  | 'lock'
+  | 'make-directory';
+
+export interface SimDiskDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Called at the start of each operation with the running count, to inject faults at exact points. */
+  readonly onOperation?: (operation: SimDiskOperation, count: number) => void;
+}
+
+export interface LatencyRange {
+  readonly minMs: number;
+  readonly maxMs: number;
+}
+
+export interface SimDiskOptions {
+  readonly capacityBytes: number;
+  /** Latency of file and directory syncs, in virtual milliseconds. */
+  readonly syncLatency: LatencyRange;
+  readonly otherLatency: LatencyRange;
+}
+
+/** A directory entry change, durable only once all affected directories are synced. */
+interface EntryChange {
+  readonly sets: readonly (readonly [path: string, file: SimFile | null])[];
+  readonly unsyncedDirectories: Set<string>;
+}
+
+/** The durable contents of a disk at one point in time. */
+export interface DiskSnapshot {
+  readonly directories: readonly string[];
+  readonly files: readonly (readonly [path: string, content: Buffer])[];
+}
+
+/** Disk state owned by one process. */
+interface ProcessState {
+  isDead: boolean;
+  readonly timers: Set<Timer>;
+  readonly locks: Set<string>;
+}
+
+/** File name suffix of log segments. */
+export const SEGMENT_SUFFIX = '.seg';
+
+export class SimDisk {
+  readonly #deps: SimDiskDeps;
+  readonly #options: SimDiskOptions;
+  #watched: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null =
+    null;
+  readonly #directories = new Set<string>();
+  #durable = new Map<string, SimFile>();
+  #entries = new Map<string, SimFile>();
+  #unsynced: EntryChange[] = [];
+  #process: ProcessState = { isDead: true, timers: new Set(), locks: new Set() };
+  #operationCount = 0;
+  #capacityBytes: number;
+  /** Maximum number of files and directories; 0 means unlimited. */
+  totalInodes = 0;
+  #faultCount = 0;
+  readonly #corruptPaths = new Set<string>();
+  readonly #corruptFiles = new WeakSet<SimFile>();
+  #faults: {
+    readonly operation: SimDiskOperation;
+    readonly code: string;
+    skip: number;
+    readonly pathFilter: string;
+  }[] = [];
+
+  constructor(deps: SimDiskDeps, options: SimDiskOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#capacityBytes = options.capacityBytes;
+  }
+
+  /** Returns the Disk port for a new process. Crashes the previous process if it is still running. */
+  boot(): Disk {
+    if (!this.#process.isDead) this.crash();
+    this.#process = { isDead: false, timers: new Set(), locks: new Set() };
+    return new DiskHandle(this, this.#process);
+  }
+
+  /** Kills the process. Completed writes stay in the page cache; pending operations are dropped. */
+  kill(): void {
+    this.#process.isDead = true;
+    for (const timer of this.#process.timers) timer.cancel();
+    this.#process.timers.clear();
+  }
+
+  /** Simulates a power failure. Unsynced changes are randomly kept, torn or lost. */
+  crash(): void {
+    this.kill();
+    const { random } = this.#deps;
+    for (const change of this.#unsynced) {
+      if (random.below(2) === 0) this.#applyTo(this.#durable, change);
+    }
+    this.#unsynced = [];
+    for (const file of new Set([...this.#durable.values(), ...this.#entries.values()])) file.crash(random);
+    this.#entries = new Map(this.#durable);
+  }
+
+  /** Replaces the disk with an empty one. */
+  wipe(): void {
+    this.crash();
+    this.#durable.clear();
+    this.#entries.clear();
+    this.#directories.clear();
+  }
+
+  /** Fails one `operation` on a path containing `pathFilter` with `code`, after `skip` matching operations. */
+  failNext(operation: SimDiskOperation, code: string, skip = 0, pathFilter = ''): void {
+    this.#faults.push({ operation, code, skip, pathFilter });
+  }
+
+  /** Returns the number of injected and out-of-space errors so far. */
+  faultCount(): number {
+    return this.#faultCount;
+  }
+
+  /** Cancels pending faults and restores the original capacity. */
+  clearFaults(): void {
+    this.#faults = [];
+    this.#watched = null;
+    this.#capacityBytes = this.#options.capacityBytes;
+  }
+
+  /** Copies the durable contents, like a crash-consistent volume snapshot. */
+  takeSnapshot(): DiskSnapshot {
+    const directories = [...this.#directories];
+    const files = [...this.#durable].map(([path, file]): [string, Buffer] => [path, file.durableContent()]);
+    return { directories, files };
+  }
+
+  /** Simulates a power failure and restores the snapshot. */
+  restore({ directories, files }: DiskSnapshot): void {
+    this.wipe();
+    for (const directory of directories) this.#directories.add(directory);
+    for (const [path, content] of files) this.#durable.set(path, SimFile.of(content));
+    this.#entries = new Map(this.#durable);
+  }
+
+  usedBytes(): number {
+    let bytes = 0;
+    for (const file of this.#entries.values()) bytes += file.size;
+    return bytes;
+  }
+
+  /** Returns all files with their sizes, sorted by path. */
+  files(): readonly (readonly [path: string, bytes: number])[] {
+    return [...this.#entries].map(([path, file]) => [path, file.size] as const).sort(([a], [b]) => (a < b ? -1 : 1));
+  }
+
+  /** Calls `run` after the next matching operation on a path containing `pathFilter`. Replaces any earlier watch. */
+  watchNext(
+    watched: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null,
+  ): void {
+    this.#watched = watched;
+  }
+
+  setCapacity(capacityBytes: number): void {
+    this.#capacityBytes = capacityBytes;
+  }
+
+  /** Resizes the volume so that this fraction is used (1 is full). Null restores the original capacity. */
+  setUsedFraction(fraction: number | null): void {
+    this.#capacityBytes = fraction === null ? this.#options.capacityBytes : Math.ceil(this.usedBytes() / fraction);
+  }
+
+  /** Corrupts one bit of a file. */
+  flipBit(path: string, position: number, bit: number): void {
+    const file = this.#entries.get(path);
+    if (file === undefined) return;
+    file.flipBit(position, bit);
+    this.#corruptPaths.add(path);
+    this.#corruptFiles.add(file);
+  }
+
+  /** Whether an uncorrupted file exists at this path. */
+  isIntact(path: string): boolean {
+    const file = this.#entries.get(path);
+    return file !== undefined && !this.#corruptFiles.has(file);
+  }
+
+  /** Whether a corrupt file with this suffix still exists. */
+  hasCorruptFile(suffix: string): boolean {
+    return [...this.#entries].some(([path, file]) => path.endsWith(suffix) && this.#corruptFiles.has(file));
+  }
+
+  /** Whether a file whose path contains `pathPart` was ever corrupted. */
+  isCorrupt(pathPart: string): boolean {
+    return [...this.#corruptPaths].some((path) => path.includes(pathPart));
+  }
+
+  /** Returns the current contents synchronously, for tests. */
+  snapshot(): ReadonlyMap<string, Buffer> {
+    const paths = [...this.#entries.keys()].sort();
+    return new Map(paths.map((path) => [path, this.#entries.get(path)?.read(0, Infinity) ?? Buffer.alloc(0)]));
+  }
+
+  /** Runs `action` after the operation's latency if the process is still alive. Rejects if a fault is injected. */
+  run<T>(
+    process: ProcessState,
+    operation: SimDiskOperation,
+    path: string,
+    action: () => T,
+    onFault?: () => void,
+  ): Promise<T> {
+    if (!process.isDead) this.#deps.onOperation?.(operation, ++this.#operationCount);
+    if (process.isDead) return new Promise(neverSettles);
+    const fault = this.#takeFault(operation, path);
+    return new Promise((resolve, reject) => {
+      const finish = (): void => {
+        if (fault !== null) {
+          this.#faultCount++;
+          onFault?.();
+          reject(diskError(fault, operation));
+          return;
+        }
+        try {
+          resolve(action());
+        } catch (error) {
+          reject(error as Error);
+        }
+        this.#notifyWatcher(operation, path);
+      };
+      const delayMs = this.#delayMs(operation);
+      if (delayMs === 0) {
+        finish();
+        return;
+      }
+      const timer: Timer = this.#deps.clock.after(delayMs, () => {
+        process.timers.delete(timer);
+        finish();
+      });
+      process.timers.add(timer);
+    });
+  }
+
+  makeDirectory(path: string): void {
+    const parts = path.split('/');
+    for (let i = parts.length; i > 1; i--) this.#directories.add(parts.slice(0, i).join('/'));
+  }
+
+  list(path: string): string[] {
+    const names = new Set<string>();
+    for (const entry of [...this.#entries.keys(), ...this.#directories]) {
+      if (entry.startsWith(`${path}/`)) names.add(entry.slice(path.length + 1).split('/', 1)[0] ?? '');
+    }
+    return [...names].sort();
+  }
+
+  open(path: string, mode: 'create' | 'read' | 'update'): SimFile {
+    const existing = this.#entries.get(path);
+    if (mode !== 'create') {
+      if (existing === undefined) throw diskError('ENOENT', path);
+      return existing;
+    }
+    if (existing !== undefined) throw diskError('EEXIST', path);
+    if (!this.#directories.has(dirname(path))) throw diskError('ENOENT', path);
+    if (this.totalInodes > 0 && this.#inodes() >= this.totalInodes) throw diskError('ENOSPC', path);
+    const file = new SimFile();
+    this.#change([[path, file]]);
+    return file;
+  }
+
+  rename(from: string, to: string): void {
+    const file = this.#entries.get(from);
+    if (file === undefined || !this.#directories.has(dirname(to))) throw diskError('ENOENT', from);
+    this.#change([
+      [from, null],
+      [to, file],
+    ]);
+  }
+
+  remove(path: string): void {
+    if (!this.#entries.has(path)) throw diskError('ENOENT', path);
+    this.#change([[path, null]]);
+  }
+
+  syncDirectory(path: string): void {
+    if (!this.#directories.has(path)) throw diskError('ENOENT', path);
+    this.#unsynced = this.#unsynced.filter((change) => {
+      change.unsyncedDirectories.delete(path);
+      if (change.unsyncedDirectories.size > 0) return true;
+      this.#applyTo(this.#durable, change);
+      return false;
+    });
+  }
+
+  space(): DiskSpace {
+    const { totalInodes } = this;
+    return {
+      totalBytes: this.#capacityBytes,
+      freeBytes: Math.max(0, this.#capacityBytes - this.usedBytes()),
+      totalInodes,
+      freeInodes: Math.max(0, totalInodes - this.#inodes()),
+    };
+  }
+
+  write(file: SimFile, position: number, bytes: Buffer): void {
+    const growthBytes = position + bytes.length - file.size;
+    if (growthBytes > 0 && growthBytes > this.space().freeBytes) {
+      this.#faultCount++;
+      throw diskError('ENOSPC', 'write');
+    }
+    file.write(position, bytes);
+  }
+
+  lock(process: ProcessState, directory: string): DiskLock {
+    if (!this.#directories.has(directory)) throw diskError('ENOENT', directory);
+    if (process.locks.has(directory))
+      throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
+    process.locks.add(directory);
+    return {
+      release: () => {
+        process.locks.delete(directory);
+        return Promise.resolve();
+      },
+    };
+  }
+
+  #inodes(): number {
+    return this.#entries.size + this.#directories.size;
+  }
+
+  #change(sets: EntryChange['sets']): void {
+    const change = { sets, unsyncedDirectories: new Set(sets.map(([path]) => dirname(path))) };
+    this.#applyTo(this.#entries, change);
+    this.#unsynced.push(change);
+  }
+
+  #applyTo(entries: Map<string, SimFile>, change: EntryChange): void {
+    for (const [path, file] of change.sets) {
+      if (file === null) entries.delete(path);
+      else entries.set(path, file);
+    }
+  }
+
+  #notifyWatcher(operation: SimDiskOperation, path: string): void {
+    const watched = this.#watched;
+    if (watched === null || watched.operation !== operation || !path.includes(watched.pathFilter)) return;
+    this.#watched = null;
+    watched.run();
+  }
+
+  #takeFault(operation: SimDiskOperation, path: string): string | null {
+    if (this.#faults.length === 0) return null;
+    const index = this.#faults.findIndex((fault) => fault.operation === operation && path.includes(fault.pathFilter));
+    const fault = this.#faults[index];
+    if (fault === undefined) return null;
+    if (fault.skip > 0) {
+      fault.skip--;
+      return null;
+    }
+    this.#faults.splice(index, 1);
+    return fault.code;
+  }
+
+  #delayMs(operation: SimDiskOperation): number {
+    const isSync = operation === 'sync' || operation === 'sync-directory';
+    const { minMs, maxMs } = isSync ? this.#options.syncLatency : this.#options.otherLatency;
+    return maxMs === minMs ? minMs : minMs + this.#deps.random.float() * (maxMs - minMs);
+  }
+}
+
+const neverSettles = (): void => undefined;
+
+function dirname(path: string): string {
+  return path.slice(0, path.lastIndexOf('/'));
+}
+
+function diskError(code: string, detail: string): Error {
+  return systemError(code, `simulated disk, ${detail}`);
+}
+
+/** The Disk port of one process. */
+class DiskHandle implements Disk {
+  readonly #disk: SimDisk;
+  readonly #process: ProcessState;
+
+  constructor(disk: SimDisk, process: ProcessState) {
+    this.#disk = disk;
+    this.#process = process;
+  }
+
+  makeDirectory(path: string): Promise<void> {
+    return this.#disk.run(this.#process, 'make-directory', path, () => {
+      this.#disk.makeDirectory(path);
+    });
+  }
+  list(path: string): Promise<string[]> {
+    return this.#disk.run(this.#process, 'list', path, () => this.#disk.list(path));
+  }
+  open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
+    return this.#disk.run(
+      this.#process,
+      'open',
+      path,
+      () => new FileHandle(this.#disk, this.#process, path, this.#disk.open(path, mode)),
+    );
+  }
+  rename(from: string, to: string): Promise<void> {
+    return this.#disk.run(this.#process, 'rename', from, () => {
+      this.#disk.rename(from, to);
+    });
+  }
+  remove(path: string): Promise<void> {
+    return this.#disk.run(this.#process, 'remove', path, () => {
+      this.#disk.remove(path);
+    });
+  }
+  syncDirectory(path: string): Promise<void> {
+    return this.#disk.run(this.#process, 'sync-directory', path, () => {
+      this.#disk.syncDirectory(path);
+    });
+  }
+  space(): Promise<DiskSpace> {
+    return this.#disk.run(this.#process, 'space', '', () => this.#disk.space());
+  }
+  lock(directory: string): Promise<DiskLock> {
+    return this.#disk.run(this.#process, 'lock', directory, () => this.#disk.lock(this.#process, directory));
+  }
+}
+
+class FileHandle implements DiskFile {
+  readonly #disk: SimDisk;
+  readonly #process: ProcessState;
+  /** The path at open time, used to match faults. */
+  readonly #path: string;
+  readonly #file: SimFile;
+  #isClosed = false;
+
+  constructor(disk: SimDisk, process: ProcessState, path: string, file: SimFile) {
+    this.#disk = disk;
+    this.#process = process;
+    this.#path = path;
+    this.#file = file;
+  }
+
+  read(position: number, length: number): Promise<Buffer> {
+    return this.#run('read', () => this.#file.read(position, length));
+  }
+
+  /** Reads the caller's buffers only on completion, as a real disk may, to expose premature buffer reuse. */
+  write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
+    return this.#run('write', () => {
+      this.#disk.write(this.#file, position, Buffer.concat(chunks));
+    });
+  }
+
+  async writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
+    await this.write(position, chunks);
+    await this.sync();
+  }
+
+  /** Covers only the writes made before the call. */
+  sync(): Promise<void> {
+    const changeCount = this.#file.changeCount;
+    return this.#run(
+      'sync',
+      () => {
+        this.#file.markSynced(changeCount);
+      },
+      () => {
+        this.#file.markSyncFailed(changeCount);
+      },
+    );
+  }
+
+  truncate(length: number): Promise<void> {
+    return this.#run('truncate', () => {
+      this.#file.truncate(length);
+    });
+  }
+
+  size(): Promise<number> {
+    return this.#run('space', () => this.#file.size);
+  }
+
+  close(): Promise<void> {
+    this.#isClosed = true;
+    return Promise.resolve();
+  }
+
+  #run<T>(operation: SimDiskOperation, action: () => T, onFault?: () => void): Promise<T> {
+    if (this.#isClosed) return Promise.reject(diskError('EBADF', operation));
+    return this.#disk.run(this.#process, operation, this.#path, action, onFault);
+  }
+}

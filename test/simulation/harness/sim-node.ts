@@ -1,0 +1,427 @@
+/**
+ * A simulated machine running one node. Its name, disk and wall clock persist across restarts. Each process gets its
+ * own adapters (clock, disk, network, random, log), all tied to one ProcessGate.
+ *
+ *            start                 opened
+ *   down -------------> starting ----------> up <------> paused
+ *    ^                      |                 |  |
+ *    |    crash, exit       |                 |  | leave completed
+ *    +----------------------+-----------------+  v
+ *                                               gone (permanently)
+ */
+import { assert } from '../../../src/common/domain/assert.ts';
+import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
+import type { WallMs } from '../../../src/common/domain/instant.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { NodeService, NodeView } from '../../../src/node/status/node-service.ts';
+import type { ByteNetwork } from '../../../src/common/ports/byte-network.ts';
+import type { Clock } from '../../../src/common/ports/clock.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
+import type { Log } from '../../../src/common/ports/log.ts';
+import type { Meter } from '../../../src/common/ports/meter.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import type { RegisterStore } from '../../../src/storage/register-store.ts';
+import { checkBodies } from './checkers/bodies.ts';
+import { ProcessGate } from './process-gate.ts';
+import type { WallSkew } from './process-clock.ts';
+import { ProcessClock } from './process-clock.ts';
+import { ProcessDisk } from './process-disk.ts';
+import { ProcessNetwork } from './process-network.ts';
+import type { FileArea, FileOperation } from './fault.ts';
+import type { DiskSnapshot, LatencyRange, SimDisk } from './sim-disk.ts';
+import { SEGMENT_SUFFIX } from './sim-disk.ts';
+import { SimLog } from './sim-log.ts';
+import { SIM_METER } from './sim-meter.ts';
+import type { Simulation } from './simulation.ts';
+import { formatErrorStack } from './simulation.ts';
+import type { Gateway } from './workload.ts';
+
+/** The platform adapters of one process. */
+export interface NodeAdapters {
+  readonly clock: Clock;
+  readonly disk: Disk;
+  readonly network: ByteNetwork;
+  readonly random: Random;
+  readonly log: Log;
+  readonly meter: Meter;
+  /** Exits the process immediately, as after a failed fsync. */
+  readonly exit: (reason: string) => void;
+}
+
+export interface SimNodeConfig {
+  readonly host: string;
+  readonly port: number;
+  /** Addresses to join. The first `bootstrapExpect` of them bootstrap the cluster together. */
+  readonly seeds: readonly string[];
+  readonly bootstrapExpect: number;
+}
+
+/** A running node, as seen by the checkers. */
+export interface NodeProgram {
+  readonly service: NodeService;
+  readonly store: RegisterStore;
+  /** The frequently polled subset of the node's view, which is cheaper to compute. */
+  status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
+  /** The active layout, or null if there is none or it is changing. */
+  layout(): Layout | null;
+  /** Durable log position in bytes (R16). */
+  logPosition(): number;
+  /** Increases with every store change, durable or not. */
+  changes(): number;
+  stop(): Promise<void>;
+}
+
+export type StartProgram = (adapters: NodeAdapters, nodeConfig: SimNodeConfig) => Promise<NodeProgram>;
+
+export interface NetworkAttachment {
+  readonly endpoint: ByteNetwork;
+  /** Closes all of the machine's connections and listeners. */
+  disconnect(): void;
+}
+
+export interface DiskLatencies {
+  readonly syncLatency: { minMs: number; maxMs: number };
+  readonly otherLatency: { minMs: number; maxMs: number };
+}
+
+export interface SimNodeDeps {
+  readonly sim: Simulation;
+  readonly disk: SimDisk;
+  /** Mutable; the disk reads these on every operation. */
+  readonly latencies: DiskLatencies;
+  readonly attachment: NetworkAttachment;
+  readonly startProgram: StartProgram;
+  /** Returns the names of all current nodes, as DNS would. */
+  readonly names: () => readonly string[];
+}
+
+/** Delay before restarting a process that exited, as Kubernetes would. */
+const RESTART_MS = 1000;
+
+/** Path substrings that identify each file area. */
+const AREA_PATHS: Readonly<Record<FileArea, string>> = {
+  log: '/log',
+  staging: '/staging/',
+  bodies: '/bodies/',
+  any: '',
+};
+
+/** An offset inside the first record, after the segment and batch headers. */
+const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
+
+interface NodeProcess {
+  /** Number of disk faults before this process started. The process may exit only if a further fault occurs. */
+  readonly faultsBefore: number;
+  readonly gate: ProcessGate;
+  readonly exited: Promise<void>;
+  readonly onExit: () => void;
+  program: NodeProgram | null;
+  /** Whether client requests are accepted. False during shutdown. */
+  isOpen: boolean;
+}
+
+export class SimNode {
+  readonly name: string;
+  readonly disk: SimDisk;
+  readonly skew: WallSkew = { skewMs: 0 };
+  readonly #deps: SimNodeDeps;
+  #config: SimNodeConfig;
+  readonly #healthy: { readonly syncLatency: LatencyRange; readonly otherLatency: LatencyRange };
+  #process: NodeProcess | null = null;
+  #startCount = 0;
+  #isGone = false;
+  #isPaused = false;
+  /**
+   * The node ID whose disk was rolled back by a snapshot restore or corruption. On detecting this, the node abandons
+   * that identity and exits.
+   */
+  #rolledBackId: string | null = null;
+  #lastNodeId: string | null = null;
+  /** Durable log position when the last process ended. */
+  #durableBefore = 0;
+  #mayExit = false;
+
+  constructor(deps: SimNodeDeps, nodeConfig: SimNodeConfig) {
+    this.#deps = deps;
+    this.#config = nodeConfig;
+    this.disk = deps.disk;
+    this.#healthy = {
+      syncLatency: { ...deps.latencies.syncLatency },
+      otherLatency: { ...deps.latencies.otherLatency },
+    };
+    this.name = `${nodeConfig.host}:${nodeConfig.port}`;
+  }
+
+  /** Whether a process exists, even if it is still starting. */
+  isUp(): boolean {
+    return this.#process !== null;
+  }
+
+  /** Whether the node has permanently left the cluster. */
+  isGone(): boolean {
+    return this.#isGone;
+  }
+
+  isPaused(): boolean {
+    return this.#isPaused;
+  }
+
+  /** Returns the node's current ID, or null if it is not running or its disk was rolled back. */
+  currentId(): NodeId | null {
+    const status = this.program()?.status();
+    return status === undefined || this.isRolledBack() ? null : (status.nodeId as NodeId);
+  }
+
+  /** Whether the disk was rolled back and the node has not detected it yet. */
+  isRolledBack(): boolean {
+    return (
+      this.#rolledBackId !== null && (this.program()?.status().nodeId ?? this.#rolledBackId) === this.#rolledBackId
+    );
+  }
+
+  /** Returns null while the node is down or starting. */
+  program(): NodeProgram | null {
+    return this.#process?.program ?? null;
+  }
+
+  /** Returns the highest supported protocol version, or null while the node is down or starting. */
+  protocolMax(): number | null {
+    return this.program()?.service.view().protocolMax ?? null;
+  }
+
+  gateway(): Gateway | null {
+    const process = this.#process;
+    if (process === null || process.program === null || !process.isOpen || this.#isPaused) return null;
+    return {
+      name: this.name,
+      objects: process.program.service.objects,
+      exited: process.exited,
+      date: () => (this.#deps.sim.clock.wallNow() + this.skew.skewMs) as WallMs,
+      deliver: (run) => {
+        process.gate.deliver(run);
+      },
+    };
+  }
+
+  /** Starts a process in the background. Does nothing if one is running or the node has left. */
+  start(): void {
+    if (this.#process !== null || this.#isGone) return;
+    const { sim, attachment } = this.#deps;
+    const gate = new ProcessGate(sim.clock);
+    const { promise: exited, resolve: onExit } = Promise.withResolvers<void>();
+    const process: NodeProcess = {
+      faultsBefore: this.disk.faultCount(),
+      gate,
+      exited,
+      onExit,
+      program: null,
+      isOpen: true,
+    };
+    this.#process = process;
+    const adapters: NodeAdapters = {
+      clock: new ProcessClock(sim.clock, gate, this.skew),
+      disk: new ProcessDisk(this.disk.boot(), gate),
+      network: new ProcessNetwork(attachment.endpoint, gate),
+      random: sim.random.fork(`${this.name}, life ${this.#startCount++}`),
+      log: new SimLog((level, text) => sim.note(this.name, level === 'info' ? text : `${level}: ${text}`), {}),
+      meter: SIM_METER,
+      exit: (reason) => {
+        if (this.#process === process) this.#handleExit(process, reason);
+      },
+    };
+    sim.note(this.name, 'process starts');
+    this.#deps.startProgram(adapters, this.#resolveConfig()).then(
+      (program) => {
+        if (this.#process !== process) return;
+        process.program = program;
+        // Recovery truncates a corrupt final log batch as if it were a torn write, so only peers can detect the loss.
+        const { nodeId } = program.status();
+        const isShorter = nodeId === this.#lastNodeId && program.logPosition() < this.#durableBefore;
+        if (isShorter && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
+        this.#lastNodeId = nodeId;
+        void this.#checkBodies(process, program);
+      },
+      (error: unknown) => {
+        if (this.#process !== process) return;
+        if (this.#isExitExpected(process)) this.#handleExit(process, String(error));
+        else sim.abort(`${this.name} can't start: ${formatErrorStack(error)}`);
+      },
+    );
+  }
+
+  /** Adds all current nodes to the join addresses, unless this node bootstraps a cluster alone. */
+  #resolveConfig(): SimNodeConfig {
+    const { seeds } = this.#config;
+    if (seeds.length === 0) return this.#config;
+    const others = this.#deps.names().filter((name) => name !== this.name && !seeds.includes(name));
+    return { ...this.#config, seeds: [...seeds, ...others] };
+  }
+
+  crash(): void {
+    if (this.#process === null) return;
+    this.#deps.sim.note(this.name, 'power failure');
+    this.#terminate();
+    this.disk.crash();
+  }
+
+  /** Kills the process but keeps the page cache. */
+  kill(): void {
+    if (this.#process === null) return;
+    this.#deps.sim.note(this.name, 'process is killed');
+    this.#terminate();
+    this.disk.kill();
+  }
+
+  /** Crashes or kills the process right after the next matching disk operation. */
+  crashAfter(operation: FileOperation, area: FileArea, end: 'crash' | 'kill'): void {
+    const { sim } = this.#deps;
+    const run = (): void => {
+      sim.clock.after(0, () => {
+        if (end === 'crash') this.crash();
+        else this.kill();
+      });
+    };
+    this.disk.watchNext({ operation, pathFilter: AREA_PATHS[area], run });
+  }
+
+  /**
+   * Crashes the node and wipes its disk. It rejoins through `seeds`, because its original settings might bootstrap a
+   * second cluster.
+   */
+  wipe(seeds: readonly string[]): void {
+    this.crash();
+    this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
+    this.#deps.sim.note(this.name, 'disk is wiped');
+    this.disk.wipe();
+  }
+
+  /** Permanently removes the machine and its disk. */
+  lose(): void {
+    this.crash();
+    this.#isGone = true;
+    this.#deps.sim.note(this.name, 'machine is permanently lost');
+    this.disk.wipe();
+  }
+
+  /** Crashes the node and restores its disk from the snapshot. */
+  restore(snapshot: DiskSnapshot, seeds: readonly string[]): void {
+    this.#rolledBackId = this.program()?.status().nodeId ?? null;
+    this.crash();
+    this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
+    this.#deps.sim.note(this.name, 'disk is restored from an old snapshot');
+    this.disk.restore(snapshot);
+  }
+
+  pause(): void {
+    if (this.#process === null) return;
+    this.#deps.sim.note(this.name, 'process is paused');
+    this.#isPaused = true;
+    this.#process.gate.pause();
+  }
+
+  resume(): void {
+    if (!this.#isPaused) return;
+    this.#deps.sim.note(this.name, 'process resumes');
+    this.#isPaused = false;
+    this.#process?.gate.resume();
+  }
+
+  /** Fails one matching operation in the file area, after `skip` successful ones. */
+  failDisk(operation: FileOperation | 'read', area: FileArea, code: 'EIO' | 'ENOSPC', skip: number): void {
+    this.disk.failNext(operation, code, skip, AREA_PATHS[area]);
+  }
+
+  /** Flips a bit in the first log record of a stopped node. Returns false if there is no log. */
+  corruptLog(): boolean {
+    const segment = [...this.disk.snapshot().keys()].filter((path) => path.endsWith(SEGMENT_SUFFIX)).sort()[0];
+    if (segment === undefined) return false;
+    this.#deps.sim.note(this.name, 'log is corrupted');
+    this.disk.flipBit(segment, LOG_CORRUPTION_OFFSET, 3);
+    return true;
+  }
+
+  /** Sets whether the process is allowed to exit or fail to start. */
+  expectExits(areExpected: boolean): void {
+    this.#mayExit = areExpected;
+  }
+
+  /** Resizes the volume so that this fraction is used (1 is full). Null restores the original capacity. */
+  fillVolume(usedFraction: number | null): void {
+    this.#deps.sim.note(
+      this.name,
+      usedFraction === null
+        ? 'the volume has free space again'
+        : `the volume is ${Math.round(usedFraction * 100)} % full`,
+    );
+    this.disk.setUsedFraction(usedFraction);
+  }
+
+  /** Sets the sync latency, and a quarter of it for other operations. Null restores the defaults. */
+  slowDisk(syncMs: number | null): void {
+    const { syncLatency, otherLatency } = this.#deps.latencies;
+    Object.assign(syncLatency, syncMs === null ? this.#healthy.syncLatency : { minMs: syncMs, maxMs: syncMs });
+    Object.assign(
+      otherLatency,
+      syncMs === null ? this.#healthy.otherLatency : { minMs: syncMs / 4, maxMs: syncMs / 4 },
+    );
+  }
+
+  /** Shuts the process down gracefully and checks for leaked resources. */
+  async stop(): Promise<void> {
+    const process = this.#process;
+    if (process === null) return;
+    assert(process.program !== null && !this.#isPaused, 'only a running node can be stopped');
+    process.isOpen = false;
+    await Promise.race([process.program.stop(), process.exited]);
+    // Let events due at this instant run.
+    await this.#deps.sim.clock.sleep(1);
+    if (this.#process !== process) return;
+    const leaks = process.gate.openResources();
+    if (leaks.length > 0) this.#deps.sim.fail(`${this.name} leaked resources on shutdown: ${leaks.join(', ')}`);
+    this.#deps.sim.note(this.name, 'process exits');
+    this.#terminate();
+  }
+
+  /** Stops the process once it has left the cluster, as `main` does. */
+  async stopIfLeft(): Promise<void> {
+    if (this.#isGone || this.#isPaused || this.program()?.status().state !== 'left') return;
+    this.#isGone = true;
+    this.#deps.sim.note(this.name, 'has left');
+    await this.stop();
+  }
+
+  /** Whether injected corruption may have destroyed this body, in its own file or inline in the log. */
+  mayHaveLost(bodyId: BodyId): boolean {
+    return this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
+  }
+
+  async #checkBodies(process: NodeProcess, { store }: NodeProgram): Promise<void> {
+    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLost(bodyId));
+    if (this.#process === process) violations.forEach((violation) => this.#deps.sim.fail(violation));
+  }
+
+  /** Whether an exit is expected: it was explicitly allowed, or the disk failed or was rolled back. */
+  #isExitExpected(process: NodeProcess): boolean {
+    return this.#mayExit || this.isRolledBack() || this.disk.faultCount() > process.faultsBefore;
+  }
+
+  /** Handles a process exit. Unsynced writes stay in the page cache. */
+  #handleExit(process: NodeProcess, reason: string): void {
+    this.#deps.sim.note(this.name, `process exits: ${reason}`);
+    if (!this.#isExitExpected(process)) this.#deps.sim.fail(`${this.name} exited unexpectedly: ${reason}`);
+    this.#terminate();
+    this.disk.kill();
+    this.#deps.sim.clock.after(RESTART_MS, () => this.start());
+  }
+
+  #terminate(): void {
+    const process = this.#process;
+    if (process === null) return;
+    this.#durableBefore = process.program?.logPosition() ?? this.#durableBefore;
+    this.#process = null;
+    this.#isPaused = false;
+    process.gate.kill();
+    this.#deps.attachment.disconnect();
+    process.onExit();
+  }
+}

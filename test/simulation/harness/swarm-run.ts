@@ -1,0 +1,131 @@
+/**
+ * Configures full-node simulation runs for swarm testing, in which each seed enables a random subset of faults. Size
+ * limits are scaled down so that log segments, pages and chunks fill up quickly. On one seed in four, an uploaded body
+ * may expire before its write commits.
+ */
+import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
+import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
+import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
+import type { RunCase } from './run-case.ts';
+import { getCaseRules } from './run-case.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
+import { createDhtProgram } from './dht-program.ts';
+import { MixedVersions } from './mixed-versions.ts';
+import { SimRandom, pick } from './sim-random.ts';
+import { WholeNodeRun } from './whole-node-run.ts';
+
+/** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
+const SIM_BODIES: BodyLimits = {
+  inlineBytesMax: 8192,
+  chunkBytes: 16_384,
+  lagBytesMax: 49_152,
+  progressTimeoutMs: 5_000,
+  lingerMs: 1_000,
+  stagingTtlMs: STAGING_TTL_MS,
+};
+/** Shorter than one Paxos round on the slowest simulated network. */
+const SHORT_STAGING_TTL_MS = 400;
+
+/** Automatic removal delays. On half of the seeds, removal happens within the run. */
+const SHORT_REMOVAL_DELAY_MS = 5_000;
+const REMOVAL_DELAYS_MS: readonly number[] = [500, SHORT_REMOVAL_DELAY_MS, 600_000, 600_000];
+/** Tombstone retention: minimal, moderate, or longer than the run. */
+const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.tombstoneGc.ageMs];
+const FAST_TOMBSTONE_GC = { minSinceAcceptMs: 100, staggerMs: 500, passDurationMs: 250, stepMs: 5, scanBatchSize: 3 };
+
+/** Shrinks the ballast file (disk space reserved for emergencies) to a few kilobytes. */
+const SIM_SPACE: SpaceTuning = {
+  sampleMs: 500,
+  ballastBytes: 4096,
+  ballastChunkBytes: 1024,
+  ballastPauseMs: 20,
+  ballastDelayMs: 1_000,
+  retryMs: 200,
+};
+
+export interface SwarmRunOptions {
+  readonly seed: number;
+  /** Maximum transcript lines to keep. */
+  readonly linesMax: number;
+  readonly rules: Rules;
+}
+
+export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
+  return {
+    seed,
+    salt: 0,
+    operations: null,
+    dropped,
+    plan: createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES }).plan,
+  };
+}
+
+export function createCaseRun(runCase: RunCase, linesMax: number): WholeNodeRun {
+  return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase) }, runCase);
+}
+
+export function createSwarmRun(options: SwarmRunOptions): WholeNodeRun {
+  return buildRun(options, null);
+}
+
+function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): WholeNodeRun {
+  const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
+  const tokensPerNode = pick(random, [1, 2, 4]);
+  const bodies: BodyLimits = {
+    ...SIM_BODIES,
+    stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
+  };
+  const outAfterMs = pick(random, REMOVAL_DELAYS_MS);
+  const keyBits = pick(random, [16, 48]);
+  const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
+  const versions = new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions'));
+  const program = createDhtProgram({
+    ring: { keyBits, replicas: 3, tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
+    tuning: {
+      ...NODE_TUNING,
+      bodies,
+      store: {
+        segmentBytes: 2 ** 13,
+        recordCacheBytes: 2 ** 12,
+        bodyCacheBytes: 2 ** 18,
+        stagedBodiesMax: 1000,
+        indexBytesMax: 2 ** 20,
+        maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24 },
+        space: SIM_SPACE,
+      },
+      pageEntriesMax: 3,
+      recordKeysMax: 2,
+      listing: { entriesMax: 3, scanLimit: 5 },
+      antiEntropy: { intervalMs: 5_000, retryMs: 500, retryMaxMs: 5_000 },
+      keyRepair: { ...NODE_TUNING.keyRepair, delayMaxMs: 5_000, scanEntries: 3 },
+      hints: { entriesMax: 8, ageMaxMs: 20_000, intervalMs: 500 },
+      tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
+    },
+    outAfterMs,
+    getVersions: (_name, processRandom) => versions.drawVersions(processRandom),
+    rules,
+  });
+  return new WholeNodeRun(program, {
+    simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
+    disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
+    faults: {
+      removesLostNodes: outAfterMs <= SHORT_REMOVAL_DELAY_MS,
+      initialNodesMin: 1,
+      initialNodesMax: 5,
+      durationMs: 20_000,
+      extraFaultsMax: 14,
+      livenessModeShare: 0.3,
+      disasterShare: 0.15,
+    },
+    workload: { clients: 5, operationsPerClient: 40, durationMsMax: 60_000, thinkMsMax: 1000, attemptsMax: 6, bodies },
+    namesMin: 4,
+    namesMax: 8,
+    bootMsMax: 30_000,
+    quiesceMsMax: 90_000,
+    convergeMsMax: 90_000,
+    runCase,
+    versions,
+    tombstonesMsMax: tombstoneAgeMs <= 3_000 ? 30_000 : null,
+  });
+}

@@ -1,0 +1,455 @@
+/**
+ * One full-node simulation run, in five phases.
+ *
+ * 1. Boot: all initial nodes start serving.
+ *
+ * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode.
+ *
+ * 3. Quiescence: within a time limit, every node must serve in one stable layout.
+ *
+ * 4. Checks: reads, histories, durability, bodies and neighbors. Then one node crashes and every key is read again.
+ *
+ * 5. Shutdown: every node stops gracefully without leaking resources.
+ */
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { compareNames } from '../../../src/common/domain/name-order.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import { checkAcknowledged, type CheckedNode } from './checkers/acknowledged.ts';
+import { checkBodies } from './checkers/bodies.ts';
+import { checkConvergence } from './checkers/convergence.ts';
+import { checkMajorityVersion } from './checkers/majority-version.ts';
+import { checkDurability } from './checkers/durability.ts';
+import { checkOrphanedFiles } from './checkers/orphaned-files.ts';
+import { checkLinearizability } from './checkers/linearizability.ts';
+import { checkListing } from './checkers/listings.ts';
+import { OBJECT_MODEL } from './checkers/object-model.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { checkNeighbors } from './checkers/neighbors.ts';
+import { LivenessCore } from './liveness-core.ts';
+import { DisasterRun } from './disaster.ts';
+import type { LivenessPlan, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
+import { drawDisaster, createFaultPlan } from './fault-plan.ts';
+import type { MixedVersions } from './mixed-versions.ts';
+import { FaultRunner } from './fault-runner.ts';
+import { History } from './history.ts';
+import type { MessageChart } from './message-chart.ts';
+import type { OperationId, RunCase } from './run-case.ts';
+import { SimCluster } from './sim-cluster.ts';
+import type { SimDiskOptions } from './sim-disk.ts';
+import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
+import type { NodeProgram, SimNode, StartProgram } from './sim-node.ts';
+import { chance, pick } from './sim-random.ts';
+import type { SimulationOptions, SimulationResult } from './simulation.ts';
+import { Simulation } from './simulation.ts';
+import type { WorkloadOptions } from './workload.ts';
+import { Workload } from './workload.ts';
+
+export interface WholeNodeRunOptions {
+  readonly simulation: SimulationOptions;
+  readonly disk: SimDiskOptions;
+  readonly faults: FaultPlanOptions;
+  readonly workload: Omit<WorkloadOptions, 'names'>;
+  readonly namesMin: number;
+  readonly namesMax: number;
+  /** Virtual milliseconds allowed for startup. */
+  readonly bootMsMax: number;
+  readonly quiesceMsMax: number;
+  /** Virtual milliseconds allowed for replicas to converge, enough for several anti-entropy rounds. */
+  readonly convergeMsMax: number;
+  /** An explicit case, or null to derive everything from the seed. */
+  readonly runCase: Pick<RunCase, 'salt' | 'plan' | 'operations'> | null;
+  /** Null if all nodes run the same version. */
+  readonly versions: MixedVersions | null;
+  /** Virtual milliseconds allowed for tombstone GC after quiescence. Null if tombstones outlive the run. */
+  readonly tombstonesMsMax: number | null;
+}
+
+export interface WholeNodeRunResult extends SimulationResult {
+  /** Counters for faults, operation outcomes and other events. */
+  readonly counts: ReadonlyMap<string, number>;
+}
+
+const UPGRADE_DOWNTIME_MS = 300;
+const MAX_SEARCH_STEPS = 1_000_000;
+/** The orphaned file check is skipped if the staging TTL exceeds this. */
+const MAX_SHORT_TTL_MS = 5_000;
+/** A partitioned sender keeps a partial file alive for up to 15 s (a 10 s stall timeout and a 5 s retry). */
+const ORPHAN_GRACE_MS = 25_000;
+/** The body check is retried if it is the first to detect a corruption, because repair starts a second later. */
+const MAX_BODY_CHECK_ATTEMPTS = 5;
+const REPAIR_WAIT_MS = 5_000;
+/** Key prefixes. The last two sort differently in UTF-8 and UTF-16. */
+const KEY_PREFIXES: readonly string[] = ['', 'a/', '', '\u{ff5e}/b/', '\u{10400}/'];
+
+export class WholeNodeRun {
+  readonly plan: FaultPlan;
+  readonly #options: WholeNodeRunOptions;
+  readonly #sim: Simulation;
+  readonly #random: Random;
+  readonly #cluster: SimCluster;
+  readonly #network: SimNetwork;
+  readonly #history = new History();
+  readonly #faults: FaultRunner;
+  readonly #workload: Workload;
+  readonly #names: readonly string[];
+  #nextPort = 1;
+  /** In liveness mode, the core is the healed majority that must make progress while the other nodes stay faulty. */
+  #core: LivenessCore | null = null;
+  #upgrades = 0;
+  #livenessRuns = 0;
+  #disasters = 0;
+
+  constructor(startProgram: StartProgram, options: WholeNodeRunOptions) {
+    this.#options = options;
+    const sim = new Simulation(options.simulation);
+    this.#sim = sim;
+    this.#random = sim.random.fork('run');
+    const { runCase } = options;
+    const salt = runCase === null || runCase.salt === 0 ? '' : ` ${runCase.salt}`;
+    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork(`network${salt}`) }, HEALTHY_NETWORK);
+    this.plan = runCase?.plan ?? {
+      ...createFaultPlan(sim.random.fork('faults'), options.faults),
+      disaster: drawDisaster(sim.random.fork('disaster'), options.faults.disasterShare),
+    };
+    const kept = runCase?.operations ?? null;
+    const operations = kept === null ? null : new Set(kept);
+    this.#cluster = new SimCluster({ sim, network: this.#network, startProgram }, { disk: options.disk });
+    this.#faults = new FaultRunner({
+      sim,
+      cluster: this.#cluster,
+      network: this.#network,
+      addNode: () => {
+        this.#join();
+      },
+    });
+    const nameCount = options.namesMin + this.#random.below(options.namesMax - options.namesMin + 1);
+    this.#names = Array.from(
+      { length: nameCount },
+      (_, i) => `${KEY_PREFIXES[i % KEY_PREFIXES.length] ?? ''}file ${i}`,
+    );
+    this.#workload = new Workload(
+      {
+        clock: sim.clock,
+        random: sim.random.fork('clients'),
+        history: this.#history,
+        gateways: () => this.#cluster.gateways().filter(({ name }) => this.#core?.acceptsClients(name) ?? true),
+        includes: (operation) => operations?.has(operation) ?? true,
+        onStored: (name, version) => {
+          this.#checkAcknowledged(name, version);
+        },
+        note: (source, text) => sim.note(source, text),
+        fail: (violation) => sim.fail(violation),
+      },
+      { ...options.workload, names: this.#names },
+    );
+  }
+
+  /** Returns the operations that clients started. */
+  operations(): readonly OperationId[] {
+    return this.#workload.operations;
+  }
+
+  /** Records every message and transcript line in the chart. */
+  attachChart(chart: MessageChart): void {
+    this.#network.watchFrames((from, to, frame) => {
+      chart.frame(this.#sim.clock.nowMs(), from, to, frame);
+    });
+    this.#sim.transcript.watch((atMs, source, text) => {
+      chart.line(atMs, source, text);
+    });
+  }
+
+  /** Fails the run with an error caught by the host process, such as an unhandled rejection. */
+  abort(text: string): void {
+    this.#sim.abort(text);
+  }
+
+  async run(): Promise<WholeNodeRunResult> {
+    const result = await this.#sim.run(() => this.#main());
+    const { counts: faults } = this.#faults;
+    const counts = new Map<string, number>([
+      ...faults,
+      ...this.#workload.counts,
+      ['layouts', this.#cluster.layouts.count()],
+      ['liveness mode runs', this.#livenessRuns],
+      ['disasters', this.#disasters],
+      ['upgrades at the end', this.#upgrades],
+    ]);
+    if (faults.has('crash') || faults.has('crash-all')) counts.set('runs with a crash', 1);
+    if (faults.has('join') || faults.has('leave')) counts.set('runs with a layout change', 1);
+    return { ...result, counts };
+  }
+
+  async #main(): Promise<void> {
+    const { plan } = this;
+    this.#boot(plan.initialNodes);
+    if (!(await this.#waitForQuiescence(this.#options.bootMsMax, 'started'))) return;
+    await Promise.all([this.#workload.run(), this.#faults.run(plan)]);
+    this.#faults.finish();
+    if (plan.livenessMode !== null) await this.#runLivenessMode(plan.livenessMode);
+    if (this.#sim.hasFailed()) return;
+    await this.#upgrade();
+    this.#sim.note('run', 'all faults have ended');
+    if (!(await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced'))) return;
+    if (!(await this.#converge())) return;
+    await this.#check();
+    if (this.#sim.hasFailed()) return;
+    await this.#readWithOneNodeDown();
+    this.#checkHistory();
+    if (plan.disaster !== null && !this.#sim.hasFailed()) await this.#runDisaster(plan.disaster);
+    if (this.#sim.hasFailed()) return;
+    this.#cluster.stopWatching();
+    await Promise.all(this.#cluster.nodes().map((node) => node.stop()));
+  }
+
+  /** Restarts the nodes that still run an older version, one at a time. */
+  async #upgrade(): Promise<void> {
+    const { versions } = this.#options;
+    if (versions === null || !versions.isMixed) return;
+    versions.end();
+    for (const node of this.#cluster.nodes()) {
+      if (!node.isUp() || node.protocolMax() === PROTOCOL_VERSIONS.max) continue;
+      this.#upgrades++;
+      node.kill();
+      await this.#sim.clock.sleep(UPGRADE_DOWNTIME_MS);
+      node.start();
+    }
+  }
+
+  /** Starts the initial nodes, which either bootstrap together or join through an earlier node. */
+  #boot(count: number): void {
+    const names = Array.from({ length: count }, () => `node:${this.#nextPort++}`);
+    const isJointBootstrap = chance(this.#random, 0.5);
+    for (const [index, name] of names.entries()) {
+      const port = Number(name.slice('node:'.length));
+      const seeds = isJointBootstrap ? names : index === 0 ? [] : [pick(this.#random, names.slice(0, index))];
+      this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: isJointBootstrap ? count : 1 });
+    }
+  }
+
+  #join(): SimNode {
+    const seeds = this.#cluster.nodes().map(({ name }) => name);
+    return this.#cluster.add({ host: 'node', port: this.#nextPort++, seeds, bootstrapExpect: 1 });
+  }
+
+  async #runLivenessMode(end: LivenessPlan): Promise<void> {
+    const { bootMsMax, quiesceMsMax } = this.#options;
+    const isUp = (): boolean => this.#cluster.nodes().every((node) => node.program() !== null);
+    if (!(await this.#sim.waitUntil(isUp, bootMsMax, 50))) return;
+    const core = LivenessCore.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, end);
+    if (core === null) return;
+    core.injectOutsideFaults(null);
+    this.#core = core;
+    this.#livenessRuns++;
+    const mayGrow = core.canGrow();
+    const joiningNode = this.#join();
+    core.add(joiningNode);
+    const hasGrown = await this.#sim.waitUntil(
+      () => this.#sim.hasFailed() || core.describeInstability(joiningNode) === null,
+      quiesceMsMax,
+      50,
+    );
+    if (mayGrow && !hasGrown && core.canGrow())
+      this.#sim.fail(
+        `the core made no progress within ${quiesceMsMax} ms: ${core.describeInstability(joiningNode) ?? ''}`,
+      );
+    for (const name of this.#names) {
+      if (!core.hasQuorumFor(name)) continue;
+      const isRead = (await this.#workload.get('core', name, this.#random, 'whole')) !== undefined;
+      const isWritten = await this.#workload.putSmall('core', name, this.#random);
+      if (core.hasQuorumFor(name) && !(isRead && isWritten))
+        this.#sim.fail(`"${name}" can't be ${isRead ? 'written' : 'read'} although the core has a quorum`);
+    }
+    this.#core = null;
+    this.#faults.finish();
+  }
+
+  async #runDisaster(disaster: Disaster): Promise<void> {
+    const run = new DisasterRun({
+      sim: this.#sim,
+      random: this.#sim.random.fork('disaster run'),
+      cluster: this.#cluster,
+      history: this.#history,
+      workload: this.#workload,
+      names: this.#names,
+      addNode: () => {
+        this.#join();
+      },
+    });
+    if (await run.run(disaster)) this.#disasters++;
+  }
+
+  async #waitForQuiescence(timeoutMs: number, milestone: string): Promise<boolean> {
+    const startMs = this.#sim.clock.nowMs();
+    const isQuiescent = await this.#sim.waitUntil(
+      () => this.#sim.hasFailed() || this.#cluster.isQuiescent(),
+      timeoutMs,
+      50,
+    );
+    if (this.#sim.hasFailed()) return false;
+    if (isQuiescent)
+      this.#sim.note('run', `the cluster ${milestone} within ${Math.round(this.#sim.clock.nowMs() - startMs)} ms`);
+    else
+      this.#sim.fail(
+        `the cluster has not ${milestone} within ${timeoutMs} ms: ${this.#cluster.describeInstability() ?? ''}`,
+      );
+    return isQuiescent;
+  }
+
+  /** Waits for replicas to converge without read repair. */
+  async #converge(): Promise<boolean> {
+    const difference = (): string | null =>
+      checkConvergence(this.#names, this.#cluster.programs(), this.#hadClockFault());
+    if (
+      await this.#sim.waitUntil(() => this.#sim.hasFailed() || difference() === null, this.#options.convergeMsMax, 200)
+    )
+      return !this.#sim.hasFailed();
+    this.#sim.fail(`not repaired within ${this.#options.convergeMsMax} ms: ${difference() ?? ''}`);
+    return false;
+  }
+
+  #hadClockFault(): boolean {
+    return this.#faults.counts.has('clock-skew') || this.#faults.counts.has('clock-jump');
+  }
+
+  /** Checks that all tombstones are purged. Skipped after clock faults, which can create future-dated tombstones. */
+  async #checkTombstoneGc(): Promise<void> {
+    const { tombstonesMsMax } = this.#options;
+    if (tombstonesMsMax === null || this.#hadClockFault()) return;
+    const findTombstones = (): readonly string[] =>
+      this.#cluster.nodes().flatMap((node) => {
+        const tombstones = node.program()?.store.totals().tombstones ?? 0;
+        return tombstones === 0 ? [] : [`${node.name} has ${tombstones}`];
+      });
+    if (!(await this.#sim.waitUntil(() => findTombstones().length === 0, tombstonesMsMax, 50)))
+      this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);
+  }
+
+  async #findBodyViolations(node: SimNode, program: NodeProgram): Promise<readonly string[]> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await checkBodies(node.name, program.store, (bodyId) => node.mayHaveLost(bodyId));
+      } catch (error) {
+        if (
+          !(error instanceof DhtError) ||
+          error.code !== 'DHT_ERR_DATA_DAMAGED' ||
+          attempt === MAX_BODY_CHECK_ATTEMPTS
+        )
+          throw error;
+        await this.#sim.waitUntil(() => this.#sim.hasFailed(), REPAIR_WAIT_MS, 50);
+      }
+    }
+  }
+
+  async #check(): Promise<void> {
+    const areNeighborsCorrect = (): boolean => checkNeighbors(this.#cluster.views()).length === 0;
+    if (!(await this.#sim.waitUntil(areNeighborsCorrect, 5000, 50)))
+      checkNeighbors(this.#cluster.views()).forEach((violation) => this.#sim.fail(violation));
+    for (const node of this.#cluster.nodes()) {
+      const program = node.program();
+      if (program === null) continue;
+      for (const violation of await this.#findBodyViolations(node, program)) this.#sim.fail(violation);
+    }
+    await this.#checkTombstoneGc();
+    const present: string[] = [];
+    for (const name of this.#names) {
+      const tag = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (tag === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
+      else this.#expectDurable(name, tag);
+      if (typeof tag === 'string') present.push(name);
+      const violation = await checkMajorityVersion(name, this.#cluster.programs());
+      if (violation !== null) this.#sim.fail(violation);
+    }
+    await this.#checkListing(present);
+    await this.#checkOrphanedFiles();
+  }
+
+  #checkAcknowledged(name: string, version: string): void {
+    const layout = this.#cluster.newestLayout();
+    const nodes = this.#cluster.nodes().flatMap((node) => {
+      const nodeId = node.currentId();
+      const program = node.program();
+      if (nodeId === null || program === null) return [];
+      const { store } = program;
+      return [
+        {
+          nodeId,
+          store: {
+            head: (key) => store.head(key),
+            watermark: (key) => store.watermark(key),
+            hasBody: (key, bodyId) => store.hasBody(key, bodyId) || node.mayHaveLost(bodyId),
+          },
+        } satisfies CheckedNode,
+      ];
+    });
+    const violation = layout === null ? null : checkAcknowledged(name, version, layout, nodes);
+    if (violation !== null) this.#sim.fail(violation);
+  }
+
+  /** Checks that unreferenced files are deleted (I20). */
+  async #checkOrphanedFiles(): Promise<void> {
+    const { stagingTtlMs, lingerMs } = this.#options.workload.bodies;
+    if (stagingTtlMs > MAX_SHORT_TTL_MS) return;
+    const findOrphans = (): readonly string[] =>
+      this.#cluster.nodes().flatMap((node) => {
+        const program = node.program();
+        return program === null
+          ? []
+          : checkOrphanedFiles(
+              node.name,
+              node.disk.files().map(([path]) => path),
+              program.store,
+            );
+      });
+    await this.#sim.waitUntil(() => findOrphans().length === 0, 4 * stagingTtlMs + 2 * lingerMs + ORPHAN_GRACE_MS, 100);
+    for (const violation of findOrphans()) this.#sim.fail(violation);
+  }
+
+  /** Checks that a listing returns exactly the readable keys. */
+  async #checkListing(present: readonly string[]): Promise<void> {
+    const listing = await this.#workload.listAll('checker', this.#random, '', null, 3);
+    const expected = present.toSorted(compareNames).join(', ');
+    const listed = listing?.names.join(', ') ?? 'an error';
+    if (listed !== expected)
+      this.#sim.fail(`expected keys ${expected} in steady state, but the listing returned ${listed}`);
+  }
+
+  /** Checks that every key stays readable with one node down. */
+  async #readWithOneNodeDown(): Promise<void> {
+    const nodes = this.#cluster.nodes();
+    if (nodes.length < 3) return;
+    const victim = pick(this.#random, nodes);
+    victim.crash();
+    for (const name of this.#names) {
+      const tag = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (tag === undefined) this.#sim.fail(`"${name}" can't be read without ${victim.name}`);
+      else this.#expectDurable(name, tag);
+    }
+    victim.start();
+    await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced');
+  }
+
+  #expectDurable(name: string, tag: string | null): void {
+    const violation = checkDurability(name, this.#history.entries(), tag);
+    if (violation !== null) this.#sim.fail(violation);
+  }
+
+  #checkHistory(): void {
+    for (const listing of this.#workload.listings) {
+      checkListing(listing, this.#history.entries(), this.#names).forEach((violation) => this.#sim.fail(violation));
+    }
+    const check = checkLinearizability(this.#history.entries(), OBJECT_MODEL, MAX_SEARCH_STEPS);
+    if (check.kind === 'undecided')
+      this.#sim.fail(
+        `the linearizability check of "${check.key}" exceeded ${MAX_SEARCH_STEPS} steps and is inconclusive`,
+      );
+    if (check.kind !== 'violation') return;
+    const stuck = check.stuck.map(
+      ({ client, op, result }) => `${client}: ${JSON.stringify(op)} -> ${JSON.stringify(result)}`,
+    );
+    this.#sim.fail(
+      `"${check.key}" is not linearizable: after ${check.prefix.length} operations none of these can follow: ` +
+        `${stuck.join('; ')}`,
+    );
+  }
+}

@@ -1,0 +1,84 @@
+/** Checks that the table in README.md lists every rule flag, and that each listed test disables that flag. */
+import { readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+
+const ROOT = path.resolve(import.meta.dirname, '..');
+
+interface Row {
+  readonly rule: string;
+  readonly flag: string;
+  readonly tests: readonly string[];
+}
+
+const ROWS: readonly Row[] = readFileSync(path.join(import.meta.dirname, 'README.md'), 'utf8')
+  .split('\n')
+  .filter((line) => line.startsWith('| ') && !line.startsWith('| rule '))
+  .map((line) => {
+    const [rule = '', , flag = '', , tests = ''] = line
+      .split('|')
+      .slice(1)
+      .map((cell) => cell.trim());
+    return {
+      rule,
+      flag: flag.replaceAll('`', ''),
+      tests: tests.split(',').map((name) => name.trim().replaceAll('`', '')),
+    };
+  });
+
+const FILES = new Map(
+  ['must-fail', 'swarm'].flatMap((directory) =>
+    readdirSync(path.join(ROOT, directory))
+      .filter((name) => name.endsWith('.test.ts'))
+      .map((name): [string, string] => [
+        name.replace('.test.ts', ''),
+        readFileSync(path.join(ROOT, directory, name), 'utf8'),
+      ]),
+  ),
+);
+
+/** Rules that the design prototypes tested, with random runs or a directed scenario. */
+const PROTOTYPED_RULES = [
+  'L1',
+  'L2',
+  'L5',
+  'L6',
+  'L7',
+  'L8',
+  'L9',
+  'L10',
+  'R1',
+  'R2',
+  'R5',
+  'R6',
+  'R7',
+  'R8',
+  'R9',
+  'R10',
+  'R11',
+  'R12',
+  'R13',
+  'R14',
+  'R15',
+  'R16',
+];
+
+test('the table lists exactly the existing rule flags', () => {
+  const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'since', 'isEpochInBallot'];
+  expect([...new Set(ROWS.map((row) => row.flag))].sort()).toEqual([...new Set(flags)].sort());
+});
+
+test('the table lists every rule that the design prototypes tested', () => {
+  expect(PROTOTYPED_RULES.filter((rule) => !ROWS.some((row) => row.rule.startsWith(`${rule} `)))).toEqual([]);
+});
+
+test.each(ROWS.flatMap(({ rule, flag, tests }) => tests.map((name): [string, string, string] => [flag, name, rule])))(
+  '%s is disabled in %s: %s',
+  (flag, name) => {
+    const source = FILES.get(name) ?? '';
+    expect(source.includes(`'${flag}'`) || source.includes(`{ ${flag}: `) || source.includes(`${flag}: false`)).toBe(
+      true,
+    );
+  },
+);

@@ -1,0 +1,208 @@
+/**
+ * Disables one protocol rule at a time. The model checker must then find a violation in a small configuration (scope)
+ * that otherwise has none. R and L numbers refer to protocol#rules.
+ */
+import { describe, expect, test } from '@jest/globals';
+import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
+import { ALL_LAYOUT_PAXOS_RULES, type LayoutPaxosRules } from '../harness/explorer/layout-paxos-rules.ts';
+import type { LayoutPaxosScope } from '../harness/explorer/layout-paxos-scope.ts';
+import { SMALL_LAYOUT_PAXOS_SCOPES } from '../harness/explorer/layout-paxos-scopes.ts';
+import { LayoutPaxosSpace } from '../harness/explorer/layout-paxos-space.ts';
+import { toNodeId, type RegisterScope } from '../harness/explorer/register-scope.ts';
+import { get, MOVEMENT_SCOPE, BASE_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
+import { RegisterSpace } from '../harness/explorer/register-space.ts';
+import { startAfter, search } from '../harness/explorer/search.ts';
+import { SinceSpace } from '../harness/explorer/since-space.ts';
+import { SINCE_SCOPE } from '../harness/explorer/targets.ts';
+
+const MAX_STATES = 100_000;
+
+const PURGE_SCOPE: RegisterScope = {
+  ...BASE_SCOPE,
+  hasTombstoneGc: true,
+  actors: [put('none', 10), remove('none', 11)],
+};
+
+const CRASH_SCOPE: RegisterScope = { ...BASE_SCOPE, hasCrashes: true };
+
+const CASES: readonly (readonly [title: string, rule: keyof Rules, scope: RegisterScope])[] = [
+  [
+    'R1, a promise is lost in a crash',
+    'enforcesPromiseCeiling',
+    { ...CRASH_SCOPE, initial: 'absent', actors: [put('absent', 10), put('absent', 11), get()] },
+  ],
+  [
+    'R5, the same ballot is promised twice',
+    'promiseStrictlyAbove',
+    { ...BASE_SCOPE, actors: [put('none', 10), put('none', 10), get()] },
+  ],
+  ['R6, a replica accepts a ballot below that of a purged tombstone', 'watermarkStopsAccept', PURGE_SCOPE],
+  ['R8, a read without write-back', 'readWriteBack', { ...BASE_SCOPE, actors: [put('none', 10), get()] }],
+  [
+    'R8, a one-round read compares versions instead of ballots',
+    'readEqualBallots',
+    { ...BASE_SCOPE, actors: [put('none', 10), put('first', 11), get(12), get()] },
+  ],
+  [
+    'R9, a retry is applied twice',
+    'idempotentRetry',
+    { ...BASE_SCOPE, actors: [put('none', 10, 12), put('none', 11), get()] },
+  ],
+  [
+    'R9, a write is retried after tombstone GC purged the record of its first attempt',
+    'retryChecksPurgedHistory',
+    { ...BASE_SCOPE, initial: 'absent', hasTombstoneGc: true, actors: [put('none', 10, 12), remove('none', 11)] },
+  ],
+  [
+    'R10, anti-entropy ignores a promise',
+    'repairRespectsPromise',
+    { ...BASE_SCOPE, maxRepairs: 1, actors: [put('none', 10), put('first', 11), get()] },
+  ],
+  [
+    'R12, anti-entropy restores a value older than a purged tombstone',
+    'watermarkStopsRepair',
+    { ...PURGE_SCOPE, maxRepairs: 1 },
+  ],
+  ['R13, a tombstone is purged when only a majority holds it', 'purgeRequiresAllReplicas', PURGE_SCOPE],
+  [
+    'R13, a replica purges a key without rechecking that it is still a tombstone',
+    'purgeRechecksTombstone',
+    { ...BASE_SCOPE, hasTombstoneGc: true, actors: [remove('none', 11), put('none', 12)] },
+  ],
+  ['R13, a replica does not record the ballot of a purged tombstone', 'purgeRaisesWatermark', PURGE_SCOPE],
+  [
+    'L7, a write during a rebalance needs only a quorum of the new replicas',
+    'jointQuorum',
+    { ...MOVEMENT_SCOPE, actors: [put('none', 10)] },
+  ],
+  ['L7, a replica serves requests from another epoch', 'epochFence', { ...MOVEMENT_SCOPE, actors: [put('none', 10)] }],
+  [
+    'L8, replicas that stay in the replica set do not catch up during a rebalance',
+    'retainedCatchUp',
+    { ...MOVEMENT_SCOPE, actors: [put('none', 10)] },
+  ],
+  [
+    'L10, a node keeps stale data when it regains a token range',
+    'discardsStaleRanges',
+    { ...MOVEMENT_SCOPE, initial: 'purged', staleNodes: [toNodeId('d')] },
+  ],
+];
+
+describe('the register model checker finds a violation with a rule disabled:', () => {
+  test.each(CASES)(
+    '%s',
+    (_title, rule, scope) => {
+      const baseline = search(new RegisterSpace(scope), MAX_STATES);
+      expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
+      const faulty = search(new RegisterSpace({ ...scope, rules: { ...ALL_RULES, [rule]: false } }), MAX_STATES);
+      expect(faulty.violation).not.toBeNull();
+      console.log(
+        `${rule} disabled: caught after ${faulty.states} of ${baseline.states} states, in ` +
+          `${faulty.violation?.trace.length} steps: ${faulty.violation?.message}`,
+      );
+    },
+    60_000,
+  );
+});
+
+/**
+ * The full scope is too large to search, so the search starts after a fixed prefix. One replica accepts v0 and the
+ * other two promise a higher ballot. One of those two loses its promise in a crash and the other accepts v1. The
+ * replica set then changes.
+ */
+describe('the register model checker finds a violation in catch-up with R1 disabled', () => {
+  const scope: RegisterScope = {
+    ...MOVEMENT_SCOPE,
+    hasCrashes: true,
+    actors: [put('none', 10), put('first', 11), get()],
+  };
+  test.each([
+    ['when the replica holding the record leaves', 'A', 'B', 'C'],
+    ['when the replica holding the record stays', 'B', 'A', 'C'],
+  ])('%s', (_title, holder, crashed, other) => {
+    const tracePrefix = [
+      ...[holder, crashed].map((letter) => `^PREPARE 1.10c .* reaches ${letter}`),
+      `^ACCEPT v0.* reaches ${holder}`,
+      ...[crashed, other].map((letter) => `^PREPARE 1.11c .* reaches ${letter}`),
+      `^${crashed} crashes`,
+      `^ACCEPT v1.* reaches ${other}`,
+      '^layout 2 is decided',
+    ].map((text) => new RegExp(text));
+    const baseline = search(startAfter(new RegisterSpace(scope), tracePrefix), MAX_STATES);
+    expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
+    const rules = { ...ALL_RULES, enforcesPromiseCeiling: false };
+    const faulty = search(startAfter(new RegisterSpace({ ...scope, rules }), tracePrefix), MAX_STATES);
+    expect(faulty.violation?.message).toMatch('would return v1');
+  });
+});
+
+/** R11 must be disabled too: when catch-up transfers promises, this scope has no violation even without R2. */
+test('the register model checker finds a violation when ballots omit the epoch (R2) and R11 is disabled', () => {
+  const rules = { ...ALL_RULES, catchUpKeepsPromises: false };
+  const scope: RegisterScope = {
+    ...MOVEMENT_SCOPE,
+    rules,
+    actors: [put('first', 20), put('none', 10)],
+    isEpochInBallot: false,
+  };
+  const faulty = search(new RegisterSpace(scope), 1_000_000);
+  console.log(`R2 disabled: caught after ${faulty.states} states: ${faulty.violation?.message}`);
+  expect(faulty.violation?.message).toMatch('would return');
+}, 60_000);
+
+const [CHANGE_SCOPE, , COMPLETION_SCOPE, , LEAVE_SCOPE] = SMALL_LAYOUT_PAXOS_SCOPES as readonly [
+  LayoutPaxosScope,
+  LayoutPaxosScope,
+  LayoutPaxosScope,
+  LayoutPaxosScope,
+  LayoutPaxosScope,
+];
+const LAYOUT_PAXOS_CASES: readonly (readonly [
+  title: string,
+  change: Partial<LayoutPaxosRules>,
+  scope: LayoutPaxosScope,
+  violation: RegExp,
+])[] = [
+  [
+    'L1, an acceptor reads its Paxos state before it adopts the layout in the request',
+    { adoptBeforeSlot: false },
+    COMPLETION_SCOPE,
+    /next epoch/,
+  ],
+  ["L1, a vote isn't durable before its reply", { voteDurable: false }, CHANGE_SCOPE, /fork/],
+  ['L2, an accepted value is treated as decided', { acceptedIsNotDecided: false }, CHANGE_SCOPE, /never chosen/],
+  ['L2, a proposer ignores previously accepted values', { adoptHighest: false }, CHANGE_SCOPE, /fork/],
+  [
+    'L9, a leaving node exits before the next voters have the layout',
+    { leavingNodeAwaitsQuorum: false },
+    LEAVE_SCOPE,
+    /stuck/,
+  ],
+];
+
+describe('the layout Paxos model checker finds a violation with a rule disabled:', () => {
+  test.each(LAYOUT_PAXOS_CASES)(
+    '%s',
+    (_title, change, scope, violation) => {
+      const faulty = search(
+        new LayoutPaxosSpace({ ...scope, rules: { ...ALL_LAYOUT_PAXOS_RULES, ...change } }),
+        MAX_STATES,
+      );
+      console.log(`${JSON.stringify(change)}: caught after ${faulty.states} states: ${faulty.violation?.message}`);
+      expect(faulty.violation?.message).toMatch(violation);
+    },
+    60_000,
+  );
+});
+
+describe('the model checker finds a violation if the epoch at which a node gained a range is wrong (L10):', () => {
+  test.each([{ since: 'ignored' }, { since: 'stable' }, { since: 'per-range' }] as const)(
+    '%p',
+    (change) => {
+      const faulty = search(new SinceSpace({ ...SINCE_SCOPE, ...change }), MAX_STATES);
+      console.log(`since ${change.since}: caught after ${faulty.states} states: ${faulty.violation?.message}`);
+      expect(faulty.violation?.message).toMatch(/discards valid data|keeps stale data/);
+    },
+    60_000,
+  );
+});

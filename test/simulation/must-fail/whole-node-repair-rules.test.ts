@@ -1,0 +1,44 @@
+/** Replicas must fail to converge when the anti-entropy ballot rule (R12) is disabled. */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import { equalBallots, HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
+import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { KEY_BITS, Scenario } from '../../support/scenario.ts';
+
+/** Far ahead of every clock in the run. */
+const AHEAD_MS = 3_600_000;
+
+/** One replica promises a ballot an hour in the future, so it rejects writes that the others accept. */
+async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
+  const scenario = new Scenario(rules);
+  return scenario.run(async () => {
+    const [a, , c] = await scenario.bootstrap(['node:1', 'node:2', 'node:3']);
+    const [first, third] = [must(a, 'a'), must(c, 'c')];
+    await scenario.put(first, 'file', 'before');
+    await scenario.sleep(100);
+    const key = objectKey('file', KEY_BITS);
+    const { store } = scenario.program(third);
+    const before = must(store.head(key), 'the record');
+    await store.promise(
+      key,
+      'file',
+      { ...before.accepted, hlc: before.accepted.hlc + AHEAD_MS * HLC_STEPS_PER_MS },
+      null,
+    );
+    expect(await scenario.put(first, 'file', 'after')).toBe('stored');
+    await scenario.sleep(20_000);
+    const ballots = [first, third].map((node) => must(scenario.program(node).store.head(key), 'the record').accepted);
+    if (!equalBallots(must(ballots[0], 'a ballot'), must(ballots[1], 'a ballot')))
+      scenario.sim.fail('a replica still lacks the record');
+  });
+}
+
+describe('repair', () => {
+  test('updates a replica with a far-future promise only if anti-entropy uses a higher ballot', async () => {
+    expect(await runWithFuturePromise(ALL_RULES)).toEqual([]);
+    expect((await runWithFuturePromise({ ...ALL_RULES, antiEntropyRaisesBallot: false })).join('\n')).toMatch(
+      /still lacks the record/,
+    );
+  });
+});

@@ -1,0 +1,347 @@
+/**
+ * Directed full-node scenarios that pass with all rules and fail with one rule disabled. This shows that the node
+ * enforces the rule and that the checkers detect its absence.
+ */
+import { describe, expect, test } from '@jest/globals';
+import { must } from '../../../src/common/domain/assert.ts';
+import type { OpId } from '../../../src/common/domain/ids.ts';
+import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
+import type { Rules } from '../../../src/common/domain/rules.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { hasher, objectKey } from '../../../src/common/domain/hasher.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { KEY_BITS, Scenario, SYNC_MS, TRANSIT_MS } from '../../support/scenario.ts';
+
+const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
+/** Time from the start of a put until its ACCEPT is sent: a PREPARE round trip and one fsync. */
+const ACCEPT_SENT_MS = 2 * TRANSIT_MS + SYNC_MS;
+
+/** Time for every node to declare a failed peer down. */
+const FAILURE_DETECTION_MS = 12_000;
+
+type Script = (scenario: Scenario) => Promise<void>;
+
+async function startThreeNodes(scenario: Scenario): Promise<readonly [SimNode, SimNode, SimNode]> {
+  const nodes = await scenario.bootstrap(NODE_NAMES);
+  // Open all peer connections up front so that connection setup does not affect timing.
+  for (const node of nodes) await scenario.put(node, 'something else', 'to warm up');
+  const [a, b, c] = nodes;
+  return [must(a, 'a'), must(b, 'b'), must(c, 'c')];
+}
+
+/** Writes through `a` so that `c` misses the write, then crashes `a` to discard the hint for `c`. */
+async function putWithout(scenario: Scenario, name: string, body: string, a: SimNode, c: SimNode): Promise<void> {
+  scenario.network.block(a.name, c.name);
+  await scenario.put(a, name, body);
+  scenario.network.resetConnections(c.name);
+  a.crash();
+  scenario.network.heal(a.name, c.name);
+  a.start();
+  await scenario.until(
+    () => a.program()?.service.view().state === 'serving',
+    () => 'the coordinator has restarted',
+  );
+}
+
+/** Acknowledged writes must survive a power failure on all nodes. */
+const powerFailureAfterAck: Script = async (scenario) => {
+  const nodes = await startThreeNodes(scenario);
+  for (const node of nodes) node.slowDisk(100);
+  const names = ['one', 'two', 'three', 'four'];
+  for (const name of names) {
+    await scenario.put(nodes[0], name, `value ${name}`);
+    for (const node of nodes) node.crash();
+    for (const node of nodes) node.start();
+    await scenario.waitUntilQuiescent();
+    await scenario.get(nodes[1], name);
+  }
+};
+
+/** A read returns a value held by one replica, which is then partitioned. The next read must return the same value. */
+const readFromTwoQuorums: Script = async (scenario) => {
+  const [a, b, c] = await startThreeNodes(scenario);
+  await scenario.put(a, 'file', 'first');
+  void scenario.put(a, 'file', 'second');
+  await scenario.sleep(ACCEPT_SENT_MS + TRANSIT_MS / 2);
+  scenario.partition(a, b);
+  scenario.partition(a, c);
+  await scenario.sleep(50);
+  a.crash();
+  a.start();
+  scenario.heal(a, b);
+  await scenario.until(
+    () => a.program()?.service.view().state === 'serving',
+    () => 'node a is serving',
+  );
+  scenario.partition(b, c);
+  expect(await scenario.get(b, 'file')).toBe('second');
+  scenario.partition(a, b);
+  scenario.heal(b, c);
+  await scenario.get(c, 'file');
+};
+
+/** The ACCEPT replies are lost, another client writes, and the coordinator retries. */
+const retryAfterLostReplies: Script = async (scenario) => {
+  const [a, b, c] = await startThreeNodes(scenario);
+  const put = scenario.put(a, 'file', 'early');
+  await scenario.sleep(ACCEPT_SENT_MS + TRANSIT_MS + SYNC_MS + TRANSIT_MS / 2);
+  scenario.network.block(b.name, a.name);
+  scenario.network.block(c.name, a.name);
+  expect(await scenario.get(b, 'file')).toBe('early');
+  await scenario.put(b, 'file', 'late');
+  await scenario.sleep(3000);
+  scenario.network.healAll();
+  await put;
+  await scenario.get(b, 'file');
+};
+
+/** A client retries a write after every replica has evicted it from the history of the last eight writes. */
+const lateRetry: Script = async (scenario) => {
+  const nodes = await startThreeNodes(scenario);
+  const [a, b, c] = nodes;
+  const write = {
+    name: 'file',
+    contentType: 'text/plain',
+    meta: [],
+    condition: { kind: 'none' } as const,
+    opId: 'a'.repeat(32) as OpId,
+    firstSentMs: scenario.sim.clock.wallNow(),
+  };
+  const send = (coordinator: SimNode): Promise<PutOutcome> =>
+    scenario.program(coordinator).service.objects.put({ ...write, body: Buffer.from('early') });
+  await scenario.put(a, 'file', 'first');
+  await send(a);
+  for (let i = 0; i < 10; i++) await scenario.put(b, 'file', `late ${i}`);
+  for (const node of nodes) node.crash();
+  for (const node of nodes) node.start();
+  await scenario.waitUntilQuiescent();
+  await send(b);
+  await scenario.get(c, 'file');
+};
+
+/** A stale replica stays in the replica set, and the joining node crashes before it has caught up. */
+const joiningNodeCrashes: Script = async (scenario) => {
+  const [a, b, c] = await startThreeNodes(scenario);
+  const joiningNode = 'node:4';
+  const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
+  // Replicas are listed in preference order. The joining node will come first and displace the last one.
+  const [first, second] = scenario.findReplicas(name, a).map((replica) =>
+    must(
+      [a, b, c].find((node) => node.name === replica),
+      'a replica',
+    ),
+  );
+  const holder = must(first, 'the first replica');
+  const staleReplica = must(second, 'the second replica');
+  await putWithout(scenario, name, 'acknowledged', holder, staleReplica);
+  const d = scenario.add(joiningNode, NODE_NAMES, 1);
+  await scenario.until(
+    () => d.program()?.layout()?.phase === 'moving',
+    () => 'the rebalance starts',
+  );
+  // The joining node can still acknowledge the layout, but receives no data.
+  for (const node of [a, b, c]) scenario.network.block(node.name, d.name);
+  await scenario.sleep(10 * TRANSIT_MS);
+  d.crash();
+  scenario.network.healAll();
+  await scenario.until(
+    () => scenario.program(holder).layout()?.phase === 'stable',
+    () => 'the rebalance completes',
+  );
+  scenario.partition(d, holder);
+  d.start();
+  await scenario.until(
+    () => d.program()?.service.view().state === 'serving',
+    () => 'the joining node is serving',
+  );
+  expect(scenario.findReplicas(name, d)).toEqual([joiningNode, holder.name, staleReplica.name]);
+  scenario.partition(staleReplica, holder);
+  await scenario.get(staleReplica, name);
+};
+
+/** A node loses and regains a token range while it is down. It must discard its old records for that range. */
+const rangeLostAndRegained: Script = async (scenario) => {
+  const [a, b, c] = await startThreeNodes(scenario);
+  const joiningNode = 'node:4';
+  const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
+  const [first, second, last] = scenario.findReplicas(name, a).map((replica) =>
+    must(
+      [a, b, c].find((node) => node.name === replica),
+      'a replica',
+    ),
+  );
+  const offlineNode = must(last, 'the last replica');
+  const firstReplica = must(first, 'the first replica');
+  await scenario.put(firstReplica, name, 'stale value');
+  offlineNode.crash();
+  const d = scenario.add(joiningNode, NODE_NAMES, 1);
+  const isStable = (members: number) => (): boolean => {
+    const layout = firstReplica.program()?.layout();
+    return layout?.phase === 'stable' && layout.members.length === members;
+  };
+  await scenario.until(
+    () => isStable(4)() && d.program()?.layout()?.phase === 'stable',
+    () => 'the node has joined',
+  );
+  await scenario.program(d).service.leave();
+  await scenario.until(isStable(3), () => 'the node has left');
+  expect(scenario.findReplicas(name, firstReplica)).toEqual([
+    firstReplica.name,
+    must(second, 'the second replica').name,
+    offlineNode.name,
+  ]);
+  const { epoch } = must(scenario.program(firstReplica).layout(), 'a layout');
+  offlineNode.start();
+  await scenario.until(
+    () => offlineNode.program()?.layout()?.epoch === epoch,
+    () => 'the restarted node has the latest layout',
+  );
+  const head = scenario.program(offlineNode).store.head(objectKey(name, KEY_BITS));
+  if (head !== null && head.kind !== 'none')
+    scenario.sim.fail(`${offlineNode.name} kept a record of epoch ${head.accepted.epoch}`);
+};
+
+/** A replica that missed a body receives the record through a read's write-back. */
+const recordWithoutItsBody: Script = async (scenario) => {
+  const [a, b, c] = await startThreeNodes(scenario);
+  await putWithout(scenario, 'file', 'only on two', a, c);
+  scenario.partition(a, b);
+  expect(await scenario.get(a, 'file')).toBe('only on two');
+  await scenario.checkBodies(c);
+};
+
+/** The new replica is partitioned, so the leaving node must not clean up its data yet. */
+const prematureCleanup: Script = async (scenario) => {
+  const nodes = await scenario.bootstrap(['node:1', 'node:2', 'node:3', 'node:4']);
+  const name = 'file';
+  await scenario.put(must(nodes[0], 'a node'), name, 'on three');
+  await scenario.waitUntilQuiescent();
+  const replicas = scenario.findReplicas(name, must(nodes[0], 'a node'));
+  const leavingNode = must(
+    nodes.find((node) => node.name === replicas[2]),
+    'a replica',
+  );
+  const newReplica = must(
+    nodes.find((node) => !replicas.includes(node.name)),
+    'the node that is not a replica',
+  );
+  const other = must(
+    nodes.find((node) => node.name === replicas[0]),
+    'a replica',
+  );
+  const isObjectMissing = (): boolean =>
+    scenario.program(newReplica).store.head(objectKey(name, KEY_BITS))?.kind !== 'object';
+  for (const node of nodes) if (node !== newReplica) scenario.partition(newReplica, node);
+  await scenario.program(leavingNode).service.leave();
+  await scenario.until(
+    () => other.program()?.layout()?.phase === 'stable' && other.program()?.layout()?.members.length === 3,
+    () => 'the rebalance completes',
+  );
+  await scenario.sleep(3000);
+  if (leavingNode.isGone() && isObjectMissing())
+    scenario.sim.fail(`${leavingNode.name} cleaned up its replica before ${newReplica.name} had the object`);
+  for (const node of nodes) if (node !== newReplica) scenario.heal(newReplica, node);
+  await scenario.until(
+    () => leavingNode.isGone() && !isObjectMissing(),
+    () => 'the leaving node is gone and the new replica has the object',
+  );
+};
+
+/** A node restored from an old snapshot has lost promises, so it must not vote under its old ID. */
+const oldSnapshotVotes: Script = async (scenario) => {
+  const [a, b, c] = await startThreeNodes(scenario);
+  const snapshot = b.disk.takeSnapshot();
+  const { nodeId } = scenario.program(b).service.view();
+  for (const name of ['one', 'two', 'three']) await scenario.put(b, name, 'since the snapshot');
+  // Let pings propagate the node's log position to its peers.
+  await scenario.sleep(3000);
+  b.restore(snapshot, [a.name, c.name]);
+  b.start();
+  await scenario.until(
+    () => b.program()?.service.view().state === 'serving',
+    () => 'node b is serving',
+  );
+  if (scenario.program(b).service.view().nodeId === nodeId)
+    scenario.sim.fail(`${b.name} kept its node ID after losing promises`);
+};
+
+/**
+ * Two of a key's three replicas are permanently lost. After recovery, a node partitioned from the third must not report
+ * the key as absent.
+ */
+const oneReplicaSurvives: Script = async (scenario) => {
+  const nodes = await scenario.bootstrap([...NODE_NAMES, 'node:4', 'node:5']);
+  const findNode = (name: string | undefined): SimNode =>
+    must(
+      nodes.find((node) => node.name === name),
+      'a node',
+    );
+  const replicas = scenario.findReplicas('file', must(nodes[0], 'a node'));
+  const [holder, ...lost] = replicas.map(findNode);
+  const reader = findNode(nodes.find(({ name }) => !replicas.includes(name))?.name);
+  await scenario.put(reader, 'file', 'content');
+  for (const node of lost) node.lose();
+  await scenario.sleep(FAILURE_DETECTION_MS);
+  expect(await scenario.program(reader).service.recover(true)).toMatchObject({ kind: 'recovered' });
+  scenario.partition(must(holder, 'the holder'), reader);
+  await scenario.get(reader, 'file').catch((error: unknown) => {
+    scenario.sim.note('reader', String(error));
+  });
+  scenario.heal(must(holder, 'the holder'), reader);
+  await scenario.waitUntilQuiescent();
+  await scenario.get(reader, 'file');
+};
+
+/** Returns an object key that hashes just before the joining node's token, making that node its first replica. */
+function findKeyOwnedBy(members: readonly string[], joiningNode: string): string {
+  const hashNodeName = (name: string): number => hasher(name.replace(':', ''), KEY_BITS);
+  const keys = members.map(hashNodeName).sort((a, b) => a - b);
+  const end = hashNodeName(joiningNode);
+  const start = keys.findLast((key) => key < end) ?? must(keys.at(-1), 'a key');
+  for (let i = 0; ; i++) {
+    const position = hasher(`file ${i}`, KEY_BITS);
+    if (start < end ? position > start && position <= end : position > start || position <= end) return `file ${i}`;
+  }
+}
+
+const CASES: readonly (readonly [title: string, rule: keyof Rules, script: Script, violation: RegExp])[] = [
+  ['a replica acknowledges before fsync', 'replyAfterFsync', powerFailureAfterAck, /not linearizable/],
+  ['a read does not write back the value that it returns', 'readWriteBack', readFromTwoQuorums, /not linearizable/],
+  ['a retry is applied twice', 'idempotentRetry', retryAfterLostReplies, /not linearizable/],
+  ['a late retry is applied twice', 'retryChecksHistoryCoverage', lateRetry, /not linearizable/],
+  ['only joining nodes catch up', 'retainedCatchUp', joiningNodeCrashes, /not linearizable/],
+  [
+    'stale registers are kept when a range is regained',
+    'discardsStaleRanges',
+    rangeLostAndRegained,
+    /kept a record of epoch/,
+  ],
+  [
+    'a previous replica deletes its data before the new replicas confirm that they have it',
+    'cleanupRequiresAllAcks',
+    prematureCleanup,
+    /cleaned up its replica before/,
+  ],
+  [
+    'the log position is not verified after a restart',
+    'amnesiaCheck',
+    oldSnapshotVotes,
+    /kept its node ID after losing promises/,
+  ],
+  [
+    'recovery does not read from the surviving replicas',
+    'recoveryReadsSurvivors',
+    oneReplicaSurvives,
+    /not linearizable/,
+  ],
+  ['a replica accepts a record without its body', 'acceptNeedsBody', recordWithoutItsBody, /without holding its body/],
+];
+
+describe('directed full-node scenarios', () => {
+  test.each(CASES)('fail only with the rule disabled: %s', async (_title, rule, script, violation) => {
+    const withRule = new Scenario(ALL_RULES);
+    expect(await withRule.run(() => script(withRule))).toEqual([]);
+    const withoutRule = new Scenario({ ...ALL_RULES, [rule]: false });
+    expect((await withoutRule.run(() => script(withoutRule))).join('\n')).toMatch(violation);
+  });
+});

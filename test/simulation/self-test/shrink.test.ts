@@ -1,0 +1,101 @@
+import { describe, expect, test } from '@jest/globals';
+import type { PlannedFault } from '../harness/fault-plan.ts';
+import type { OperationId, RunCase } from '../harness/run-case.ts';
+import { serializeCase, parseCase } from '../harness/run-case.ts';
+import { Shrinker, normalizeViolation } from '../harness/shrink.ts';
+import { HEALTHY_NETWORK } from '../harness/sim-network.ts';
+
+const crashAt = (atMs: number): PlannedFault => ({ atMs, fault: { kind: 'crash', victim: atMs, downMs: 100 } });
+const OPERATIONS: readonly OperationId[] = Array.from({ length: 40 }, (_, i): OperationId => `${i % 4}/${i}`);
+const START: RunCase = {
+  seed: 1,
+  salt: 0,
+  operations: null,
+  dropped: [],
+  plan: {
+    initialNodes: 3,
+    membersMin: 3,
+    durationMs: 1000,
+    network: { ...HEALTHY_NETWORK, lossProbability: 0.1 },
+    faults: Array.from({ length: 12 }, (_, i) => crashAt(i)),
+    livenessMode: null,
+    disaster: null,
+    addsFallbackFaults: true,
+  },
+};
+
+function shrink(findViolation: (runCase: RunCase) => string | null, runsMax = 500): Promise<RunCase | null> {
+  return new Shrinker(
+    {
+      findViolation: (runCase) => Promise.resolve(findViolation(runCase)),
+      listOperations: () => OPERATIONS,
+      onProgress: () => {},
+    },
+    { runsMax, timingVariations: 2 },
+  ).shrink(START);
+}
+
+const hasFaults = (runCase: RunCase, ...required: number[]): boolean =>
+  required.every((atMs) => runCase.plan.faults.some((fault) => fault.atMs === atMs));
+const hasOperations = (runCase: RunCase, ...required: OperationId[]): boolean =>
+  required.every((operation) => runCase.operations?.includes(operation) ?? true);
+
+describe('shrinking', () => {
+  test('keeps only the required faults and operations, and removes unneeded network faults', async () => {
+    const minimized = await shrink((runCase) =>
+      hasFaults(runCase, 3, 8) && hasOperations(runCase, '1/5', '3/39') ? '"a" was lost at 17' : null,
+    );
+    expect(minimized?.plan.faults.map(({ atMs }) => atMs)).toEqual([3, 8]);
+    expect(minimized?.operations).toEqual(['1/5', '3/39']);
+    expect(minimized?.plan.network).toEqual(HEALTHY_NETWORK);
+    expect(minimized?.plan.addsFallbackFaults).toBe(false);
+  });
+
+  test('does not accept a different failure as a reproduction', async () => {
+    const minimized = await shrink((runCase) =>
+      hasFaults(runCase, 3) ? 'node:1 lost "a"' : runCase.plan.faults.length < 5 ? 'node:2 exited unexpectedly' : null,
+    );
+    expect(hasFaults(must(minimized), 3)).toBe(true);
+  });
+
+  test('tries other timing variations before it concludes that a smaller case passes', async () => {
+    const minimized = await shrink((runCase) =>
+      hasFaults(runCase, 3) && (runCase.plan.faults.length === 12 || runCase.salt % 2 === 1) ? 'lost' : null,
+    );
+    expect(minimized?.plan.faults).toHaveLength(1);
+    expect(minimized?.salt).toBe(1);
+  });
+
+  test('returns null for a passing case and respects the run limit', async () => {
+    expect(await shrink(() => null)).toBeNull();
+    let runs = 0;
+    await shrink((runCase) => {
+      runs++;
+      return hasFaults(runCase, 3, 8) ? 'lost' : null;
+    }, 20);
+    expect(runs).toBeLessThanOrEqual(21);
+  });
+
+  test('compares violations ignoring names and numbers', () => {
+    expect(normalizeViolation('node:3 accepted "file 2" without holding its body c4735d09 (49159 bytes)')).toBe(
+      normalizeViolation('node:12 accepted "x" without holding its body 00735d0f (16 bytes)'),
+    );
+    expect(normalizeViolation('node:3 exited unexpectedly: EIO')).not.toBe(
+      normalizeViolation('"a" is not linearizable'),
+    );
+  });
+
+  test('round-trips a case through serialization', () => {
+    expect(parseCase(serializeCase({ ...START, operations: OPERATIONS, dropped: ['readWriteBack'] }))).toEqual({
+      ...START,
+      operations: OPERATIONS,
+      dropped: ['readWriteBack'],
+    });
+    expect(() => parseCase('{"seed":1}')).toThrow('no "salt"');
+  });
+});
+
+function must<T>(value: T | null): T {
+  if (value === null) throw new Error('expected a failing case');
+  return value;
+}

@@ -1,0 +1,39 @@
+/** Runs the randomized simulation of layout consensus, which decides membership and replica placement. */
+import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { runLayouts } from '../harness/memory/layout-run.ts';
+
+const SEEDS = 250;
+
+test('each epoch has one layout, no data is lost or resurrected, and the cluster converges after faults', async () => {
+  const start = performance.now();
+  const totals = new Map<string, number>();
+  const failures: string[] = [];
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const { violation, counts } = await runLayouts(seed, ALL_RULES);
+    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
+    for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
+  }
+  console.log(
+    `layouts: ${SEEDS} seeds, ${Math.round((SEEDS * 1000) / (performance.now() - start))} seeds/s, ` +
+      [...totals].map(([name, count]) => `${count} ${name}`).join(', '),
+  );
+  expect(failures).toEqual([]);
+  // Guard against a vacuous run.
+  for (const [name, minPerSeed] of [
+    ['epochs', 5],
+    ['crashes', 1],
+    ['wipes', 0.2],
+    ['losses', 0.1],
+    ['removals', 0.1],
+    ['joins', 2],
+    ['leaves', 1],
+    ['partitions', 2],
+    ['operations', 20],
+  ] as const)
+    expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
+}, 120_000);
+
+test('the same seed produces the same result', async () => {
+  expect(await runLayouts(7, ALL_RULES)).toEqual(await runLayouts(7, ALL_RULES));
+});

@@ -1,0 +1,32 @@
+/**
+ * Randomized membership simulation. There must be one cluster and one layout per epoch, and every change must complete.
+ */
+import { expect, test } from '@jest/globals';
+import { runBootstrapStress } from '../harness/membership/bootstrap-stress.ts';
+import { runMembershipStress } from '../harness/membership/membership-stress.ts';
+
+const SEEDS = 300;
+const BOOTSTRAP_SEEDS = 1000;
+
+test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors and no pending join or leave`, () => {
+  const totals: Record<string, number> = {};
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const { violations, counts } = runMembershipStress(seed);
+    if (violations.length > 0) throw new Error(`seed ${seed}: ${violations.join('; ')}`);
+    for (const [name, count] of Object.entries(counts)) totals[name] = (totals[name] ?? 0) + count;
+  }
+  for (const name of ['crashes', 'wipes', 'losses', 'joins', 'leaves', 'partitions', 'epochs'])
+    expect(totals[name]).toBeGreaterThan(50);
+}, 60_000);
+
+test('three initial nodes bootstrap at most one cluster despite partitions, crashes and up to two wiped disks', () => {
+  const totals = { bootstraps: 0, wipes: 0 };
+  for (let seed = 1; seed <= BOOTSTRAP_SEEDS; seed++) {
+    const { clusters, wipes } = runBootstrapStress(seed);
+    if (clusters > 1) throw new Error(`seed ${seed}: ${clusters} clusters`);
+    totals.bootstraps += clusters;
+    totals.wipes += wipes;
+  }
+  expect(totals.bootstraps).toBeGreaterThan(BOOTSTRAP_SEEDS / 4);
+  expect(totals.wipes).toBeGreaterThan(BOOTSTRAP_SEEDS);
+}, 60_000);

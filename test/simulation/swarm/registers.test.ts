@@ -1,0 +1,35 @@
+import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { runRegisters } from '../harness/memory/register-run.ts';
+
+const SEEDS = 250;
+
+test("each key's history is linearizable, and every key is readable after the faults stop", async () => {
+  const start = performance.now();
+  const totals = new Map<string, number>();
+  const failures: string[] = [];
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const { violation, counts } = await runRegisters(seed, ALL_RULES);
+    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
+    for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
+  }
+  console.log(
+    `registers: ${SEEDS} seeds, ${Math.round((SEEDS * 1000) / (performance.now() - start))} seeds/s, ` +
+      [...totals].map(([name, count]) => `${count} ${name}`).join(', '),
+  );
+  expect(failures).toEqual([]);
+  // Guard against a vacuous run.
+  for (const [name, minPerSeed] of [
+    ['operations', 100],
+    ['crashes', 2],
+    ['wipes', 0.2],
+    ['moves', 2],
+    ['purges', 5],
+    ['bodyFetches', 5],
+  ] as const)
+    expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
+}, 120_000);
+
+test('the same seed produces the same result', async () => {
+  expect(await runRegisters(7, ALL_RULES)).toEqual(await runRegisters(7, ALL_RULES));
+});

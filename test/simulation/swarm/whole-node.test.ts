@@ -1,0 +1,83 @@
+/**
+ * Runs the randomized full-node simulation on many seeds in two child processes. The event counts are checked so that
+ * the test cannot pass vacuously.
+ */
+import { spawn } from 'node:child_process';
+import path from 'node:path';
+import { describe, expect, test } from '@jest/globals';
+import type { SwarmTotals } from '../harness/swarm-summary.ts';
+import { findCoverageGaps, formatTotals } from '../harness/swarm-summary.ts';
+
+const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
+const SEEDS = 500;
+const JOBS = 2;
+/** Every Nth seed runs twice, and the two digests are compared. */
+const REPEAT_EVERY = 20;
+const SWARM_TIMEOUT_MS = 480_000;
+
+/** Runs a simulator script and returns its exit code and stdout lines. */
+function runProgram(
+  file: string,
+  args: readonly string[],
+  onLine: (line: string) => void,
+): Promise<{ readonly exitCode: number | null; readonly lines: readonly string[] }> {
+  const child = spawn(process.execPath, [path.join(HARNESS_DIRECTORY, file), ...args], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const lines: string[] = [];
+  let pending = '';
+  child.stdout.setEncoding('utf8');
+  child.stdout.on('data', (text: string) => {
+    const parts = (pending + text).split('\n');
+    pending = parts.pop() ?? '';
+    for (const line of parts) {
+      lines.push(line);
+      onLine(line);
+    }
+  });
+  return new Promise((resolve, reject) => {
+    child.on('error', reject);
+    child.on('close', (exitCode) => resolve({ exitCode, lines }));
+  });
+}
+
+describe('the full-node simulation', () => {
+  test(
+    `satisfies every invariant on ${SEEDS} seeds`,
+    async () => {
+      const startedMs = Date.now();
+      const progress = (line: string): void => {
+        if (!line.startsWith('{')) process.stderr.write(`${line}\n`);
+      };
+      const { exitCode, lines } = await runProgram(
+        'swarm-main.ts',
+        ['--seeds', String(SEEDS), '--jobs', String(JOBS), '--twice', String(REPEAT_EVERY), '--json'],
+        progress,
+      );
+      expect(lines.filter((line) => line.includes('FAILED'))).toEqual([]);
+      expect(exitCode).toBe(0);
+      const { totals } = JSON.parse(lines.at(-1) ?? '{}') as { totals: SwarmTotals };
+      process.stderr.write(`${formatTotals(totals)}\n${Math.round((Date.now() - startedMs) / 1000)} s\n`);
+      expect(totals.seeds).toBe(SEEDS);
+      expect(totals.counts['runs with a crash']).toBe(SEEDS);
+      expect(totals.counts['runs with a layout change']).toBe(SEEDS);
+      expect(findCoverageGaps(totals)).toEqual([]);
+    },
+    SWARM_TIMEOUT_MS,
+  );
+
+  test(
+    'produces the same digest for a seed in separate processes',
+    async () => {
+      const computeDigest = async (seed: number): Promise<string> => {
+        const { lines } = await runProgram('main.ts', ['--seed', String(seed), '--lines', '0'], () => {});
+        return lines.find((line) => line.startsWith('digest ')) ?? '';
+      };
+      const [first, second, other] = await Promise.all([computeDigest(3), computeDigest(3), computeDigest(4)]);
+      expect(first).toMatch(/^digest [0-9a-f]{64}$/);
+      expect(second).toBe(first);
+      expect(other).not.toBe(first);
+    },
+    SWARM_TIMEOUT_MS,
+  );
+});

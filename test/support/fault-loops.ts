@@ -1,0 +1,99 @@
+/**
+ * Base class of a random fault injector (a Jepsen-style nemesis). It runs several concurrent loops, each
+ * of which repeatedly injects a fault and then waits. The seed determines the kinds, targets and durations of the
+ * faults, but not the cluster's timing.
+ *
+ * The cluster tolerates the loss of a disk only while all data is fully replicated, so such a fault first suspends the
+ * other loops.
+ */
+import { between, type SimRandom } from '../simulation/harness/sim-random.ts';
+
+const POLL_INTERVAL_MS = 50;
+
+export type Fault = (random: SimRandom) => Promise<void>;
+
+export abstract class FaultLoops {
+  readonly counts = new Map<string, number>();
+  readonly #random: SimRandom;
+  readonly #logEvent: (event: string) => void;
+  #isStopped = false;
+  #isSuspended = false;
+  #activeFaults = 0;
+
+  constructor(random: SimRandom, logEvent: (event: string) => void) {
+    this.#random = random;
+    this.#logEvent = logEvent;
+  }
+
+  /** Runs until `end` is called, then clears all faults. */
+  abstract run(): Promise<void>;
+
+  end(): void {
+    this.#isStopped = true;
+  }
+
+  /**
+   * Runs one loop.
+   *
+   * @param isAwaited - Whether `runWhenHealthy` waits for this loop's active fault. Must be false for the loop that
+   *   calls it.
+   */
+  protected async runFaultLoop(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
+    const random = this.#random.fork(name);
+    for (;;) {
+      await this.sleep(between(random, maxIntervalMs / 5, maxIntervalMs));
+      while (this.#isSuspended && !this.#isStopped) await this.sleep(POLL_INTERVAL_MS);
+      if (this.#isStopped) return;
+      if (isAwaited) this.#activeFaults += 1;
+      try {
+        await fault(random);
+      } finally {
+        if (isAwaited) this.#activeFaults -= 1;
+      }
+    }
+  }
+
+  /**
+   * Suspends the other loops and runs `action` once no fault is active and the cluster is healthy. Logs `skipMessage`
+   * instead if the cluster does not recover in time.
+   */
+  protected async runWhenHealthy(
+    skipMessage: string,
+    waitUntilHealthy: () => Promise<unknown>,
+    action: () => Promise<void>,
+  ): Promise<void> {
+    this.#isSuspended = true;
+    try {
+      while (this.#activeFaults > 0 && !this.#isStopped) await this.sleep(POLL_INTERVAL_MS);
+      if (this.#isStopped) return;
+      const isHealthy = await waitUntilHealthy().then(
+        () => true,
+        (error: Error) => {
+          this.note(`${skipMessage}: ${error.message}`);
+          return false;
+        },
+      );
+      if (isHealthy && !this.#isStopped) await action();
+    } finally {
+      this.#isSuspended = false;
+    }
+  }
+
+  protected recordFault(kind: string, event: string): void {
+    this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
+    this.note(`${kind} ${event}`);
+  }
+
+  protected note(event: string): void {
+    this.#logEvent(event);
+  }
+
+  /** Returns early once `end` is called. */
+  protected async sleep(ms: number): Promise<void> {
+    const deadline = performance.now() + ms;
+    while (performance.now() < deadline && !this.#isStopped)
+      await new Promise((resolve) => {
+        setTimeout(resolve, Math.min(POLL_INTERVAL_MS, ms));
+      });
+  }
+}

@@ -1,0 +1,42 @@
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import { warnIfMembersMissing } from '../../../../src/app/program/missing-members.ts';
+import { RecordingLog } from '../../../support/recording-log.ts';
+import { FakeAdapters } from '../../cli/commands/fake-adapters.ts';
+
+describe('missing member warning', () => {
+  let log: RecordingLog;
+
+  beforeEach(() => {
+    log = new RecordingLog();
+  });
+
+  const collectWarnings = async (...liveness: readonly string[]): Promise<unknown> => {
+    const members = liveness.map((state, index) => ({ nodeId: `${index}`, name: `n:${index}`, liveness: state }));
+    const { clock } = new FakeAdapters().createDeps();
+    warnIfMembersMissing({ view: () => ({ nodeId: '0' }), ring: () => ({ members }) }, { clock, log }, './data');
+    await new Promise((resolve) => {
+      setImmediate(resolve);
+    });
+    return log.lines;
+  };
+
+  test('names the unreachable members and the fix', async () => {
+    expect(await collectWarnings('alive', 'down', 'suspect')).toMatchObject([
+      {
+        level: 'warn',
+        fields: {
+          detail:
+            'the data in ./data belongs to a cluster of 3 nodes, of which only this one is running. Start the ' +
+            'others: n:1, n:2. To create a new cluster, use a different --data-dir',
+        },
+      },
+    ]);
+  });
+
+  test.each([[[]], [['alive']], [['alive', 'alive', 'down']]])(
+    'is not logged for member states %j',
+    async (liveness) => {
+      expect(await collectWarnings(...liveness)).toEqual([]);
+    },
+  );
+});

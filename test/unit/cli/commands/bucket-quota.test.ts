@@ -1,0 +1,50 @@
+/** `dht bucket quota`: size parsing and output. */
+import { expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+
+const QUOTA = {
+  bytes: 10 * 2 ** 30,
+  objects: 5,
+  used: { bytes: 2 ** 29, objects: 3, counted: '2026-12-20T10:00:00Z' },
+};
+
+async function run(response: object, ...args: string[]): Promise<{ code: number; stdout: string; request: unknown }> {
+  const adapters = new FakeAdapters();
+  adapters.responses = [jsonResponse(200, response)];
+  const options = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
+  const code = await runCommandLine(['bucket', 'quota', 'photos', ...args], adapters.createDeps(), options);
+  const [request] = adapters.requests;
+  const body = request?.body instanceof Uint8Array ? (JSON.parse(request.body.toString()) as unknown) : null;
+  return { code, stdout: adapters.stdout, request: request && [request.method, new URL(request.url).pathname, body] };
+}
+
+test.each([
+  ['10GiB', 10 * 2 ** 30],
+  ['500MB', 500e6],
+  ['1.5g', 1.5e9],
+  ['2 TiB', 2 * 2 ** 40],
+  ['4096', 4096],
+])('--size %s is %d bytes', async (size, bytes) => {
+  const { code, request } = await run(QUOTA, '--size', size);
+  expect([code, request]).toEqual([EXIT.OK, ['PUT', '/v1/buckets/photos/quota', { bytes, objects: null }]]);
+});
+
+test.each([
+  ['--size', '10 apples'],
+  ['--size', '-1'],
+  ['--objects', '1.5'],
+])('rejects %s %s', async (flag, value) => {
+  expect(await run(QUOTA, `${flag}=${value}`)).toMatchObject({ code: EXIT.USAGE, request: undefined });
+});
+
+test('shows the quota with its usage, and clears it', async () => {
+  expect(await run(QUOTA)).toMatchObject({
+    stdout: '512.0 MiB of 10.0 GiB, 3 of 5 objects, as of 2026-12-20T10:00:00Z\n',
+    request: ['GET', '/v1/buckets/photos/quota', null],
+  });
+  expect((await run({ ...QUOTA, objects: null, used: null })).stdout).toBe('10.0 GiB, usage not measured yet\n');
+  expect((await run({ bytes: null, objects: null, used: null })).stdout).toBe('no quota\n');
+  expect((await run({}, '--clear')).request).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
+});

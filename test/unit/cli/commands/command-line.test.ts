@@ -1,0 +1,796 @@
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { encodeObjectPath } from '../../../../src/cli/commands/node-client.ts';
+import { escapeControlCharacters, formatBytes } from '../../../../src/cli/commands/output.ts';
+import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
+import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
+
+// The fixtures use public API names: `M` (ring position bits), `arcs` (token ranges) and `rights` (permissions).
+let adapters: FakeAdapters;
+
+beforeEach(() => {
+  adapters = new FakeAdapters();
+});
+
+const run = (args: readonly string[], environment: Record<string, string> = {}): Promise<number> =>
+  runCommandLine(args, adapters.createDeps(), {
+    environment,
+    program: ['node', './bin/dht.js'],
+    version: '1.2.3',
+    nodeFlags: ['host', 'port'],
+  });
+
+const PROGRAM = createProgram(new FakeAdapters().createDeps(), {
+  environment: {},
+  program: [],
+  version: '',
+  nodeFlags: [],
+});
+const COMMAND_NAMES = PROGRAM.commands.map((command) => command.name());
+
+const sha256 = (text: string, encoding: 'hex' | 'base64' = 'hex'): string =>
+  createHash('sha256').update(text).digest(encoding);
+const putResult = (name: string, text: string): Record<string, unknown> => ({
+  name,
+  size: text.length,
+  sha256: sha256(text),
+  durableCopies: 3,
+  replicationFactor: 3,
+  owner: 'localhost:7401',
+});
+const objectResponse = (text: string): { status: number; headers: Map<string, string>; body: Buffer } => ({
+  status: 200,
+  headers: new Map([
+    ['repr-digest', `sha-256=:${sha256(text, 'base64')}:`],
+    ['etag', '"1"'],
+  ]),
+  body: Buffer.from(text),
+});
+const NOT_FOUND = jsonResponse(404, {
+  code: 'DHT_ERR_NOT_FOUND',
+  title: 'Object not found',
+  detail: 'The key does not exist.',
+  retryable: false,
+  requestId: 'r',
+});
+
+describe('dht', () => {
+  test('prints the help and exits with a usage error when no command is given', async () => {
+    expect(await run([])).toBe(EXIT.USAGE);
+    const help = adapters.stdout;
+    expect(help).toMatch(/^Usage: dht [^]*Exit codes:/);
+    expect(await run(['help'])).toBe(EXIT.OK);
+    expect(await run(['--help'])).toBe(EXIT.OK);
+    expect(adapters.stdout).toBe(help.repeat(3));
+  });
+
+  test.each([
+    ['put', '--help'],
+    ['put', 'a', '-h'],
+    ['--json', 'put', '--help'],
+    ['help', 'put'],
+    ['--url', 'http://h:1', 'help', 'put'],
+  ])("%s %s prints only that command's help", async (...args) => {
+    expect(await run(args)).toBe(EXIT.OK);
+    expect(adapters.stdout).toContain('Usage: dht put [options] <files...>');
+    expect(adapters.stdout).toContain('-r, --recursive');
+    expect(adapters.stdout).not.toMatch(/dht get|dht dev/);
+  });
+
+  test('has help for each command', async () => {
+    for (const command of COMMAND_NAMES) expect(await run(['help', command])).toBe(EXIT.OK);
+  });
+
+  test('accepts global flags before the command', async () => {
+    adapters.responses = [jsonResponse(200, { objects: [], commonPrefixes: [] })];
+    expect(await run(['--url', 'http://h:1', '--token=t', '--json', 'ls', 'p'])).toBe(EXIT.OK);
+    expect(adapters.requests[0]).toMatchObject({
+      url: 'http://h:1/v1/objects?prefix=p',
+      headers: { authorization: 'Bearer t' },
+    });
+    expect(adapters.stdout).toBe('[]\n');
+  });
+
+  test('prints the version as text or JSON', async () => {
+    await run(['version']);
+    await run(['version', '--json']);
+    await run(['--version']);
+    await run(['--json', '--version']);
+    expect(adapters.stdout).toBe('dht 1.2.3\n{"version":"1.2.3"}\n'.repeat(2));
+  });
+
+  test.each([
+    [['frobnicate'], "unknown command 'frobnicate'"],
+    [['frobnicate', '--help'], "unknown command 'frobnicate'"],
+    [['help', 'frobnicate'], 'unknown command'],
+    [['--url', 'http://h:1'], 'missing or unknown command'],
+    [['--name', 'a', 'put'], "unknown option '--name'"],
+    [['--json', 'node'], '"node" must be the first argument'],
+    [['put'], "missing required argument 'files'"],
+    [['put', 'a', 'b', '--name', 'c'], '--name requires exactly one file, got 2'],
+    [['put', 'a', '--nmae', 'c'], "unknown option '--nmae'"],
+    [['rm', '-r'], '-r requires a prefix; use -r --all to delete every object'],
+    [['rm', '-r', ''], '-r requires a prefix'],
+    [['rm', '-r', 'a'], 'prefix "a" does not end with a slash; use "a/"'],
+    [['rm', '-r', 'a/', 'b/'], '-r accepts only one prefix'],
+    [['rm', 'a', '--all'], '--all requires -r'],
+    [['put', '-'], 'reading from stdin requires --name'],
+    [['put', '-r', '..'], 'cannot derive a key from ".."'],
+    [['get', '-r', 'a', 'b'], "too many arguments for 'get'"],
+    [['get', '-r', 'a', '-o', 'b'], "cannot be used with option '-r, --recursive'"],
+    [['ls', 'a', 'b'], "too many arguments for 'ls'"],
+    [['ls', '--delimiter', ''], 'must not be empty'],
+    [['get'], "missing required argument 'key'"],
+    [['get', 'a', '-o'], 'argument missing'],
+    [['get', 'a', '--version'], "unknown option '--version'"],
+    [['get', 'a/'], 'key "a/" ends with a slash'],
+    [['rm'], "missing required argument 'keys'"],
+    [['join'], "missing required argument 'seeds'"],
+    [['status', 'x'], "too many arguments for 'status'"],
+    [['key', 'x'], "too many arguments for 'key'"],
+    [['get', 'a', '--url', 'localhost:8080'], 'invalid --url "localhost:8080"; expected http://HOST:PORT'],
+    [['dev', '--nodes', '0'], 'Expected an integer from 1 to 50'],
+    [['dev', '--port', '8078'], 'peer ports 8078-8082 overlap the http ports starting at 8080'],
+    [['dev', 'five'], 'unexpected argument "five"'],
+  ])('rejects %j with a usage error', async (args, message) => {
+    expect(await run(args)).toBe(EXIT.USAGE);
+    expect(adapters.stderr).toContain(message);
+    expect(adapters.requests).toEqual([]);
+  });
+
+  test('docs/reference/cli.md documents every exit code, command and flag', () => {
+    const page = readFileSync(path.resolve(import.meta.dirname, '../../../../docs/reference/cli.md'), 'utf8');
+    for (const exitCode of Object.values(EXIT)) expect(page).toContain(`| ${exitCode} |`);
+    for (const command of COMMAND_NAMES) expect(page).toContain(`dht ${command}`);
+    const commands = [PROGRAM, ...PROGRAM.commands.flatMap((command) => [command, ...command.commands])];
+    for (const { long } of commands.flatMap(({ options }) => options)) expect(page).toContain(long);
+  });
+});
+
+describe('dht put', () => {
+  test('uploads a file under its base name with an idempotency key', async () => {
+    adapters.inputFiles.set('dir/ä b.txt', Buffer.from('hello'));
+    adapters.responses = [jsonResponse(201, putResult('ä b.txt', 'hello'))];
+    expect(await run(['put', 'dir/ä b.txt'], { DHT_URL: 'http://h:1/', DHT_TOKEN: 't' })).toBe(EXIT.OK);
+    expect(adapters.requests[0]).toMatchObject({
+      method: 'PUT',
+      url: 'http://h:1/v1/objects/%C3%A4%20b.txt',
+      headers: { authorization: 'Bearer t' },
+    });
+    expect(adapters.requests[0]?.headers['idempotency-key']).toMatch(/^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-/);
+    expect(adapters.stdout).toBe('ä b.txt  5 B  3 of 3 replicas durable  owner localhost:7401\n');
+  });
+
+  test('retries with the same idempotency key', async () => {
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    adapters.responses = [
+      jsonResponse(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true }),
+      jsonResponse(200, putResult('a', 'x')),
+    ];
+    expect(await run(['put', 'a'])).toBe(EXIT.OK);
+    expect(new Set(adapters.requests.map((request) => request.headers['idempotency-key'])).size).toBe(1);
+    expect(adapters.requests).toHaveLength(2);
+  });
+
+  test.each([
+    [jsonResponse(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied', retryable: true }), EXIT.UNAVAILABLE],
+    [jsonResponse(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true }), EXIT.UNKNOWN],
+    [jsonResponse(412, { code: 'DHT_ERR_PRECONDITION_FAILED', retryable: false }), EXIT.CONFLICT],
+    [jsonResponse(413, { code: 'DHT_ERR_TOO_LARGE', retryable: false }), EXIT.ERROR],
+    [{ status: 502, headers: new Map<string, string>(), body: Buffer.from('<html>') }, EXIT.UNKNOWN],
+    [{ status: 404, headers: new Map<string, string>(), body: Buffer.from('<html>') }, EXIT.ERROR],
+    [new NoResponseError('no response from http://x (connect ECONNREFUSED 127.0.0.1:1)', false), EXIT.UNAVAILABLE],
+    [new NoResponseError('no response from http://x (socket hang up)', true), EXIT.UNKNOWN],
+  ])('maps %j to its exit code', async (response, exitCode) => {
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    adapters.responses = [response];
+    expect(await run(['put', 'a'])).toBe(exitCode);
+    expect(adapters.stderr).toMatch(/^dht: .+\n$/);
+  });
+
+  test('sends no request for a missing file', async () => {
+    expect(await run(['put', 'none'])).toBe(EXIT.ERROR);
+    expect(adapters.stderr).toBe("dht: none: ENOENT: no such file or directory, open 'none'\n");
+    expect(adapters.requests).toEqual([]);
+  });
+
+  test('shows a progress bar only on a terminal', async () => {
+    adapters.inputFiles.set('a', Buffer.from('x'));
+    adapters.responses = [jsonResponse(201, putResult('a', 'x'))];
+    await run(['put', 'a']);
+    expect(adapters.stderr).toBe('');
+    adapters.isInteractive = true;
+    await run(['put', 'a']);
+    expect(adapters.stderr).toContain('100%');
+  });
+});
+
+describe('dht get', () => {
+  test('uses the key as a path relative to the current directory', async () => {
+    adapters.responses = [objectResponse('hello')];
+    expect(await run(['get', 'etc/passwd'])).toBe(EXIT.OK);
+    expect([...adapters.outputFiles.keys()]).toEqual(['etc/passwd']);
+  });
+
+  test.each(['./etc', 'etc/../passwd'])('rejects the dot segment in %j without a request', async (name) => {
+    expect(await run(['get', name])).toBe(EXIT.ERROR);
+    expect(await run(['get', name, '-o', 'x'])).toBe(EXIT.USAGE);
+    expect([adapters.outputFiles.size, adapters.requests.length]).toEqual([0, 0]);
+  });
+
+  test.each(['/etc/passwd', 'etc//passwd'])(
+    'requires -o for %j, whose path could collide with another key',
+    async (name) => {
+      adapters.responses = [objectResponse('hello')];
+      expect(await run(['get', name])).toBe(EXIT.ERROR);
+      expect([adapters.outputFiles.size, adapters.requests.length]).toEqual([0, 0]);
+      expect(adapters.stderr).toContain(`${name}: the key is not a valid relative path`);
+      expect(await run(['get', name, '-o', 'x'])).toBe(EXIT.OK);
+      expect(adapters.requests[0]?.url).toBe(`http://localhost:8080/v1/objects/${name}`);
+    },
+  );
+
+  test('supports -o FILE, -o - and --json', async () => {
+    adapters.responses = [objectResponse('hello')];
+    expect(await run(['get', 'a', '-o', '../b'])).toBe(EXIT.OK);
+    expect(adapters.outputFiles.get('../b')?.toString()).toBe('hello');
+    adapters.stdout = '';
+    await run(['get', 'a', '-o', '-']);
+    expect(adapters.stdout).toBe('hello');
+    adapters.stdout = '';
+    await run(['get', 'a', '--json']);
+    expect(JSON.parse(adapters.stdout)).toEqual({
+      name: 'a',
+      file: 'a',
+      size: 5,
+      sha256: sha256('hello'),
+      etag: '"1"',
+    });
+  });
+
+  test('accepts a response without a digest only if it comes from a node', async () => {
+    const headers = new Map([
+      ['etag', '"1"'],
+      ['x-dht-version', '1'],
+    ]);
+    adapters.responses = [{ ...objectResponse('hello'), headers }];
+    expect(await run(['get', 'photos/a'])).toBe(EXIT.OK);
+    expect(adapters.outputFiles.get('photos/a')?.toString()).toBe('hello');
+    headers.delete('x-dht-version');
+    expect(await run(['get', 'photos/b'])).toBe(EXIT.ERROR);
+    expect(adapters.stderr).toContain('did not come from a dht node');
+  });
+
+  test('exits with 4 and saves nothing if the object does not exist', async () => {
+    adapters.responses = [NOT_FOUND];
+    expect(await run(['get', 'a', '--json'])).toBe(EXIT.ABSENT);
+    expect(adapters.outputFiles.size).toBe(0);
+    expect(adapters.stderr).toContain('Object not found');
+    expect(JSON.parse(adapters.stdout)).toMatchObject({ error: { code: 'DHT_ERR_NOT_FOUND', exitCode: 4 } });
+  });
+
+  test('saves nothing on a checksum mismatch', async () => {
+    adapters.responses = [{ ...objectResponse('hello'), body: Buffer.from('hellO') }];
+    expect(await run(['get', 'a'])).toBe(EXIT.ERROR);
+    expect(adapters.outputFiles.size).toBe(0);
+  });
+});
+
+describe('cluster commands', () => {
+  test('join and leave send the admin token only if a cluster secret is configured', async () => {
+    adapters.inputFiles.set('s', Buffer.from('secret'));
+    adapters.responses = [jsonResponse(200, { host: 'h', port: 1, state: 'serving', epoch: 2 })];
+    expect(await run(['join', 'a:1', 'b:2', '--cluster-secret-file', 's'])).toBe(EXIT.OK);
+    expect(adapters.requests[0]).toMatchObject({
+      method: 'POST',
+      url: 'http://localhost:9464/v1/node/join',
+      headers: { authorization: 'Bearer token-of-secret' },
+    });
+    expect(adapters.requests[0]?.body?.toString()).toBe('{"seeds":["a:1","b:2"]}');
+    expect(adapters.stdout).toBe('h:1 is serving in layout 2.\n');
+    await run(['leave'], { DHT_ADMIN_URL: 'http://x:5' });
+    expect(adapters.requests[1]).toMatchObject({ url: 'http://x:5/v1/node/leave', headers: {} });
+  });
+
+  test('leave accepts a member name and supports --dry-run', async () => {
+    const preview = {
+      name: 'b:2',
+      refusal: null,
+      // `arcs` is the API's field name for token ranges.
+      arcs: 3,
+      bytes: 2048,
+      receivers: [{ name: 'a:1', arcs: 3, bytes: 2048 }],
+      seconds: 1.5,
+      risks: ['Each object keeps 3 replicas.'],
+    };
+    adapters.responses = [
+      jsonResponse(200, preview),
+      jsonResponse(200, { ...preview, refusal: 'Too few nodes.' }),
+      jsonResponse(202, { members: [] }),
+    ];
+    expect(await run(['leave', 'b:2', '--dry-run'])).toBe(EXIT.OK);
+    expect(adapters.stdout).toBe(
+      'Removing b:2 would move about 2.0 KiB in 3 token ranges and take about 2 s:\n' +
+        '  to a:1  2.0 KiB  3 token ranges\nEach object keeps 3 replicas.\n',
+    );
+    await run(['leave', 'b:2', '--dry-run']);
+    expect(adapters.stdout).toContain('b:2 cannot leave now. Too few nodes.\n');
+    await run(['leave', 'b:2']);
+    expect(adapters.requests.map(({ method, url }) => [method, url.replace(/.*9464/, '')])).toEqual([
+      ['GET', '/v1/ring/preview?remove=b%3A2'],
+      ['GET', '/v1/ring/preview?remove=b%3A2'],
+      ['POST', '/v1/ring/remove'],
+    ]);
+    expect(await run(['leave', 'b:2', 'c:3'])).toBe(EXIT.USAGE);
+  });
+
+  test('status and explain send the admin token only after the user token is rejected', async () => {
+    const unauthorized = jsonResponse(401, {
+      code: 'DHT_ERR_UNAUTHORIZED',
+      title: 'Unauthorized',
+      detail: 'Unknown token.',
+      retryable: false,
+      requestId: 'r',
+    });
+    const environment = { DHT_TOKEN: 'gateway-token', DHT_CLUSTER_SECRET: 'secret' };
+    adapters.responses = [unauthorized];
+    for (const command of [['status'], ['explain', 'a']]) {
+      adapters.requests.length = 0;
+      expect(await run(command, environment)).toBe(EXIT.ERROR);
+      expect(adapters.requests.map(({ headers }) => headers)).toEqual([
+        { authorization: 'Bearer gateway-token' },
+        { authorization: 'Bearer token-of-secret' },
+      ]);
+    }
+    adapters.requests.length = 0;
+    expect(await run(['status'])).toBe(EXIT.ERROR);
+    expect(adapters.requests.map(({ headers }) => headers)).toEqual([{}]);
+    // A missing secret file must not matter when the request needs no admin token.
+    adapters.responses = [jsonResponse(200, { members: [], arcs: {} })];
+    await run(['status'], { DHT_CLUSTER_SECRET_FILE: 'none' });
+    expect(adapters.stderr).not.toContain('DHT_CLUSTER_SECRET_FILE');
+  });
+
+  test('status prints health, members in ring order, rebalance progress and warnings', async () => {
+    const member = {
+      key: 9,
+      zone: '',
+      state: 'member',
+      liveness: 'alive',
+      isVoter: true,
+      ownedShare: 0.25,
+      heldShare: 1,
+    };
+    adapters.responses = [
+      jsonResponse(200, {
+        epoch: 4,
+        phase: 'moving',
+        M: 48,
+        replicationFactor: 2,
+        members: [
+          { ...member, name: 'b:1' },
+          { ...member, name: 'a:1', key: 3, isVoter: false, liveness: 'down' },
+        ],
+        arcs: { total: 8, healthy: 7, degraded: 1, unavailable: 0 },
+        // `moves` is the API's field name for rebalance progress.
+        moves: { arcs: 2, keysLeft: 10, bytesLeft: 2048, estimatedSeconds: 1.5 },
+        safety: 'Degraded: 1 of 2 nodes is down.',
+        warnings: ['A two-node cluster cannot tolerate a failure.'],
+      }),
+    ];
+    expect(await run(['status'])).toBe(EXIT.OK);
+    expect(adapters.stdout).toBe(
+      `Degraded: 1 of 2 nodes is down.
+
+NODE  STATE   LIVENESS  KEY  OWNS   STORES  VOTER  ZONE
+a:1   member  down      3    25.0%  100.0%
+b:1   member  alive     9    25.0%  100.0%  yes
+
+Layout 4 (moving), 2 nodes, replication factor 2, M = 48.
+Token ranges: 7 of 8 healthy, 1 degraded, 0 unavailable.
+Rebalancing: 2 token ranges, 10 keys and 2.0 KiB remaining, about 2 s.
+Warning: A two-node cluster cannot tolerate a failure.
+`,
+    );
+  });
+
+  test('explain prints each replica with its version and placement reason', async () => {
+    const replica = { version: 'a-b-c', kind: 'object', size: 5, sha256: 'f'.repeat(64), durable: true };
+    adapters.responses = [
+      jsonResponse(200, {
+        name: 'a b',
+        hash: '00',
+        key: 7,
+        arc: { from: 5, to: 9 },
+        epoch: 4,
+        owner: 'x:1',
+        preferenceList: [
+          { node: 'x:1', nodeId: 'x', reason: 'first token clockwise', liveness: 'alive', holds: replica },
+          { node: 'y:1', nodeId: 'y', reason: 'next node', liveness: 'down', holds: null },
+        ],
+        nextOwner: 'y:1',
+        repairsPending: 0,
+      }),
+    ];
+    expect(await run(['explain', 'a b&c'])).toBe(EXIT.OK);
+    expect(adapters.requests[0]?.url).toBe('http://localhost:9464/v1/ring/lookup?name=a%20b%26c');
+    expect(adapters.stdout).toContain('ring position       7, in token range (5, 9] of layout 4');
+    expect(adapters.stdout).toMatch(/1 {2}x:1 +alive +5 B, sha256 ffffffffffff, version a-b +first token clockwise/);
+    expect(adapters.stdout).toMatch(/2 {2}y:1 +down +no response +next node/);
+  });
+});
+
+describe('dht dev', () => {
+  const nextTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+  async function until(condition: () => boolean): Promise<void> {
+    for (let i = 0; i < 1000 && !condition(); i++) await nextTick();
+    expect(condition()).toBe(true);
+  }
+
+  /** The path that /v1/sign-in-link returns. */
+  let signInPath: string | null = '/';
+
+  /** Returns a handler that simulates a ready cluster with these peer ports. */
+  const fakeCluster =
+    (...ports: readonly number[]) =>
+    ({ url }: { readonly url: string }) =>
+      jsonResponse(
+        200,
+        url.endsWith('/v1/ring')
+          ? { members: ports.map((port) => ({ name: `localhost:${port}` })) }
+          : { path: url.endsWith('/v1/sign-in-link') ? signInPath : '/' },
+      );
+
+  test('starts all nodes with the same seeds and secret, and stops them on a signal', async () => {
+    let isFirst = true;
+    adapters.handler = (request) => {
+      if (!isFirst) return fakeCluster(7400, 7401, 7402)(request);
+      isFirst = false;
+      return jsonResponse(503, {});
+    };
+    const exitCode = run(['dev', '--nodes', '3', '--', '--key-bits', '16'], { DHT_PORT: '1', PATH: '/bin' });
+    await until(() => adapters.stdout !== '');
+    expect(adapters.children).toHaveLength(3);
+    const second = adapters.children[1]?.options;
+    expect(second).toMatchObject({
+      command: 'node',
+      environment: { PATH: '/bin' },
+      outputFile: './data/logs/localhost_7401.log',
+    });
+    expect(second?.args.join(' ')).toBe(
+      './bin/dht.js node --host localhost --port 7401 --http-port 8081 --admin-port 9465 --console-port 9081 ' +
+        '--data-dir ./data --cluster-secret-file ./data/cluster-secret ' +
+        '--join localhost:7400,localhost:7401,localhost:7402 --bootstrap-expect 3 --key-bits 16',
+    );
+    expect(adapters.outputFiles.get('./data/cluster-secret')?.toString()).toMatch(/^[0-9a-f]{64}\n$/);
+    expect(adapters.stdout).toContain('http://localhost:8082');
+    expect(adapters.stdout).toContain(
+      'A cluster of 3 nodes is ready. Open the console:\n\n  http://localhost:9080\n\nOr upload',
+    );
+
+    adapters.children[1]?.end('SIGKILL');
+    await until(() => adapters.stderr !== '');
+    expect(adapters.stderr).toContain(
+      'localhost:7401 exited (SIGKILL); 2 of 3 nodes are running. Restart it with:\n\n  node ' +
+        './bin/dht.js node --host localhost --port 7401',
+    );
+
+    adapters.stop();
+    expect(adapters.children.map((child) => child.signals[0])).toEqual(['SIGTERM', undefined, 'SIGTERM']);
+    for (const child of adapters.children) child.end('exit code 0');
+    expect(await exitCode).toBe(EXIT.OK);
+  });
+
+  test.each([
+    ['/#/sign-in/abc', 'http://localhost:9080/#/sign-in/abc\n\nThis sign-in link works once'],
+    [null, 'http://localhost:9080\n\nSign in with your access key.\n'],
+  ])('prints sign-in instructions when authentication is enabled (%j)', async (path, text) => {
+    signInPath = path;
+    adapters.handler = fakeCluster(7400, 7401);
+    const exitCode = run(['dev', '--nodes', '2']);
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stdout).toContain(text);
+    signInPath = '/';
+    adapters.stop();
+    for (const child of adapters.children) child.end('exit code 0');
+    expect(await exitCode).toBe(EXIT.OK);
+  });
+
+  test('stops the other nodes and reports the cause when a node fails to start', async () => {
+    adapters.responses = [jsonResponse(503, {})];
+    const exitCode = run(['dev', '--nodes', '2']);
+    await until(() => adapters.children.length === 2);
+    adapters.children[0]?.end('exit code 1');
+    await until(() => (adapters.children[1]?.signals.length ?? 0) > 0);
+    adapters.children[1]?.end('exit code 0');
+    expect(await exitCode).toBe(EXIT.ERROR);
+    expect(adapters.stderr).toContain('localhost:7400 exited (exit code 1); see ./data/logs/localhost_7400.log');
+  });
+
+  test('starts nothing if ports are in use, and reports the owning processes', async () => {
+    adapters.responses = [jsonResponse(200, {})];
+    adapters.busyPorts = [
+      { port: 7400, code: 'EADDRINUSE', holder: { pid: 41, program: 'node' } },
+      { port: 8080, code: 'EADDRINUSE', holder: { pid: 41, program: 'node' } },
+      { port: 9465, code: 'EADDRINUSE', holder: null },
+    ];
+    expect(await run(['dev', '--nodes', '2'])).toBe(EXIT.ERROR);
+    expect([adapters.children, adapters.stdout, adapters.outputFiles.size]).toEqual([[], '', 0]);
+    expect(adapters.stderr).toContain(
+      'ports are in use: 7400 (node, PID 41), 8080 (node, PID 41), 9465. If a cluster is already running',
+    );
+    expect(adapters.stderr).toContain('"kill 41". To run a second cluster');
+  });
+
+  test('fails if all nodes exit after startup', async () => {
+    adapters.handler = fakeCluster(7400, 7401);
+    const exitCode = run(['dev', '--nodes', '2']);
+    await until(() => adapters.stdout !== '');
+    adapters.inputFiles.set(
+      './data/logs/localhost_7400.log',
+      Buffer.from('{"level":"error","message":"The node failed","detail":"the disk \\"x\\" is gone"}\n'),
+    );
+    for (const child of adapters.children) child.end('exit code 1');
+    expect(await exitCode).toBe(EXIT.ERROR);
+    expect(adapters.stderr).toContain('localhost:7400 exited (exit code 1: the disk "x" is gone); 0 of 2 nodes');
+  });
+
+  test('sends SIGKILL to a node that ignores SIGTERM', async () => {
+    adapters.handler = fakeCluster(7400);
+    const exitCode = run(['dev', '--nodes', '1']);
+    await until(() => adapters.stdout !== '');
+    adapters.stop();
+    await until(() => adapters.children[0]?.signals.includes('SIGKILL') === true);
+    adapters.children[0]?.end('SIGKILL');
+    expect(await exitCode).toBe(EXIT.OK);
+  });
+
+  const stopCluster = async (exitCode: Promise<number>): Promise<number> => {
+    adapters.stop();
+    for (const child of adapters.children) child.end('exit code 0');
+    return await exitCode;
+  };
+
+  test('also starts existing members beyond --nodes', async () => {
+    for (const port of [7400, 7401, 7402, 7403])
+      adapters.inputFiles.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
+    adapters.handler = fakeCluster(7400, 7401, 7402, 7403);
+    const exitCode = run(['dev', '--nodes', '2']);
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stderr).toContain(
+      'the cluster in ./data has 4 nodes; also starting localhost:7402, localhost:7403',
+    );
+    expect(adapters.children.map(({ options }) => options.outputFile)).toEqual(
+      [7400, 7401, 7402, 7403].map((port) => `./data/logs/localhost_${port}.log`),
+    );
+    expect(adapters.stdout).toContain('A cluster of 4 nodes is ready');
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
+  });
+
+  test('warns if the data directory contains a cluster on other ports', async () => {
+    for (const port of [7400, 7401]) {
+      adapters.inputFiles.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
+      adapters.inputFiles.set(`./data/logs/localhost_${port}.log`, Buffer.from('x'));
+    }
+    adapters.handler = fakeCluster(7500);
+    const exitCode = run(['dev', '--nodes', '1', '--port', '7500']);
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stderr).toBe(
+      'dht: starting a new, empty cluster. ./data also contains a cluster of 2 nodes; ' +
+        'use --port 7400 to start that one.\n',
+    );
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
+  });
+
+  test('reports members that it cannot start', async () => {
+    adapters.handler = fakeCluster(7399, 7400, 7401, 9000);
+    const exitCode = run(['dev', '--nodes', '2']);
+    await until(() => adapters.stdout !== '');
+    expect(adapters.stdout).toContain('2 of 4 nodes are ready');
+    expect(adapters.stdout).toContain('not running: localhost:7399, localhost:9000. Start them with');
+    expect(adapters.children).toHaveLength(2);
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
+  });
+
+  test('waits until all nodes have joined', async () => {
+    const members = [7400];
+    adapters.handler = (request) => fakeCluster(...members)(request);
+    const exitCode = run(['dev', '--nodes', '2']);
+    await until(() => adapters.requests.filter(({ url }) => url.endsWith('/v1/ring')).length > 3);
+    expect(adapters.stdout).toBe('');
+    members.push(7401);
+    await until(() => adapters.stdout !== '');
+    expect(await stopCluster(exitCode)).toBe(EXIT.OK);
+  });
+});
+
+describe('formatting', () => {
+  test('percent-encodes keys except for slashes', () => {
+    expect(encodeObjectPath('a/b c%2F?#ä..')).toBe('a/b%20c%252F%3F%23%C3%A4..');
+  });
+
+  test('formats sizes in binary units', () => {
+    expect([0, 1023, 1024, 1536, 5 * 1024 ** 3].map(formatBytes)).toEqual([
+      '0 B',
+      '1023 B',
+      '1.0 KiB',
+      '1.5 KiB',
+      '5.0 GiB',
+    ]);
+  });
+
+  test('escapes control characters', () => {
+    expect(escapeControlCharacters('a\x1b[2Jb\u202e')).toBe('a\\u{1b}[2Jb\\u{202e}');
+  });
+});
+
+describe('dht canary', () => {
+  const emptyListing = jsonResponse(200, { objects: [], commonPrefixes: [] });
+
+  test('serves metrics, uses every gateway and prints its findings on exit', async () => {
+    adapters.handler = ({ method, url }) => {
+      if (adapters.requests.length > 60) adapters.stop();
+      if (method === 'GET') return NOT_FOUND;
+      return {
+        ...jsonResponse(201, {}),
+        headers: new Map([
+          ['etag', `"${url.length}"`],
+          ['x-dht-version', '1'],
+        ]),
+      };
+    };
+    expect(
+      await run([
+        'canary',
+        '--api',
+        'v1',
+        '--url',
+        'http://a:1',
+        '--url',
+        'http://b:2/',
+        '--port',
+        '7',
+        '--objects',
+        '4',
+        '--json',
+      ]),
+    ).toBe(EXIT.OK);
+    expect(new Set(adapters.requests.map(({ url }) => new URL(url).host))).toEqual(new Set(['a:1', 'b:2']));
+    expect(adapters.stderr).toContain('serving metrics on port 7');
+    expect(adapters.metricsListeners).toEqual([]);
+    expect(JSON.parse(adapters.stdout)).toMatchObject({ stale: 0, corrupt: 0 });
+  });
+
+  test('reads the gateways and token from the environment', async () => {
+    adapters.handler = ({ method }) => (method === 'DELETE' ? { ...emptyListing, status: 204 } : emptyListing);
+    expect(await run(['canary', '--clean', '--api', 'v1'], { DHT_URL: 'http://a:1, http://b:2', DHT_TOKEN: 't' })).toBe(
+      EXIT.OK,
+    );
+    expect(adapters.requests.every(({ headers }) => headers['authorization'] === 'Bearer t')).toBe(true);
+    expect(adapters.stdout).toBe('1 objects removed\n');
+  });
+
+  test.each([
+    [['canary', 'x'], 'too many arguments'],
+    [['canary', '--url', 'a'], 'invalid --url "a"'],
+    [['canary', '--api', 'v2'], 'Allowed choices are auto, s3, v1'],
+    [['canary', '--bucket', 'A'], 'invalid bucket name'],
+    [['canary', '--bucket', 'canary'], '--prefix must not start with'],
+    [['canary', '--rate', '0'], 'Expected an integer from 1 to 1000'],
+    [['canary', '--max-size', '0'], 'Expected an integer from 1 to 16777216'],
+    [['canary', '--size-max', '0'], 'Expected an integer from 1 to 16777216'],
+    [['canary', '--prefix', 'canary'], 'invalid --prefix "canary"'],
+    [['canary', '--prefix', '../x/'], 'invalid --prefix "../x/"'],
+  ])('rejects %j with a usage error', async (args, message) => {
+    expect(await run(args)).toBe(EXIT.USAGE);
+    expect(adapters.stderr).toContain(message);
+    expect(adapters.requests).toEqual([]);
+  });
+});
+
+describe('dht completion', () => {
+  /** Returns the completions that bash offers for a partial command line. */
+  const getCompletions = (script: string, words: readonly string[]): readonly string[] => {
+    const { stdout } = spawnSync(
+      'bash',
+      [
+        '-c',
+        `${script}\nCOMP_WORDS=(${words.map((word) => `'${word}'`).join(' ')}); COMP_CWORD=${words.length - 1}; ` +
+          `_dht; printf '%s\\n' "\${COMPREPLY[@]}"`,
+      ],
+      { encoding: 'utf8' },
+    );
+    return stdout
+      .split('\n')
+      .filter((line) => line !== '')
+      .sort();
+  };
+
+  test('completes commands and their flags in bash', async () => {
+    expect(await run(['completion', 'bash'])).toBe(EXIT.OK);
+    expect(getCompletions(adapters.stdout, ['dht', 'l'])).toEqual(['leave', 'ls']);
+    expect(getCompletions(adapters.stdout, ['dht', 'ls', '--d'])).toEqual(['--delimiter']);
+    expect(getCompletions(adapters.stdout, ['dht', 'get', '--d'])).toEqual([]);
+    expect(getCompletions(adapters.stdout, ['dht', 'get', '--re'])).toEqual(['--recursive']);
+    expect(getCompletions(adapters.stdout, ['dht', 'node', '--'])).toEqual(['--help', '--host', '--port']);
+    expect(getCompletions(adapters.stdout, ['dht', 'put', 'fi'])).toEqual([]);
+  });
+
+  test.each(['bash', 'zsh', 'fish'])('includes every command in the %s script', async (shell) => {
+    expect(await run(['completion', shell])).toBe(EXIT.OK);
+    for (const command of COMMAND_NAMES) expect(adapters.stdout).toMatch(new RegExp(`\\b${command}\\b`));
+    expect(adapters.stdout).toContain('accept-data-loss');
+  });
+
+  test.each([[['completion']], [['completion', 'csh']], [['completion', 'bash', 'zsh']]])(
+    '%j is a usage error',
+    async (args) => {
+      expect(await run(args)).toBe(EXIT.USAGE);
+      expect(adapters.stderr).toMatch(/missing required argument|bash, zsh, fish|too many arguments/);
+    },
+  );
+});
+
+test('dht key add does not print an imported secret', async () => {
+  adapters.inputFiles.set('anna.key', Buffer.from('anna:imported-secret\n'));
+  adapters.handler = () => jsonResponse(200, { user: 'anna', accessKey: 'anna', secretKey: 'imported-secret' });
+  expect(await run(['key', 'add', 'anna', '--key-file', 'anna.key'])).toBe(EXIT.OK);
+  expect(adapters.stdout).toBe('access key  anna\n');
+});
+
+describe('dht user', () => {
+  const anna = {
+    name: 'anna',
+    grants: [{ resource: 'photos/', rights: ['read'] }],
+    mayCreateBuckets: false,
+    roles: [],
+  };
+
+  beforeEach(() => {
+    const buckets = Buffer.from(
+      '<ListAllMyBucketsResult><Bucket><Name>photos</Name></Bucket></ListAllMyBucketsResult>',
+    );
+    adapters.handler = ({ url }) =>
+      url.endsWith('/') ? { status: 200, headers: new Map(), body: buckets } : jsonResponse(200, { users: [anna] });
+  });
+
+  test('add accepts role names and their deprecated aliases', async () => {
+    adapters.handler = () => jsonResponse(200, { user: 'bob', accessKey: 'id', secretKey: 'secret' });
+    expect(await run(['user', 'add', 'bob', '--role', 'viewer', '--role', 'own'])).toBe(EXIT.OK);
+    expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject({ roles: ['see', 'own'] });
+  });
+
+  test('grant warns if the bucket does not exist', async () => {
+    expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'read'])).toBe(EXIT.OK);
+    expect(await run(['user', 'grant', 'anna', '*', 'read'])).toBe(EXIT.OK);
+    expect(adapters.stderr).toBe('');
+    expect(await run(['user', 'grant', 'anna', 'photso', 'read'])).toBe(EXIT.OK);
+    expect(adapters.stderr).toMatch(/bucket photso does not exist.*dht user revoke anna photso/);
+  });
+
+  test.each([
+    ['', true],
+    ['<Status>Suspended</Status>', true],
+    ['<Status>Enabled</Status>', false],
+  ])('granting backup warns unless versioning is enabled (status "%s", warns: %s)', async (status, warns) => {
+    const xml = (text: string): HttpResponse => ({ status: 200, headers: new Map(), body: Buffer.from(text) });
+    adapters.handler = ({ url }) => {
+      if (url.endsWith('/photos?versioning'))
+        return xml(`<VersioningConfiguration>${status}</VersioningConfiguration>`);
+      return url.endsWith('/') ? xml('<Name>photos</Name>') : jsonResponse(200, { users: [anna] });
+    };
+    expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'backup'])).toBe(EXIT.OK);
+    expect(adapters.stderr.includes('read-only until you enable versioning')).toBe(warns);
+  });
+
+  test('revoke exits with 4 if there is no such grant', async () => {
+    expect(await run(['user', 'revoke', 'anna', 'photso'])).toBe(EXIT.ABSENT);
+    expect(await run(['user', 'revoke', 'anna', 'photos'])).toBe(EXIT.OK);
+    expect(adapters.requests.map(({ method }) => method)).toEqual(['GET', 'GET', 'PUT']);
+  });
+});

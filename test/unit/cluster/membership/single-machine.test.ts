@@ -1,0 +1,400 @@
+/** Drives one membership state machine by hand to cover event orderings that randomized runs rarely reach. */
+import { describe, expect, test } from '@jest/globals';
+import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { EMPTY_SLOT } from '../../../../src/cluster/layout/layout-paxos-acceptor.ts';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
+import { Membership } from '../../../../src/cluster/membership/membership.ts';
+import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';
+import type { MembershipEvent, MembershipRequest } from '../../../../src/cluster/membership/membership-event.ts';
+import { MEMBERSHIP_TIMES, type DurableState } from '../../../../src/cluster/membership/membership-options.ts';
+import type { PeerReply, WhoAreYouReply } from '../../../../src/rpc/protocol/message.ts';
+import { SimRandom } from '../../../simulation/harness/sim-random.ts';
+import { buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+
+const RING = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
+const NAMES = ['a:1', 'b:1', 'c:1'] as const;
+const NEW_DISK: DurableState = { layout: null, slot: EMPTY_SLOT, caughtUp: new Set(), promisedBootstrapNode: null };
+
+const toNodeId = (name: string): NodeId => toSortableNodeId(`disk of ${name}`);
+const toNodeRef = (name: string) => ({ nodeId: toNodeId(name), name, advertise: name });
+const bootstrapLayout = (bootstrapNode: string): Layout =>
+  createInitialLayout({
+    ...RING,
+    clusterId: toNodeId(bootstrapNode) as unknown as ClusterId,
+    members: NAMES.map((name) => buildJoiningNode(name, '', toNodeId(name))),
+  });
+
+class Machine {
+  readonly #membership: Membership;
+  #now = 0;
+  #requests = 0;
+  /** Emitted effects, oldest first. */
+  effects: MembershipEffect[] = [];
+
+  constructor(name: string, durable: DurableState = NEW_DISK) {
+    this.#membership = new Membership(
+      { random: new SimRandom('one machine'), durable, now: 0 as MonotonicMs },
+      {
+        self: toNodeRef(name),
+        boot: 1,
+        zone: '',
+        weight: 1,
+        ring: RING,
+        needsBootstrapAuthorization: false,
+        times: MEMBERSHIP_TIMES,
+        rules: ALL_RULES,
+      },
+    );
+  }
+
+  step(event: MembershipEvent): void {
+    this.effects.push(...this.#membership.step(event, this.#now as MonotonicMs));
+  }
+
+  tick(ms = 600): void {
+    this.#now += ms;
+    this.step({ kind: 'tick', position: 0, lateMs: 0 });
+  }
+
+  /** Delivers a request from a peer and returns the request ID. */
+  request(from: string, request: MembershipRequest, epoch = 0): number {
+    const id = ++this.#requests;
+    this.step({ kind: 'request', id, from: { ...toNodeRef(from), incarnation: 1 }, epoch, request });
+    return id;
+  }
+
+  findReply(id: number): PeerReply | null {
+    return (
+      this.effects.flatMap((effect) => (effect.kind === 'reply' && effect.id === id ? [effect.reply] : []))[0] ?? null
+    );
+  }
+
+  writes(
+    kind: 'save-slot' | 'save-bootstrap-node' | 'adopt',
+  ): readonly Extract<MembershipEffect, { kind: 'save-slot' | 'save-bootstrap-node' | 'adopt' }>[] {
+    return this.effects.flatMap((effect) => (effect.kind === kind ? [effect] : []));
+  }
+
+  /** Completes all pending writes. */
+  persist(): void {
+    const writes = [...this.writes('save-slot'), ...this.writes('save-bootstrap-node'), ...this.writes('adopt')].sort(
+      (x, y) => x.tag - y.tag,
+    );
+    this.effects = this.effects.filter((effect) => !writes.some((write) => write === effect));
+    for (const { tag } of writes) this.step({ kind: 'persisted', tag });
+  }
+
+  /** Replies to every pending who-are-you request as an empty node with the given bootstrap promise. */
+  replyToDiscovery(promised: NodeId | null): void {
+    const requests = this.effects.filter((effect) => effect.kind === 'send' && effect.request.kind === 'who-are-you');
+    this.effects = this.effects.filter((effect) => !requests.includes(effect));
+    for (const effect of requests) {
+      if (effect.kind !== 'send') continue;
+      const name = effect.target.advertise;
+      const reply: WhoAreYouReply = {
+        kind: 'who-are-you-reply',
+        from: toNodeRef(name),
+        state: 'empty',
+        clusterId: null,
+        promisedBootstrapNode: promised,
+        zone: '',
+        weight: 1,
+        keyBits: RING.keyBits,
+      };
+      this.step({ kind: 'reply', tag: effect.tag, from: toNodeId(name), reply });
+    }
+  }
+
+  get epoch(): number {
+    return this.#membership.clusterView()?.layout.epoch ?? 0;
+  }
+
+  get state(): string {
+    return this.#membership.state.kind;
+  }
+}
+
+const BOOTSTRAP_JOIN: MembershipEvent = {
+  kind: 'join',
+  seeds: NAMES,
+  initialNames: NAMES,
+  whenMember: 'stay',
+  timeoutMs: null,
+};
+
+test('retries a failed layout fetch, rotating through the peers that reported the epoch', () => {
+  const layout = bootstrapLayout('a:1');
+  const machine = new Machine('b:1', { ...NEW_DISK, layout });
+  const fetches = (): readonly Extract<MembershipEffect, { kind: 'send' }>[] =>
+    machine.effects.flatMap((effect) =>
+      effect.kind === 'send' && effect.request.kind === 'layout-fetch' ? [effect] : [],
+    );
+  // Each peer reports the epoch only once.
+  for (const name of ['a:1', 'c:1'])
+    machine.step({
+      kind: 'peer-seen',
+      peer: { ...toNodeRef(name), incarnation: 1 },
+      clusterId: layout.clusterId,
+      epoch: 2,
+    });
+  for (const failure of ['no-reply', 'not-sent', 'no-reply'] as const) {
+    machine.tick(100);
+    machine.step({ kind: 'no-reply', tag: fetches().at(-1)?.tag ?? 0, failure, detail: '' });
+  }
+  expect(fetches().map(({ target }) => target.advertise)).toEqual(['a:1', 'c:1', 'a:1']);
+});
+
+test('a node readmitted by a stale join request gossips that it is alive', () => {
+  const current = bootstrapLayout('a:1');
+  const remaining = current.members.filter(({ name }) => name !== 'b:1');
+  const machine = new Machine('b:1', { ...NEW_DISK, layout: current });
+  const adopt = (layout: Layout): void => {
+    machine.step({ kind: 'layout-seen', layout });
+    machine.persist();
+  };
+  const lastGossip = (): { readonly state: string; readonly incarnation: number } | undefined =>
+    machine.effects
+      .flatMap((effect) => (effect.kind === 'send' && effect.request.kind === 'ping' ? [effect.request] : []))
+      .at(-1)?.gossip[0];
+  machine.step({ kind: 'leave' });
+  adopt({ ...current, epoch: 2, members: remaining, voters: remaining.map(({ nodeId }) => nodeId) });
+  for (const name of ['a:1', 'c:1'])
+    machine.step({
+      kind: 'peer-seen',
+      peer: { ...toNodeRef(name), incarnation: 1 },
+      clusterId: current.clusterId,
+      epoch: 2,
+    });
+  machine.tick();
+  const leftGossip = lastGossip();
+  expect([machine.state, leftGossip?.state]).toEqual(['left', 'left']);
+  adopt({ ...current, epoch: 3 });
+  machine.tick();
+  expect([machine.state, lastGossip()?.state]).toEqual(['leaving', 'alive']);
+  // Without a higher incarnation, peers would keep the `left` state.
+  expect(lastGossip()?.incarnation).toBeGreaterThan(leftGossip?.incarnation ?? 0);
+});
+
+describe('a voter', () => {
+  const layout = bootstrapLayout('a:1');
+  const voter = (): Machine => new Machine('b:1', { ...NEW_DISK, layout });
+  // In layout ballots, the `hlc` field holds a round counter, not a timestamp.
+  const ballot = { epoch: 2, hlc: 7, nodeId: toNodeId('a:1') };
+  const value = planNextLayout(
+    layout,
+    {
+      joins: [buildJoiningNode('d:1', '', toNodeId('d:1'))],
+      leaves: new Set(),
+      removals: new Set(),
+      live: new Set([...NAMES, 'd:1'].map(toNodeId)),
+      seen: new Map(),
+      caughtUp: new Map(),
+      layoutAgeMs: 0,
+      caughtUpForMs: 0,
+    },
+    { abortAfterMs: 1, catchUpWaitMs: 1 },
+  ) as Layout;
+
+  test.each(['layout-prepare', 'layout-accept'] as const)('replies to %s only after its vote is durable', (kind) => {
+    const machine = voter();
+    const id = machine.request(
+      'a:1',
+      kind === 'layout-prepare' ? { kind, layout, ballot } : { kind, layout, ballot, value },
+    );
+    expect(machine.writes('save-slot')).toHaveLength(1);
+    machine.tick();
+    expect(machine.findReply(id)).toBeNull();
+    machine.persist();
+    expect(machine.findReply(id)).toMatchObject({ kind: `${kind}-reply`, promised: ballot });
+  });
+
+  test('rejects a lower ballot only after the higher promise is durable', () => {
+    const machine = voter();
+    machine.request('a:1', { kind: 'layout-prepare', layout, ballot });
+    const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 3 } });
+    expect(machine.findReply(id)).toBeNull();
+    machine.persist();
+    expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'rejected' });
+  });
+
+  test('does not vote for the duration of recoverFenceMs after agreeing to a forced recovery', () => {
+    const machine = voter();
+    expect(
+      machine.findReply(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
+    ).toMatchObject({ state: 'promised' });
+    expect(
+      machine.findReply(machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 9 } })),
+    ).toMatchObject({ kind: 'fault' });
+    machine.tick(MEMBERSHIP_TIMES.recoverFenceMs);
+    const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 10 } });
+    machine.persist();
+    expect(machine.findReply(id)).toMatchObject({ state: 'promised' });
+  });
+
+  test('rejects a recovery whose ballot is not its latest promise', () => {
+    const machine = voter();
+    const recoveredLayout = {
+      ...layout,
+      epoch: 99,
+      recoveries: [{ epoch: 99, fromEpoch: 1, atMs: 0, by: 'a:1', lost: [] }],
+    };
+    expect(
+      machine.findReply(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
+    ).toMatchObject({
+      state: 'rejected',
+    });
+    machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] });
+    machine.request('c:1', { kind: 'recover-prepare', layout, ballot: { ...ballot, hlc: 8 }, lost: [] });
+    expect(
+      machine.findReply(machine.request('a:1', { kind: 'recover-adopt', layout: recoveredLayout, ballot })),
+    ).toMatchObject({
+      state: 'rejected',
+    });
+    expect(machine.writes('adopt')).toEqual([]);
+  });
+});
+
+describe('bootstrap', () => {
+  test('the bootstrap node waits for a promise from every initial node', () => {
+    const machine = new Machine('a:1');
+    machine.step(BOOTSTRAP_JOIN);
+    for (const promised of [null, toNodeId('x:1'), null]) {
+      machine.replyToDiscovery(promised);
+      machine.persist();
+      expect(machine.epoch).toBe(0);
+      expect(machine.writes('adopt')).toEqual([]);
+      machine.tick();
+    }
+    machine.replyToDiscovery(toNodeId('a:1'));
+    machine.persist();
+    expect(machine.epoch).toBe(1);
+  });
+
+  test('a node reveals its promise only once it is durable', () => {
+    const machine = new Machine('b:1');
+    machine.step(BOOTSTRAP_JOIN);
+    machine.replyToDiscovery(null);
+    expect(machine.writes('save-bootstrap-node')).toHaveLength(1);
+    const id = machine.request('a:1', { kind: 'who-are-you', from: toNodeRef('a:1') });
+    expect(machine.findReply(id)).toBeNull();
+    machine.persist();
+    expect(machine.findReply(id)).toMatchObject({ promisedBootstrapNode: toNodeId('a:1') });
+  });
+
+  test("after promising, a node accepts its first layout only from the bootstrap node's cluster", () => {
+    const machine = new Machine('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
+    machine.step(BOOTSTRAP_JOIN);
+    machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('c:1') });
+    machine.request('c:1', {
+      kind: 'layout-prepare',
+      layout: bootstrapLayout('c:1'),
+      ballot: { ...ZERO_BALLOT, epoch: 2, hlc: 1 },
+    });
+    machine.persist();
+    expect(machine.epoch).toBe(0);
+    machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('a:1') });
+    machine.persist();
+    expect(machine.epoch).toBe(1);
+  });
+});
+
+describe('a node that finds no cluster', () => {
+  const joinEvent = (seeds: readonly string[]): MembershipEvent => ({
+    kind: 'join',
+    seeds,
+    initialNames: seeds,
+    whenMember: 'stay',
+    timeoutMs: null,
+  });
+  const warnings = (machine: Machine) =>
+    machine.effects.flatMap((effect) => (effect.kind === 'log' && effect.level === 'warn' ? [effect.fields] : []));
+
+  test('does not bootstrap unless it is an initial node, and warns once about --join', () => {
+    const machine = new Machine('a:1');
+    machine.step(joinEvent(['b:1']));
+    for (let i = 0; i < 40; i++) {
+      machine.replyToDiscovery(null);
+      machine.tick();
+    }
+    expect(machine.epoch).toBe(0);
+    expect(warnings(machine)).toEqual([
+      { detail: 'searching for a cluster through b:1', advice: expect.stringContaining('--bootstrap-expect') },
+    ]);
+  });
+
+  test('logs the unreachable seed and the likely cause', () => {
+    const machine = new Machine('a:1');
+    machine.step(joinEvent(['b:1']));
+    for (let i = 0; i < 40; i++) {
+      const sent = machine.effects.filter((effect) => effect.kind === 'send');
+      machine.effects = machine.effects.filter((effect) => effect.kind !== 'send');
+      for (const { tag } of sent)
+        machine.step({ kind: 'no-reply', tag, failure: 'not-sent', detail: 'the secrets differ' });
+      machine.tick();
+    }
+    expect(warnings(machine)).toEqual([
+      {
+        detail: 'searching for a cluster through b:1; no response from b:1: the secrets differ',
+        advice: expect.stringContaining('--cluster-secret-file'),
+      },
+    ]);
+  });
+
+  test('warns if a seed address is an alias for the node itself', () => {
+    const machine = new Machine('a:1');
+    machine.step(joinEvent(['10.0.0.1:1', 'b:1']));
+    const [sendEffect] = machine.effects.filter((effect) => effect.kind === 'send');
+    const reply: WhoAreYouReply = {
+      kind: 'who-are-you-reply',
+      from: toNodeRef('a:1'),
+      state: 'empty',
+      clusterId: null,
+      promisedBootstrapNode: null,
+      zone: '',
+      weight: 1,
+      keyBits: RING.keyBits,
+    };
+    machine.step({
+      kind: 'reply',
+      tag: sendEffect?.kind === 'send' ? sendEffect.tag : 0,
+      from: toNodeId('a:1'),
+      reply,
+    });
+    for (let i = 0; i < 20; i++) machine.tick();
+    expect(warnings(machine)).toMatchObject([
+      { detail: expect.stringContaining('10.0.0.1:1 is this node, which --join must list as a:1') },
+    ]);
+  });
+});
+
+describe('a node whose name is taken by another node', () => {
+  const [self, voter] = ['c:1', 'a:1'];
+  const stable = (epoch: number, nodeId: NodeId): Layout => {
+    const layout = bootstrapLayout(voter);
+    return {
+      ...layout,
+      epoch,
+      members: layout.members.map((member) => (member.name === self ? { ...member, nodeId } : member)),
+    };
+  };
+  const other = toNodeId('another disk of c:1');
+  const announce = (machine: Machine, layout: Layout): void => {
+    machine.request(voter, { kind: 'layout-announce', layout });
+    machine.persist();
+  };
+
+  test('reclaims the name only once per start, so two live nodes cannot keep replacing each other', () => {
+    const machine = new Machine(self, { ...NEW_DISK, layout: stable(1, toNodeId(self)) });
+    announce(machine, stable(3, other));
+    expect(machine.state).toBe('joining');
+    announce(machine, stable(5, toNodeId(self)));
+    expect(machine.state).toBe('member');
+    announce(machine, stable(7, other));
+    expect(machine.state).toBe('replaced');
+  });
+});

@@ -1,0 +1,123 @@
+import { describe, expect, test } from '@jest/globals';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
+import { findRangesHeldBy, findRangesNotHeldBy } from '../../../../src/cluster/ring/replicated-ranges.ts';
+import { findNextOwner, findOwner } from '../../../../src/cluster/ring/owner.ts';
+import { getEffectiveReplicas, findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
+import { buildStableLayout, buildMember, NO_NODE_IDS, toSortableNodeId, position } from './ring-fixture.ts';
+
+const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(toSortableNodeId) as [
+  ReturnType<typeof toSortableNodeId>,
+  ReturnType<typeof toSortableNodeId>,
+  ReturnType<typeof toSortableNodeId>,
+  ReturnType<typeof toSortableNodeId>,
+];
+const ring = buildStableLayout([buildMember('a', [64]), buildMember('b', [128]), buildMember('c', [192])], {
+  replicas: 2,
+});
+
+describe('placement', () => {
+  test('finds the range of a position, with an exclusive start and an inclusive end', () => {
+    expect(findReplicaSets(ring, position(65))).toMatchObject({
+      from: 64,
+      end: 128,
+      old: [b, c],
+      new: [b, c],
+      isMoving: false,
+    });
+    expect(findReplicaSets(ring, position(128)).end).toBe(128);
+    expect(findReplicaSets(ring, position(129)).end).toBe(192);
+  });
+
+  test('the first range wraps around 0', () => {
+    for (const at of [0, 64, 193, 255])
+      expect(findReplicaSets(ring, position(at))).toMatchObject({ from: 192, end: 64, old: [a, b] });
+  });
+
+  test('a single-node ring has one range', () => {
+    const one = buildStableLayout([buildMember('a', [64])]);
+    for (const at of [0, 63, 64, 65, 255]) expect(findReplicaSets(one, position(at)).old).toEqual([a]);
+  });
+
+  test('a range is moving if its replica sets before and after the rebalance have different members', () => {
+    const layout: Layout = {
+      ...ring,
+      phase: 'moving',
+      ranges: [
+        { end: position(64), old: [a, b], new: [b, a], since: new Map() },
+        { end: position(128), old: [b, c], new: [b, a], since: new Map() },
+        { end: position(192), old: [c], new: [c, a], since: new Map() },
+      ],
+    };
+    expect(findReplicaSets(layout, position(1)).isMoving).toBe(false);
+    expect(findReplicaSets(layout, position(100)).isMoving).toBe(true);
+    expect(findReplicaSets(layout, position(100)).all).toEqual([b, c, a]);
+    expect(findReplicaSets(layout, position(150)).isMoving).toBe(true);
+  });
+
+  test('the effective replication factor excludes joining members', () => {
+    expect(getEffectiveReplicas(ring)).toBe(2);
+    expect(
+      getEffectiveReplicas(buildStableLayout([buildMember('a', [1]), { ...buildMember('b', [2]), state: 'joining' }])),
+    ).toBe(1);
+  });
+
+  test('finds members by ID', () => {
+    expect(findMember(ring, b)?.name).toBe('b:7000');
+    expect(findMember(ring, d)).toBeUndefined();
+  });
+});
+
+describe('owner', () => {
+  test('is the first reachable replica, and the next owner is the second', () => {
+    const view = { self: a, layout: ring, unreachable: NO_NODE_IDS, overload: NO_OVERLOAD };
+    expect(findOwner(view, position(100))).toBe(b);
+    expect(findNextOwner(view, position(100))).toBe(c);
+    expect(findOwner({ ...view, unreachable: new Set([b]) }, position(100))).toBe(c);
+    expect(findNextOwner({ ...view, unreachable: new Set([b]) }, position(100))).toBeNull();
+    expect(findOwner({ ...view, unreachable: new Set([b, c]) }, position(100))).toBeNull();
+  });
+
+  test('comes from the old replica set until the rebalance completes', () => {
+    const layout: Layout = {
+      ...ring,
+      phase: 'moving',
+      ranges: ring.ranges.map((range) => ({ ...range, new: [d, ...range.new.slice(0, 1)] })),
+    };
+    expect(findOwner({ self: a, layout, unreachable: NO_NODE_IDS, overload: NO_OVERLOAD }, position(100))).toBe(b);
+  });
+});
+
+describe('shares', () => {
+  test('are the fractions of the ring that a node owns and replicates', () => {
+    const shareByNode = computeRingShares(ring);
+    expect(shareByNode.get(a)).toEqual({ ownedShare: 0.5, heldShare: 0.75 });
+    expect(shareByNode.get(b)).toEqual({ ownedShare: 0.25, heldShare: 0.75 });
+    expect(shareByNode.get(c)).toEqual({ ownedShare: 0.25, heldShare: 0.5 });
+  });
+
+  test('are 1 for a single node', () => {
+    expect(computeRingShares(buildStableLayout([buildMember('a', [9])])).get(a)).toEqual({
+      ownedShare: 1,
+      heldShare: 1,
+    });
+  });
+});
+
+describe('replicated ranges', () => {
+  test('are merged when adjacent, including across position 0', () => {
+    expect(findRangesHeldBy(ring, a)).toEqual([{ from: 128, to: 64 }]);
+    expect(findRangesHeldBy(ring, b)).toEqual([{ from: 192, to: 128 }]);
+    expect(findRangesHeldBy(ring, c)).toEqual([{ from: 64, to: 192 }]);
+    expect(findRangesNotHeldBy(ring, a)).toEqual([{ from: 64, to: 128 }]);
+    expect(findRangesNotHeldBy(ring, c)).toEqual([{ from: 192, to: 64 }]);
+  });
+
+  test('cover the whole ring for a member and nothing for a non-member if every member replicates everything', () => {
+    const all = buildStableLayout(ring.members, { replicas: 3 });
+    expect(findRangesHeldBy(all, a)).toEqual([{ from: 192, to: 192 }]);
+    expect(findRangesNotHeldBy(all, a)).toEqual([]);
+    expect(findRangesNotHeldBy(all, d)).toEqual([{ from: 192, to: 192 }]);
+  });
+});

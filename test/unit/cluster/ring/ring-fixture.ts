@@ -1,0 +1,66 @@
+/** Builders for node IDs, members and layouts of small test rings. */
+import { hash } from 'node:crypto';
+import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../../../src/common/domain/layout.ts';
+import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
+import { computeInitialRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
+import { getVoterCount } from '../../../../src/cluster/layout/voter-selection.ts';
+
+/** Returns a node ID that starts with the hex-encoded label, so IDs sort in label order. */
+export function toSortableNodeId(label: string): NodeId {
+  const start = [...label].map((c) => c.charCodeAt(0).toString(16).padStart(2, '0')).join('');
+  return start.padEnd(32, '0').slice(0, 32) as NodeId;
+}
+
+/** Returns a deterministic node ID that, like a real one, is uniformly distributed. */
+export function toHashedNodeId(label: string): NodeId {
+  return hash('sha256', label, 'hex').slice(0, 32) as NodeId;
+}
+
+export function buildMember(label: string, tokens: readonly number[], zone = ''): LayoutMember {
+  const name = `${label}:7000`;
+  return {
+    nodeId: toSortableNodeId(label),
+    name,
+    advertise: name,
+    tokens: tokens as readonly Position[],
+    zone,
+    weight: 1,
+    state: 'member',
+  };
+}
+
+/** Builds a stable layout. `keyBits` may be below the production minimum, to reproduce examples from the papers. */
+export function buildStableLayout(
+  members: readonly LayoutMember[],
+  options: { keyBits?: number; replicas?: number; epoch?: number } = {},
+): Layout {
+  const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+  const replicas = options.replicas ?? 3;
+  return {
+    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
+    epoch: options.epoch ?? 1,
+    keyBits: options.keyBits ?? 8,
+    replicas,
+    tokensPerNode: 1,
+    candidatesPerToken: 1,
+    members: sorted,
+    voters: sorted.slice(0, getVoterCount(sorted.length)).map((member) => member.nodeId),
+    phase: 'stable',
+    ranges: computeInitialRanges(sorted, replicas),
+    recoveries: [],
+  };
+}
+
+export function buildJoiningNode(name: string, zone = '', nodeId: NodeId = toHashedNodeId(name)): JoiningNode {
+  return { nodeId, name, advertise: name, zone, weight: 1 };
+}
+
+export const position = (value: number): Position => value as Position;
+
+export const NO_NODE_IDS: ReadonlySet<NodeId> = new Set();
+
+export function without<T>(list: readonly T[], item: T): T[] {
+  return list.filter((other) => other !== item);
+}

@@ -1,0 +1,114 @@
+import { describe, expect, test } from '@jest/globals';
+import { buildStableLayout, toHashedNodeId, without } from './ring-fixture.ts';
+import type { LayoutMember } from '../../../../src/common/domain/layout.ts';
+import { parseAddress, type NodeAddress } from '../../../../src/common/domain/node-address.ts';
+import { nodeKey } from '../../../../src/common/domain/hasher.ts';
+import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
+import { allocateTokens, type TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
+
+const DEFAULTS: TokenAllocationOptions = { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 };
+
+interface NodeSpec {
+  readonly name: string;
+  readonly weight?: number;
+  readonly zone?: string;
+}
+
+function grow(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
+  const members: LayoutMember[] = [];
+  for (const { name, weight = 1, zone = '' } of specs) {
+    const joiningNode = { nodeId: toHashedNodeId(name), name, advertise: name, zone, weight };
+    members.push({ ...joiningNode, tokens: allocateTokens(joiningNode, members, options), state: 'member' });
+  }
+  return members;
+}
+
+/** Returns the highest ratio of a member's stored share (all replicas) to its weighted fair share. */
+function computeMaxLoadRatio(members: readonly LayoutMember[]): number {
+  const weightSum = members.reduce((sum, member) => sum + member.weight, 0);
+  const replicaCount = Math.min(3, members.length);
+  const shareByNode = computeRingShares(buildStableLayout(members, { keyBits: 48 }));
+  return Math.max(
+    ...members.map(
+      (member) => ((shareByNode.get(member.nodeId)?.heldShare ?? 0) * weightSum) / (replicaCount * member.weight),
+    ),
+  );
+}
+
+const names = (count: number, name: (i: number) => string): NodeSpec[] =>
+  Array.from({ length: count }, (_, i) => ({ name: name(i) }));
+
+const NAME_SETS: readonly (readonly [string, (i: number) => string])[] = [
+  ['ports on one host', (i) => `localhost:${7400 + i}`],
+  ['StatefulSet pods', (i) => `dht-${i}.dht.default.svc.cluster.local:7400`],
+  ['addresses', (i) => `10.0.0.${i + 1}:7000`],
+  ['host names', (i) => `host${(i * 7919) % 1000}:9000`],
+];
+
+describe('token allocation', () => {
+  test.each(NAME_SETS)(
+    'no member stores over 1.10 times the mean as the ring grows to 30 nodes: %s',
+    (_label, name) => {
+      const members = grow(names(30, name));
+      for (let count = 4; count <= 30; count++)
+        expect(computeMaxLoadRatio(members.slice(0, count))).toBeLessThanOrEqual(1.1);
+    },
+  );
+
+  test('respects node weights', () => {
+    const members = grow([
+      ...names(8, (i) => `n${i}:1`),
+      { name: 'big:1', weight: 2 },
+      { name: 'small:1', weight: 0.5 },
+    ]);
+    expect(computeMaxLoadRatio(members)).toBeLessThanOrEqual(1.15);
+  });
+
+  test('balances zone-aware replica sets', () => {
+    const members = grow(Array.from({ length: 9 }, (_, i) => ({ name: `n${i}:1`, zone: `z${i % 3}` })));
+    expect(computeMaxLoadRatio(members)).toBeLessThanOrEqual(1.1);
+  });
+
+  test('the first token is the hash of the node address, and all tokens are distinct', () => {
+    const members = grow(names(10, (i) => `localhost:${7400 + i}`));
+    for (const member of members) expect(member.tokens[0]).toBe(nodeKey(parseAddress(member.name) as NodeAddress, 48));
+    const tokens = members.flatMap((member) => member.tokens);
+    expect(tokens).toHaveLength(160);
+    expect(new Set(tokens).size).toBe(160);
+  });
+
+  test('with one token per node, the token is the hash of the node address (its Chord key)', () => {
+    const [a, b] = grow(
+      names(2, (i) => `localhost:${5000 + i}`),
+      { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
+    );
+    expect(a?.tokens).toEqual([nodeKey({ host: 'localhost', port: 5000 }, 16)]);
+    expect(b?.tokens).toEqual([nodeKey({ host: 'localhost', port: 5001 }, 16)]);
+  });
+
+  test('is independent of member order', () => {
+    const members = grow(names(6, (i) => `n${i}:1`));
+    const joiningNode = { nodeId: toHashedNodeId('x:1'), name: 'x:1', zone: '', weight: 1 };
+    expect(allocateTokens(joiningNode, [...members].reverse(), DEFAULTS)).toEqual(
+      allocateTokens(joiningNode, members, DEFAULTS),
+    );
+  });
+
+  test('allocates fewer tokens, without collisions, if the ring has too few positions', () => {
+    const members = grow(
+      names(30, (i) => `n${i}:1`),
+      { ...DEFAULTS, keyBits: 8 },
+    );
+    const keys = members.map((member) => member.tokens[0]);
+    const extraTokens = members.flatMap((member) => member.tokens.slice(1));
+    expect(new Set(extraTokens).size).toBe(extraTokens.length);
+    expect(extraTokens.length).toBeLessThan(30 * 15);
+    for (const member of members) {
+      // Additional tokens avoid occupied positions, but the first token of a later node may still collide with one.
+      const earlierKeys = keys.slice(0, members.indexOf(member) + 1);
+      expect(
+        without([...member.tokens], keys[members.indexOf(member)]).some((token) => earlierKeys.includes(token)),
+      ).toBe(false);
+    }
+  });
+});

@@ -1,0 +1,68 @@
+import { describe, expect, test } from '@jest/globals';
+import { getClientKey, FairShares } from '../../../../src/common/pacing/fair-shares.ts';
+
+/** Acquires slots until the client is at its limit and returns the count. */
+function takeAll(shares: FairShares, client: string): number {
+  let count = 0;
+  for (; shares.canAcquire(client); count++) shares.acquire(client);
+  return count;
+}
+
+describe('fair shares', () => {
+  test('give the first client most slots and later clients part of the remainder', () => {
+    const shares = new FairShares(1000);
+    expect(takeAll(shares, 'a')).toBe(750);
+    expect(takeAll(shares, 'b')).toBeGreaterThan(150);
+    expect(takeAll(shares, 'c')).toBeGreaterThan(30);
+    expect(shares.used).toBeLessThan(1000);
+  });
+
+  test('are equal among clients that all request as many slots as possible', () => {
+    const shares = new FairShares(1000);
+    const held = new Map<string, number>();
+    const clients = ['a', 'b', 'c'];
+    for (let i = 0; i < 10_000; i++) {
+      const client = clients[i % 3] as string;
+      if (!shares.canAcquire(client)) continue;
+      shares.acquire(client);
+      held.set(client, (held.get(client) ?? 0) + 1);
+    }
+    expect([...held.values()]).toEqual([300, 300, 300]);
+  });
+
+  test('are restored when slots are released', () => {
+    const shares = new FairShares(100);
+    takeAll(shares, 'a');
+    expect(shares.canAcquire('a')).toBe(false);
+    for (let i = 0; i < 75; i++) shares.release('a');
+    expect(shares.used).toBe(0);
+    expect(takeAll(shares, 'a')).toBe(75);
+  });
+
+  test('allow preemption only when all slots are taken and the client is below an equal share', () => {
+    const shares = new FairShares(4);
+    for (const client of ['a', 'a', 'a']) shares.acquire(client);
+    expect(shares.canEvict('b')).toBe(false);
+    shares.acquire('b');
+    expect(shares.canEvict('a')).toBe(false);
+    expect(shares.canEvict('b')).toBe(true);
+    expect(shares.canEvict('c')).toBe(true);
+  });
+
+  test('admit a client when there is only one slot', () => {
+    expect(takeAll(new FairShares(1), 'a')).toBe(1);
+  });
+});
+
+test.each([
+  ['10.1.2.3', '10.1.2.3'],
+  ['::ffff:10.1.2.3', '10.1.2.3'],
+  ['2001:db8:1:2:3:4:5:6', '2001:db8:1:2::/64'],
+  ['2001:db8:1:2::9', '2001:db8:1:2::/64'],
+  ['2001:db8::1', '2001:db8:0:0::/64'],
+  ['::1', '0:0:0:0::/64'],
+  ['fe80::1%eth0', 'fe80:0:0:0::/64'],
+  [undefined, ''],
+])('address %s maps to client %s', (address, client) => {
+  expect(getClientKey(address)).toBe(client);
+});

@@ -1,0 +1,170 @@
+/**
+ * Golden test for checkpoints and compaction log records. Every released version must stay readable, the same state
+ * must encode to the same bytes, and a newer version must be rejected rather than skipped.
+ */
+import { describe, expect, test } from '@jest/globals';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { crc32 } from 'node:zlib';
+import type { Position } from '../../../src/common/domain/ring-position.ts';
+import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { NameBlockBuilder } from '../../../src/storage/index/name-block.ts';
+import { readLogRecord, recordType, writeLogRecord, type LogRecord } from '../../../src/storage/log/log-record.ts';
+import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import { dumpStore } from '../storage/store-dump.ts';
+import {
+  tokenRange,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  keyAt,
+  liveRecord,
+  node,
+  mustOpenStore,
+  openStore,
+  tombstone,
+  makeSingleNodeLayout,
+} from '../storage/store-fixture.ts';
+import { testSimDisk } from '../storage/test-disk.ts';
+import { asVersion2 } from './directory-version.ts';
+
+interface Golden {
+  /** Maps relative file paths to hex contents, without trailing zeros. */
+  readonly files: Readonly<Record<string, string>>;
+  /** An encoded block of prefix-compressed object keys. Present since version 2. */
+  readonly names?: string;
+  /** Encoded compaction records. Only in the version 1 fixture, as they have not changed. */
+  readonly records: Readonly<Record<string, string>>;
+}
+const loadGolden = (version: number): Golden =>
+  JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as Golden;
+const VERSION = 2;
+/** The checkpoint interval is large enough that only shutdown writes one. */
+const OPTIONS: Partial<LocalStoreOptions> = {
+  recordCacheBytes: 0,
+  bodyCacheBytes: 0,
+  maintenance: { checkpointBytes: 16_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+};
+
+const layout = makeSingleNodeLayout(3, 2, 'z1');
+
+async function writeEverything(store: LocalStore): Promise<void> {
+  await store.savePromisedBootstrapNode(node(1));
+  await store.adoptLayout(layout, []);
+  await store.saveSlot({ promised: ballot(3), accepted: null });
+  await store.saveCaughtUpRanges(3, new Set([100 as Position]));
+  store.recordPeerPosition(node(2), 4, 12_345);
+  await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
+  await store.accept(keyAt(1), 'käse.txt', ballot(10), liveRecord(ballot(10), bodyId(1), 3));
+  await store.accept(keyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
+  await store.promise(keyAt(2 ** 40, 1), 'promised', ballot(12), null);
+  await store.stage(keyAt(3), bodyId(3), Buffer.from('staged'));
+  await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
+}
+
+const MOVES: readonly LogRecord[] = [
+  {
+    kind: 'move-record',
+    key: keyAt(1),
+    name: 'käse.txt',
+    ballot: ballot(10),
+    from: 1234,
+    record: liveRecord(ballot(10), bodyId(1), 3),
+  },
+  { kind: 'move-body', key: keyAt(1), bodyId: bodyId(1), from: 99 },
+  { kind: 'move-body', key: null, bodyId: bodyId(3), from: 2 ** 40 },
+];
+
+function encodeRecord(record: LogRecord): string {
+  const writer = new BinaryWriter();
+  writeLogRecord(writer, record);
+  return writer.finish().toString('hex');
+}
+
+async function createGoldenDisk(version = VERSION): Promise<SimDisk> {
+  const disk = testSimDisk('golden checkpoint');
+  const port = disk.boot();
+  await port.makeDirectory(`${DIRECTORY}/log`);
+  for (const [name, hex] of Object.entries(loadGolden(version).files)) {
+    const file = await port.open(`${DIRECTORY}/${name}`, 'create');
+    await file.write(0, [Buffer.from(hex, 'hex')]);
+    await file.sync();
+  }
+  await port.syncDirectory(DIRECTORY);
+  await port.syncDirectory(`${DIRECTORY}/log`);
+  return disk;
+}
+
+const findCheckpoint = (disk: SimDisk): string =>
+  [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
+
+async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
+  const disk = testSimDisk('golden checkpoint');
+  const store = await mustOpenStore(disk.boot(), OPTIONS);
+  await writeEverything(store);
+  const dump = await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }]);
+  await store.close();
+  return { disk, dump };
+}
+
+describe('checkpoint format', () => {
+  test.each([1, 2])('loads a version %i checkpoint with no log left to replay', async (version) => {
+    const { dump } = await createPopulatedDisk();
+    const store = await mustOpenStore((await createGoldenDisk(version)).boot(), OPTIONS);
+    expect(await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
+    expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
+  });
+
+  test('writes bytes identical to the golden files', async () => {
+    const { disk } = await createPopulatedDisk();
+    const files = Object.fromEntries(
+      [...disk.snapshot()]
+        .filter(([file]) => !file.endsWith('.tmp'))
+        .map(([file, bytes]) => [
+          file.slice(DIRECTORY.length + 1),
+          file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
+        ]),
+    );
+    expect(files).toEqual(asVersion2(loadGolden(VERSION).files));
+    expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
+  });
+
+  test('encodes prefix-compressed names as in the golden file', () => {
+    const builder = new NameBlockBuilder(1000);
+    for (const name of ['a', 'a/1', 'a/2', 'a/2'.padEnd(200, 'x'), 'a/2'.padEnd(201, 'x'), 'b'])
+      builder.add(Buffer.from(name), name === 'a/2' ? Buffer.alloc(20, 7) : null);
+    expect(builder.take().toString('hex')).toBe(loadGolden(VERSION).names);
+  });
+
+  test('encodes compaction records as in the golden file and decodes them', () => {
+    expect(
+      Object.fromEntries(MOVES.map((record, i) => [`${i} ${recordType(record.kind)}`, encodeRecord(record)])),
+    ).toEqual(loadGolden(1).records);
+    for (const record of MOVES)
+      expect(
+        readLogRecord(recordType(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
+      ).toEqual(record);
+  });
+
+  test('rejects a newer version even if the log alone could be replayed', async () => {
+    const disk = await createGoldenDisk();
+    const port = disk.boot();
+    const salt = Buffer.from(
+      (
+        JSON.parse(
+          (disk.snapshot().get(`${DIRECTORY}/node.json`) ?? Buffer.alloc(0)).toString('utf8').split('\n')[0] ?? '',
+        ) as { logSalt: string }
+      ).logSalt,
+      'hex',
+    );
+    const file = await port.open(findCheckpoint(disk), 'update');
+    const header = await file.read(0, 64);
+    header.writeUInt32BE(VERSION + 1, 12);
+    header.writeUInt32BE(crc32(header.subarray(12), crc32(salt)), 8);
+    await file.write(0, [header]);
+    await file.close();
+    expect(await openStore(port, OPTIONS)).toEqual({ kind: 'newer', version: VERSION + 1 });
+  });
+});

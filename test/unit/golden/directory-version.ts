@@ -1,0 +1,14 @@
+import { crc32 } from 'node:zlib';
+
+/**
+ * Converts a version 1 data directory (a map from path to hex contents) to version 2. For these fixtures, only the
+ * version number in `node.json` differs.
+ */
+export function asVersion2(files: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
+  const [line = ''] = Buffer.from(files['node.json'] ?? '', 'hex')
+    .toString()
+    .split('\n');
+  const identity = line.replace('"format":1', '"format":2');
+  const checksum = crc32(identity).toString(16).padStart(8, '0');
+  return { ...files, 'node.json': Buffer.from(`${identity}\ncrc32 ${checksum}\n`).toString('hex') };
+}

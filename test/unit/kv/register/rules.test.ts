@@ -1,0 +1,249 @@
+import { describe, expect, test } from '@jest/globals';
+import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { MAX_OP_HISTORY, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import { decideAccept, decidePrepare } from '../../../../src/kv/register/acceptor.ts';
+import { HybridClock } from '../../../../src/kv/register/hybrid-clock.ts';
+import { buildRecord, findOp, isConditionMet, type PutIntent } from '../../../../src/kv/register/proposal.ts';
+import { ReadTally } from '../../../../src/kv/register/read-decision.ts';
+import { decideRetry } from '../../../../src/kv/register/retry-decision.ts';
+import { decideCopy } from '../../../../src/kv/register/copy-decision.ts';
+import { ballot, live, nodeId, opId, tombstone } from '../../../support/register-replica.ts';
+
+const state = (
+  promised: number,
+  accepted: number,
+  watermark = 0,
+): { promised: Ballot; accepted: Ballot; watermark: Ballot } => {
+  const at = (hlc: number): Ballot => (hlc === 0 ? ZERO_BALLOT : ballot(hlc));
+  return { promised: at(promised), accepted: at(accepted), watermark: at(watermark) };
+};
+
+describe('acceptor', () => {
+  test.each([
+    [0, 5, 'promise'],
+    [4, 5, 'promise'],
+    [5, 5, 'reject'],
+    [6, 5, 'reject'],
+  ])('promised %d, PREPARE %d: %s', (promised, requestedHlc, decision) => {
+    expect(decidePrepare(state(promised, 0), ballot(requestedHlc), ALL_RULES)).toBe(decision);
+  });
+  test.each([
+    ['at the promise', state(5, 0), 5, true, 'accept'],
+    ['below the promise', state(6, 0), 5, true, 'reject'],
+    ['above the promise', state(4, 3), 5, true, 'accept'],
+    ['at the watermark, without a local value', state(5, 0, 5), 5, true, 'reject'],
+    ['at the promise but below the watermark', state(6, 0, 7), 6, true, 'reject'],
+    ['below the watermark, with a local value', state(5, 3, 9), 5, true, 'accept'],
+    ['without the body', state(5, 0), 5, false, 'fetch-body'],
+    ['without the body, below the promise', state(6, 0), 5, false, 'reject'],
+    ['repeated', state(5, 5), 5, true, 'repeat'],
+    ['repeated after its body was corrupted', state(5, 5), 5, false, 'fetch-body'],
+  ])('ACCEPT %s', (_title, acceptorState, requestedHlc, isHeld, decision) => {
+    expect(decideAccept(acceptorState, ballot(requestedHlc), isHeld, ALL_RULES)).toBe(decision);
+  });
+  test('a newer epoch outranks any timestamp', () => {
+    expect(decidePrepare({ ...state(1_000_000, 0) }, ballot(1, 2), ALL_RULES)).toBe('promise');
+  });
+});
+
+describe('copy', () => {
+  test.each([
+    [3, 2, 5, 'copy'],
+    [5, 2, 5, 'copy'],
+    [6, 2, 5, 'blocked-by-promise'],
+    [6, 5, 5, 'already-higher'],
+    [6, 6, 5, 'already-higher'],
+  ])('promised %d, accepted %d, offered %d: %s', (promised, accepted, offered, decision) => {
+    expect(decideCopy(state(promised, accepted, 99), ballot(offered), ALL_RULES)).toBe(decision);
+  });
+});
+
+describe('conditions', () => {
+  const existing = live(ballot(5));
+  const table: readonly [WriteCondition, ObjectRecord | null, boolean][] = [
+    [{ kind: 'none' }, null, true],
+    [{ kind: 'absent' }, null, true],
+    [{ kind: 'absent' }, existing, false],
+    [{ kind: 'absent' }, tombstone(ballot(5)), true],
+    [{ kind: 'present' }, existing, true],
+    [{ kind: 'present' }, tombstone(ballot(5)), false],
+    [{ kind: 'version', versions: [ballot(4), ballot(5)] }, existing, true],
+    [{ kind: 'version', versions: [ballot(4)] }, existing, false],
+    [{ kind: 'version', versions: [ballot(5)] }, tombstone(ballot(5)), false],
+  ];
+  test.each(table)('%j on %j: %p', (condition, current, isMet) => {
+    expect(isConditionMet(condition, current)).toBe(isMet);
+  });
+});
+
+describe('records', () => {
+  const intent: PutIntent = {
+    kind: 'put',
+    opId: opId('9'),
+    condition: { kind: 'none' },
+    body: { bodyId: 'b'.repeat(32) as never, size: 1, sha256: '', where: 'inline', chunkCrcs: [] },
+    contentType: '',
+    meta: [],
+  };
+  test('keeps the most recent operations, even across deletes', () => {
+    let record: ObjectRecord | null = null;
+    for (let i = 1; i <= 12; i++) {
+      const op = opId(i.toString(16));
+      record = buildRecord(
+        i % 2 === 0 ? { kind: 'delete', opId: op, condition: { kind: 'none' } } : { ...intent, opId: op },
+        record,
+        ballot(i),
+        ballot(77),
+      );
+    }
+    expect(record?.ops).toHaveLength(MAX_OP_HISTORY);
+    expect(findOp(record, opId('5'))).toMatchObject({ kind: 'created', version: ballot(5) });
+    expect(findOp(record, opId('4'))).toBeNull();
+  });
+  test('sets the history watermark when the key is created and inherits it afterward', () => {
+    const first = buildRecord(intent, null, ballot(5), ballot(3));
+    expect(first.historyWatermark).toEqual(ballot(3));
+    expect(buildRecord(intent, first, ballot(8), ballot(7)).historyWatermark).toEqual(ballot(3));
+  });
+  test("uses the write's ballot as the version and preserves the creation time", () => {
+    const first = buildRecord(intent, null, ballot(5 * HLC_STEPS_PER_MS), ZERO_BALLOT);
+    const second = buildRecord(intent, first, ballot(9 * HLC_STEPS_PER_MS), ZERO_BALLOT);
+    expect(second).toMatchObject({ version: ballot(9 * HLC_STEPS_PER_MS), createdMs: 5 });
+    const recreated = buildRecord(intent, tombstone(ballot(9)), ballot(20 * HLC_STEPS_PER_MS), ZERO_BALLOT);
+    expect(recreated).toMatchObject({ createdMs: 20, ops: [{ kind: 'created' }] });
+  });
+});
+
+describe('retry', () => {
+  const ownOpId = opId('1');
+  const otherOpIds = (count: number): ReturnType<typeof opId>[] =>
+    Array.from({ length: count }, (_, i) => opId((i + 2).toString(16)));
+  const sent = { firstBallot: ballot(10), baseVersion: ballot(5) };
+  /** Builds a record with one operation per ballot, starting at `oldest`. */
+  const buildHistory = (ids: readonly ReturnType<typeof opId>[], oldest: number): ObjectRecord => {
+    const record = live(ballot(oldest + ids.length - 1), ids);
+    return { ...record, ops: record.ops.map((op, i) => ({ ...op, version: ballot(oldest + i) })) };
+  };
+  const withWatermark = (record: ObjectRecord, watermark: Ballot): ObjectRecord => ({
+    ...record,
+    historyWatermark: watermark,
+  });
+  test.each<readonly [string, ObjectRecord | null, Ballot, string]>([
+    ['applied if the operation is in the history', live(ballot(20), [opId('3'), ownOpId]), ZERO_BALLOT, 'applied'],
+    [
+      'applied if the operation is in a history that began after the first ACCEPT',
+      withWatermark(live(ballot(20), [ownOpId]), ballot(11)),
+      ZERO_BALLOT,
+      'applied',
+    ],
+    [
+      'unknown if the history was purged after the first ACCEPT',
+      withWatermark(live(ballot(20), otherOpIds(1)), ballot(10)),
+      ZERO_BALLOT,
+      'unknown',
+    ],
+    ['unknown if the key is absent and the watermark has reached the first ACCEPT', null, ballot(10), 'unknown'],
+    ['not applied if the base version is unchanged', live(ballot(5), otherOpIds(8)), ZERO_BALLOT, 'not-applied'],
+    [
+      'not applied if the version changed and the history is complete',
+      live(ballot(20), otherOpIds(7)),
+      ZERO_BALLOT,
+      'not-applied',
+    ],
+    [
+      'unknown if a full history starts after the first ACCEPT',
+      buildHistory(otherOpIds(8), 11),
+      ZERO_BALLOT,
+      'unknown',
+    ],
+    ['unknown if a full history starts at the first ACCEPT', buildHistory(otherOpIds(8), 10), ZERO_BALLOT, 'unknown'],
+    [
+      'not applied if a full history starts before the first ACCEPT',
+      buildHistory(otherOpIds(8), 9),
+      ZERO_BALLOT,
+      'not-applied',
+    ],
+    [
+      'applied if the operation is in a full history',
+      buildHistory([...otherOpIds(7), ownOpId], 9),
+      ZERO_BALLOT,
+      'applied',
+    ],
+    [
+      'unknown if a full history starts earlier but was purged after the first ACCEPT',
+      withWatermark(buildHistory(otherOpIds(8), 9), ballot(10)),
+      ZERO_BALLOT,
+      'unknown',
+    ],
+  ])('%s', (_title, current, watermark, kind) => {
+    expect(decideRetry(ownOpId, sent, current, current?.ops ?? [], watermark, ALL_RULES).kind).toBe(kind);
+  });
+  test('not applied if the key is still absent', () => {
+    expect(decideRetry(ownOpId, { ...sent, baseVersion: null }, null, [], ballot(9), ALL_RULES).kind).toBe(
+      'not-applied',
+    );
+  });
+});
+
+describe('hybrid logical clock', () => {
+  const now = 1_000_000;
+  test('follows wall time and never repeats', () => {
+    const clock = new HybridClock();
+    expect(clock.next(now, 0)).toBe(now * HLC_STEPS_PER_MS);
+    expect(clock.next(now, 0)).toBe(now * HLC_STEPS_PER_MS + 1);
+    expect(clock.next(now - 5000, 0)).toBe(now * HLC_STEPS_PER_MS + 2);
+    expect(clock.next(now + 1, 0)).toBe((now + 1) * HLC_STEPS_PER_MS);
+  });
+  test('advances past a conflicting ballot', () => {
+    const clock = new HybridClock();
+    const conflictingHlc = (now + 59_000) * HLC_STEPS_PER_MS;
+    expect(clock.next(now, conflictingHlc)).toBe(conflictingHlc + 1);
+    expect(clock.next(now, 0)).toBe(conflictingHlc + 2);
+  });
+  test('outranks a far-future ballot without advancing the clock itself', () => {
+    const clock = new HybridClock();
+    const conflictingHlc = (now + 61_000) * HLC_STEPS_PER_MS;
+    expect(clock.next(now, conflictingHlc)).toBe(conflictingHlc + 1);
+    expect(clock.next(now, 0)).toBeLessThan(conflictingHlc);
+  });
+});
+
+describe('read', () => {
+  const sets = { old: [nodeId('a'), nodeId('b'), nodeId('c')], new: [], isMoving: false };
+  const at = (hlc: number, version = hlc): { ballot: Ballot; record: ObjectRecord } => ({
+    ballot: ballot(hlc),
+    record: live(ballot(version)),
+  });
+  test('is settled by a quorum with the same accepted ballot', () => {
+    const tally = new ReadTally(sets, ALL_RULES);
+    expect(tally.add(nodeId('a'), at(5))).toBe('wait');
+    expect(tally.add(nodeId('b'), at(5))).toBe('settled');
+    expect(tally.holders).toEqual([nodeId('a'), nodeId('b')]);
+  });
+  test('is undecided if two replicas hold the same version at different ballots, until a third matches', () => {
+    const tally = new ReadTally(sets, ALL_RULES);
+    tally.add(nodeId('a'), at(5, 5));
+    expect(tally.add(nodeId('b'), at(8, 5))).toBe('split');
+    expect(tally.add(nodeId('c'), at(8, 5))).toBe('settled');
+    expect(tally.highest?.ballot).toEqual(ballot(8));
+  });
+  test('is not settled by a majority if another replica has a higher ballot', () => {
+    const tally = new ReadTally(sets, ALL_RULES);
+    tally.add(nodeId('a'), at(8));
+    tally.add(nodeId('b'), at(5));
+    expect(tally.add(nodeId('c'), at(5))).toBe('split');
+  });
+  test('returns absent if no quorum member has the key', () => {
+    const tally = new ReadTally(sets, ALL_RULES);
+    tally.add(nodeId('a'), null);
+    expect(tally.add(nodeId('b'), null)).toBe('settled');
+    expect(tally.highest).toBeNull();
+  });
+  test('is impossible without a majority', () => {
+    const tally = new ReadTally(sets, ALL_RULES);
+    tally.fail(nodeId('a'));
+    expect(tally.fail(nodeId('b'))).toBe('impossible');
+  });
+});

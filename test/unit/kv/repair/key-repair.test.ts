@@ -1,0 +1,154 @@
+import { describe, expect, test } from '@jest/globals';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
+import { SimRandom } from '../../../simulation/harness/sim-random.ts';
+import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
+import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
+import { flushMicrotasks, type ReplicaRing } from '../../../support/replica-ring.ts';
+import { getBodyId, generateBytes, KEY, createLargeBodyRing, putBytes, until } from '../../../support/large-bodies.ts';
+
+const BYTES = generateBytes(330);
+
+/** Creates key repair on node c. Sync requests call the sources directly; all others use the simulated network. */
+function createKeyRepair(cluster: ReplicaRing): KeyRepair {
+  const node = cluster.node(2);
+  const sources = new Map(
+    cluster.nodes.map(({ id, store, views }) => [
+      id,
+      new SyncSource(
+        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
+        { pageEntriesMax: 10 },
+      ),
+    ]),
+  );
+  const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
+    const source = sources.get(target.nodeId);
+    if (source === undefined || isPartitioned) return { kind: 'not-sent', detail: 'partitioned' };
+    const reply =
+      request.kind === 'page' ? await source.page(request as never) : await source.records(request as never);
+    return { kind: 'reply', from: target.nodeId, reply };
+  };
+  let isPartitioned = false;
+  cluster.interfere = () => (isPartitioned ? 'lose-request' : undefined);
+  setPartitioned = (value) => {
+    isPartitioned = value;
+  };
+  return new KeyRepair(
+    {
+      caller: { call: call as unknown as PeerCaller['call'] },
+      store: node.store,
+      views: node.views,
+      rules: ALL_RULES,
+      downloads: node.downloads,
+      clock: cluster.clock,
+      writeBack: (name, above) => node.coordinator.writeBack(name, above),
+      onBytes: () => undefined,
+      onRecordsStreamed: () => undefined,
+      hasSpaceForRepair: () => hasSpace,
+      throttle: () => Promise.resolve(),
+      random: new SimRandom('repair'),
+      sleeper: node.sleeper,
+      onAttempt: () => undefined,
+    },
+    {
+      pageEntriesMax: 10,
+      recordKeysMax: 4,
+      callTimeoutMs: 500,
+      pendingMax: 2,
+      workersMax: 2,
+      delayMinMs: 1_000,
+      delayMaxMs: 8_000,
+      scanEntries: 10,
+    },
+  );
+}
+let hasSpace = true;
+let setPartitioned: (isPartitioned: boolean) => void = () => undefined;
+
+async function createClusterWithStaleReplica(): Promise<ReplicaRing> {
+  const cluster = createLargeBodyRing();
+  cluster.interfere = (_from, to, request) =>
+    to === cluster.node(2).id && request.kind !== 'read' ? 'lose-request' : undefined;
+  expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
+  await flushMicrotasks();
+  expect(cluster.node(2).store.head(KEY)).toBe(null);
+  return cluster;
+}
+
+describe('key repair', () => {
+  test('restores a missing record and its body', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    repair.addMissingBody('n');
+    await until(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(cluster.node(0).store.head(KEY)?.accepted);
+    expect((await cluster.node(2).store.readBody(KEY, getBodyId(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
+      true,
+    );
+  });
+
+  test('retries with backoff until the other replicas are reachable', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    setPartitioned(true);
+    repair.addMissingBody('n');
+    await until(cluster, () => cluster.clock.nowMs > 20_000);
+    expect(repair.pendingCount).toBe(1);
+    setPartitioned(false);
+    await until(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.head(KEY)?.kind).toBe('object');
+  });
+
+  test('waits while the disk is nearly full', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    hasSpace = false;
+    repair.addMissingBody('n');
+    await until(cluster, () => cluster.clock.nowMs > 20_000);
+    expect(cluster.node(2).store.head(KEY)).toBe(null);
+    hasSpace = true;
+    await until(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.head(KEY)?.kind).toBe('object');
+  });
+
+  test('uses a write-back if a promise blocks the copy', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    const accepted = cluster.node(0).store.head(KEY)?.accepted;
+    if (accepted === undefined) throw new Error('nothing accepted');
+    await cluster.node(2).store.promise(KEY, 'n', { ...accepted, hlc: accepted.hlc + 1 }, null);
+    repair.addMissingBody('n');
+    await until(cluster, () => repair.pendingCount === 0);
+    await until(cluster, () => cluster.node(2).store.head(KEY)?.kind === 'object');
+    expect(cluster.node(2).store.hasBody(KEY, getBodyId(cluster.node(0)))).toBe(true);
+  });
+
+  test('retries a key that the store cannot read', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const node = cluster.node(2);
+    const { load } = node.store;
+    let failures = 0;
+    const repair = createKeyRepair(cluster);
+    repair.addMissingBody('n');
+    await until(cluster, () => node.store.head(KEY)?.kind === 'object' && repair.pendingCount === 0);
+    node.store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', `failure ${++failures}`));
+    const originalHasBody = node.store.hasBody;
+    node.store.hasBody = () => false;
+    repair.addMissingBody('n');
+    await until(cluster, () => failures >= 5);
+    expect(repair.pendingCount).toBe(1);
+    node.store.load = load;
+    node.store.hasBody = originalHasBody;
+    await until(cluster, () => repair.pendingCount === 0);
+  });
+
+  test('bounds its queue and clears it on shutdown', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster);
+    for (const name of ['x', 'y', 'z', 'x']) repair.addMissingBody(name);
+    expect(repair.pendingCount).toBe(2);
+    repair.stop();
+    expect(repair.pendingCount).toBe(0);
+  });
+});

@@ -1,0 +1,613 @@
+import { describe, expect, test } from '@jest/globals';
+import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import type { GetOutcome, PutOutcome, WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { parseBallot } from '../../../../src/common/domain/ballot.ts';
+import {
+  flushMicrotasks,
+  createSingleRangeLayout,
+  OPTIONS,
+  ReplicaRing,
+  type RingNode,
+} from '../../../support/replica-ring.ts';
+import { opId } from '../../../support/register-replica.ts';
+
+const createCluster = (): ReplicaRing => new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)));
+
+function put(
+  cluster: ReplicaRing,
+  node: RingNode,
+  text: string,
+  condition: WriteCondition = { kind: 'none' },
+  op: OpId | null = null,
+): Promise<PutOutcome> {
+  return cluster.clock.until(
+    node.coordinator.put({
+      name: 'n',
+      body: Buffer.from(text),
+      contentType: 'text/plain',
+      meta: [['k', 'v']],
+      condition,
+      opId: op,
+    }),
+  );
+}
+
+function get(
+  cluster: ReplicaRing,
+  node: RingNode,
+  consistency: 'linearizable' | 'one' = 'linearizable',
+): Promise<GetOutcome> {
+  return cluster.clock.until(node.coordinator.get({ name: 'n', consistency, wantBody: true }));
+}
+
+const WRITE = { contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
+const getBodyText = (outcome: GetOutcome): string | null =>
+  outcome.kind === 'found' ? (outcome.body?.toString() ?? null) : null;
+const isolate =
+  (...ids: readonly NodeId[]) =>
+  (from: NodeId, to: NodeId) =>
+    from !== to && (ids.includes(from) || ids.includes(to)) ? ('lose-request' as const) : undefined;
+
+describe('put and get', () => {
+  test('an object written through one node is readable through every node', async () => {
+    const cluster = createCluster();
+    const outcome = await put(cluster, cluster.node(3), 'hello');
+    expect(outcome).toMatchObject({
+      kind: 'stored',
+      isCreated: true,
+      receipt: { name: 'n', size: 5, replicationFactor: 3 },
+    });
+    for (const node of cluster.nodes) expect(getBodyText(await get(cluster, node))).toBe('hello');
+  });
+  test('a put sends one PREPARE and one ACCEPT per replica; a get sends one READ and one ballot query', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'hello');
+    await flushMicrotasks();
+    expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 3]);
+    await get(cluster, cluster.node(0));
+    expect([
+      cluster.countSent('read'),
+      cluster.countSent('ballots'),
+      cluster.countSent('prepare'),
+      cluster.countSent('body-fetch'),
+    ]).toEqual([1, 1, 3, 0]);
+  });
+  test('the receipt lists the replicas that acknowledged the write', async () => {
+    const cluster = createCluster();
+    cluster.interfere = isolate(cluster.node(2).id);
+    const outcome = await put(cluster, cluster.node(0), 'hello');
+    if (outcome.kind !== 'stored') throw new Error(outcome.kind);
+    expect(outcome.receipt.replicas).toEqual([
+      { node: 'node:0', durable: true },
+      { node: 'node:1', durable: true },
+      { node: 'node:2', durable: false },
+    ]);
+    expect(outcome.receipt.durableCopies).toBe(2);
+    expect(outcome.receipt.etag).toBe(`"${outcome.receipt.version}"`);
+  });
+  test('an unresponsive replica adds no latency', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (from, to) => (from !== to && to === cluster.node(2).id ? 'hang' : undefined);
+    const outcome = cluster.node(0).coordinator.put({
+      name: 'n',
+      body: Buffer.from('x'),
+      contentType: '',
+      meta: [],
+      condition: { kind: 'none' },
+      opId: null,
+    });
+    await flushMicrotasks();
+    expect((await outcome).kind).toBe('stored');
+    expect(cluster.clock.nowMs).toBe(0);
+  });
+  test('the third replica receives the write in the background', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'hello');
+    await flushMicrotasks();
+    for (const node of cluster.nodes.slice(0, 3)) expect(node.store.head(objectKey('n', 48))?.kind).toBe('object');
+  });
+  test('a write without a quorum is reported as not applied', async () => {
+    const cluster = createCluster();
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
+    expect(cluster.clock.nowMs).toBeLessThanOrEqual(OPTIONS.operationDeadlineMs + 1);
+    expect(await get(cluster, cluster.node(0))).toMatchObject({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM' });
+  });
+  test('fails early if a quorum is unreachable, but waits for the full deadline if RPCs hang', async () => {
+    for (const [fault, atLeastMs, atMostMs] of [
+      ['lose-request', 9_000, 11_000],
+      ['hang', 29_000, 30_001],
+    ] as const) {
+      const cluster = createCluster();
+      cluster.interfere = (from, to) => (from !== to ? fault : undefined);
+      expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({
+        kind: 'not-applied',
+        code: 'DHT_ERR_NO_QUORUM',
+      });
+      const putMs = cluster.clock.nowMs;
+      expect(await get(cluster, cluster.node(0))).toMatchObject({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM' });
+      for (const ms of [putMs, cluster.clock.nowMs - putMs])
+        expect([ms >= atLeastMs, ms <= atMostMs]).toEqual([true, true]);
+    }
+  });
+  test('a proposed write waits for the full deadline', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (from, to, request) =>
+      from !== to && (request.kind === 'accept' || cluster.countSent('accept') > 0) ? 'lose-request' : undefined;
+    expect((await put(cluster, cluster.node(0), 'x')).kind).toBe('unknown');
+    expect(cluster.clock.nowMs).toBeGreaterThan(29_000);
+  });
+  test('a write is abandoned when the client disconnects, unless it was already proposed', async () => {
+    for (const [lost, isApplied] of [
+      ['prepare', false],
+      ['accept', true],
+    ] as const) {
+      const cluster = createCluster();
+      let isAwaited = true;
+      cluster.interfere = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
+      const outcome = cluster.node(0).coordinator.put({
+        name: 'n',
+        body: Buffer.from('x'),
+        contentType: '',
+        meta: [],
+        condition: { kind: 'none' },
+        opId: opId('a'),
+        isAwaited: () => isAwaited,
+      });
+      await flushMicrotasks();
+      isAwaited = false;
+      cluster.interfere = () => undefined;
+      expect(await cluster.clock.until(outcome)).toMatchObject(
+        isApplied ? { kind: 'stored' } : { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' },
+      );
+      expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(isApplied ? 'x' : null);
+    }
+  });
+  test.each([
+    [6, 'stored'],
+    [8, 'unknown'],
+    [30, 'unknown'],
+  ] as const)(
+    'a delayed attempt is not reapplied after the same write succeeded elsewhere and %i others followed',
+    async (laterWrites, kind) => {
+      const cluster = createCluster();
+      cluster.interfere = (from, to, request) =>
+        from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
+      const putWithOpId = (nodeIndex: number, body: string, id: string): Promise<PutOutcome> =>
+        cluster.node(nodeIndex).coordinator.put({
+          name: 'n',
+          body: Buffer.from(body),
+          contentType: '',
+          meta: [],
+          condition: { kind: 'none' },
+          opId: opId(id),
+        });
+      const delayedAttempt = putWithOpId(0, 'early', 'a');
+      while (cluster.clock.nowMs < 1_500) {
+        await flushMicrotasks();
+        cluster.clock.step();
+      }
+      expect((await cluster.clock.until(putWithOpId(1, 'early', 'a'))).kind).toBe('stored');
+      for (let i = 0; i < laterWrites; i++)
+        expect((await cluster.clock.until(put(cluster, cluster.node(1), `other ${i}`))).kind).toBe('stored');
+      cluster.interfere = () => undefined;
+      expect((await cluster.clock.until(delayedAttempt)).kind).toBe(kind);
+      expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`other ${laterWrites - 1}`);
+      // The operation has left the history, so resending it is a new write.
+      expect((await cluster.clock.until(putWithOpId(0, 'early', 'a'))).kind).toBe('stored');
+    },
+  );
+  test('a delayed first attempt is applied regardless of how many writes preceded it', async () => {
+    const cluster = createCluster();
+    for (let i = 0; i < 20; i++) await put(cluster, cluster.node(1), `before ${i}`);
+    cluster.clock.nowMs += 10;
+    cluster.interfere = (from, to, request) =>
+      from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
+    const delayedPut = cluster.node(0).coordinator.put({
+      name: 'n',
+      body: Buffer.from('x'),
+      contentType: '',
+      meta: [],
+      condition: { kind: 'none' },
+      opId: opId('a'),
+    });
+    while (cluster.clock.nowMs < 5_000) {
+      await flushMicrotasks();
+      cluster.clock.step();
+    }
+    cluster.interfere = () => undefined;
+    expect((await cluster.clock.until(delayedPut)).kind).toBe('stored');
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('x');
+  });
+  test('sends no ACCEPT if the client disconnects after PREPARE', async () => {
+    const cluster = createCluster();
+    const outcome = cluster.clock.until(
+      cluster.node(0).coordinator.put({
+        name: 'n',
+        body: Buffer.from('x'),
+        contentType: '',
+        meta: [],
+        condition: { kind: 'none' },
+        opId: null,
+        isAwaited: () => cluster.countSent('prepare') === 0,
+      }),
+    );
+    expect((await outcome).kind).toBe('not-applied');
+    expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 0]);
+  });
+  test('stores and reads an empty body', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), '');
+    expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('');
+  });
+  test('rejects a body above the inline limit before sending anything', async () => {
+    const cluster = createCluster();
+    const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
+    const outcome = await cluster
+      .node(0)
+      .coordinator.put({ name: 'n', body, contentType: '', meta: [], condition: { kind: 'none' }, opId: null });
+    expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE' });
+    expect(cluster.calls).toEqual([]);
+  });
+});
+
+describe('conditions and deletes', () => {
+  test('a create-only write fails on an existing object and reports its version', async () => {
+    const cluster = createCluster();
+    const first = await put(cluster, cluster.node(0), 'a');
+    const second = await put(cluster, cluster.node(1), 'b', { kind: 'absent' });
+    if (first.kind !== 'stored' || second.kind !== 'precondition-failed')
+      throw new Error(`${first.kind} ${second.kind}`);
+    expect(second.current).toEqual(parseBallot(first.receipt.version));
+    expect(getBodyText(await get(cluster, cluster.node(2)))).toBe('a');
+  });
+  test('only one of two writes conditional on the same version succeeds', async () => {
+    const cluster = createCluster();
+    const first = await put(cluster, cluster.node(0), 'a');
+    if (first.kind !== 'stored') throw new Error(first.kind);
+    const version = parseBallot(first.receipt.version);
+    if (version === null) throw new Error('version');
+    const condition: WriteCondition = { kind: 'version', versions: [version] };
+    expect(await put(cluster, cluster.node(1), 'b', condition)).toMatchObject({ kind: 'stored', isCreated: false });
+    expect(await put(cluster, cluster.node(2), 'c', condition)).toMatchObject({ kind: 'precondition-failed' });
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('b');
+  });
+  test('a delete removes the object, and a second delete is a no-op', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'a');
+    const remove = (): Promise<unknown> =>
+      cluster.clock.until(cluster.node(1).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }));
+    expect(await remove()).toEqual({ kind: 'deleted', wasPresent: true });
+    expect(await remove()).toEqual({ kind: 'deleted', wasPresent: false });
+    expect(await get(cluster, cluster.node(2))).toEqual({ kind: 'absent' });
+  });
+  test('deleting a key that never existed writes nothing', async () => {
+    const cluster = createCluster();
+    expect(
+      await cluster.clock.until(
+        cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
+      ),
+    ).toEqual({ kind: 'deleted', wasPresent: false });
+    expect(cluster.countSent('accept')).toBe(0);
+  });
+  test('writes with the same operation ID are applied once', async () => {
+    const cluster = createCluster();
+    const first = await put(cluster, cluster.node(0), 'a', { kind: 'absent' }, opId('1'));
+    const retry = await put(cluster, cluster.node(1), 'a', { kind: 'absent' }, opId('1'));
+    if (first.kind !== 'stored' || retry.kind !== 'stored') throw new Error(retry.kind);
+    expect(retry.isCreated).toBe(true);
+    expect(retry.receipt.version).toBe(first.receipt.version);
+  });
+});
+
+describe('write metrics', () => {
+  test('count full, quorum, not-applied and unknown results', async () => {
+    const cluster = createCluster();
+    const { coordinator } = cluster.node(0);
+    const request = {
+      name: 'name',
+      body: Buffer.from('x'),
+      contentType: '',
+      meta: [],
+      condition: { kind: 'none' } as const,
+      opId: null,
+    };
+    await cluster.clock.until(coordinator.put(request));
+    await flushMicrotasks();
+    cluster.interfere = isolate(cluster.node(1).id);
+    await cluster.clock.until(coordinator.put(request));
+    await cluster.clock.until(coordinator.put({ ...request, condition: { kind: 'absent' } }));
+    await cluster.clock.until(coordinator.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
+    await flushMicrotasks();
+    expect(cluster.writes).toEqual(['full', 'quorum', 'not_applied', 'quorum']);
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    await cluster.clock.until(coordinator.put(request));
+    expect(cluster.writes.at(-1)).toBe('not_applied');
+    cluster.interfere = (from, to, message) => (from !== to && message.kind === 'accept' ? 'lose-request' : undefined);
+    await cluster.clock.until(coordinator.put(request));
+    expect(cluster.writes.at(-1)).toBe('unknown');
+  });
+});
+
+describe('retries', () => {
+  const isolateMajority = (cluster: ReplicaRing): void => {
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+  };
+
+  test('are counted by operation type, and only after a failure', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'a');
+    await get(cluster, cluster.node(0));
+    expect(cluster.retried).toEqual([]);
+    isolateMajority(cluster);
+    await put(cluster, cluster.node(0), 'b');
+    await get(cluster, cluster.node(0));
+    expect(new Set(cluster.retried)).toEqual(new Set(['put', 'get']));
+  });
+  test('are delayed by the retry budget without failing the operations', async () => {
+    const cluster = createCluster();
+    isolateMajority(cluster);
+    const names = Array.from({ length: 90 }, (_, i) => `n${i}`);
+    const { coordinator } = cluster.node(0);
+    const puts = names.map((name) =>
+      coordinator.put({
+        name,
+        body: Buffer.from('x'),
+        contentType: '',
+        meta: [],
+        condition: { kind: 'none' },
+        opId: null,
+      }),
+    );
+    await flushMicrotasks();
+    while (cluster.clock.nowMs < 3_000) {
+      cluster.clock.step();
+      await flushMicrotasks();
+    }
+    // The budget allows a burst of 100 retries and then 100 per second. In addition, each operation may retry once
+    // every 2 s, which is the maximum wait. Without the budget there would be about 1,000 retries.
+    expect(cluster.retried.length).toBeLessThan(100 + 3 * 100 + 2 * 90);
+    cluster.interfere = () => undefined;
+    for (const result of puts) expect(await cluster.clock.until(result)).toMatchObject({ kind: 'stored' });
+  });
+});
+
+describe('unknown outcomes', () => {
+  test('a write whose acknowledgments are lost is unknown and is resolved in the background', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (from, to, request) =>
+      request.kind === 'accept' && from !== to
+        ? 'lose-reply'
+        : request.kind === 'prepare' && cluster.countSent('accept') > 0 && from !== to
+          ? 'lose-request'
+          : undefined;
+    expect(await put(cluster, cluster.node(0), 'ghost')).toMatchObject({ kind: 'unknown' });
+    expect(cluster.node(0).coordinator.load().unresolved).toBe(1);
+    cluster.interfere = () => undefined;
+    while (cluster.node(0).coordinator.load().unresolved > 0) {
+      await flushMicrotasks();
+      if (cluster.node(0).coordinator.load().unresolved > 0 && cluster.clock.timerCount > 0) cluster.clock.step();
+    }
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('ghost');
+  });
+  test('a retry recognizes its own write by operation ID after a lost acknowledgment', async () => {
+    const cluster = createCluster();
+    let lost = 0;
+    cluster.interfere = (from, to, request) =>
+      request.kind === 'accept' && from !== to && lost++ < 2 ? 'lose-reply' : undefined;
+    expect(await put(cluster, cluster.node(0), 'a')).toMatchObject({ kind: 'stored', isCreated: true });
+    expect(lost).toBeGreaterThanOrEqual(2);
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('a');
+  });
+  test('with idempotent retries disabled, a retry mistakes its first attempt for another write', async () => {
+    const cluster = new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), {
+      ...ALL_RULES,
+      idempotentRetry: false,
+    });
+    let lost = 0;
+    cluster.interfere = (from, to, request) =>
+      request.kind === 'accept' && from !== to && lost++ < 2 ? 'lose-reply' : undefined;
+    expect(await put(cluster, cluster.node(0), 'a', { kind: 'absent' })).toMatchObject({ kind: 'precondition-failed' });
+  });
+});
+
+describe('reads', () => {
+  test('write back a value held by a minority before returning it', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'old');
+    cluster.interfere = (from, to, request) =>
+      request.kind === 'accept' && from !== to
+        ? 'lose-request'
+        : request.kind === 'prepare' && cluster.countSent('accept') > 3 && from !== to
+          ? 'lose-request'
+          : undefined;
+    expect(await put(cluster, cluster.node(0), 'new')).toMatchObject({ kind: 'unknown' });
+    cluster.interfere = isolate(cluster.node(2).id);
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('new');
+    cluster.interfere = isolate(cluster.node(0).id);
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('new');
+  });
+  test('request the full record from a replica with a different ballot', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'old');
+    await flushMicrotasks();
+    cluster.interfere = isolate(cluster.node(0).id);
+    await put(cluster, cluster.node(1), 'new');
+    await flushMicrotasks();
+    cluster.interfere = () => undefined;
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('new');
+    expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 3]);
+  });
+  test('fall back to READ if a replica does not support ballot queries', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'x');
+    cluster.interfere = (_from, _to, request) => (request.kind === 'ballots' ? 'lose-request' : undefined);
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
+    expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 2]);
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
+    expect(cluster.countSent('ballots')).toBeLessThanOrEqual(2);
+  });
+  test('batch ballot queries issued in the same tick', async () => {
+    const cluster = createCluster();
+    const names = ['a', 'b', 'c', 'missing'];
+    for (const name of names.slice(0, 3))
+      await cluster.clock.until(cluster.node(0).coordinator.put({ ...WRITE, name, body: Buffer.from(name) }));
+    await flushMicrotasks();
+    const gets = names.map((name) =>
+      cluster.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
+    );
+    expect((await cluster.clock.until(Promise.all(gets))).map(getBodyText)).toEqual(['a', 'b', 'c', null]);
+    expect(cluster.countSent('ballots')).toBeLessThanOrEqual(2);
+  });
+  test('are not stalled by a hung replica when the other two disagree', async () => {
+    for (const [lagging, hanging] of [
+      [0, 1],
+      [0, 2],
+      [1, 0],
+      [1, 2],
+      [2, 0],
+      [2, 1],
+    ] as const) {
+      const cluster = createCluster();
+      const reader = cluster.node(3).coordinator;
+      cluster.interfere = isolate(cluster.node(lagging).id);
+      await cluster.clock.until(reader.put({ ...WRITE, name: 'n', body: Buffer.from('x') }));
+      await flushMicrotasks();
+      cluster.interfere = (_from, to) => (to === cluster.node(hanging).id ? 'hang' : undefined);
+      for (let i = 0; i < 6; i++) {
+        const startedAt = cluster.clock.nowMs;
+        expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
+        expect(cluster.clock.nowMs - startedAt).toBeLessThan(5 * OPTIONS.readHedgeDelayMs);
+      }
+    }
+  });
+  test('skip a replica with a corrupt body', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'good');
+    await flushMicrotasks();
+    const head = cluster.node(0).store.head(objectKey('n', 48));
+    if (head === null || head.bodyId === null) throw new Error('no body');
+    cluster.node(0).store.corruptBody(head.bodyId, Buffer.from('evil'));
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
+    cluster.node(1).store.corruptBody(head.bodyId, null);
+    expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
+  });
+  test('hedge the body fetch if a replica hangs after returning the record', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'x');
+    await flushMicrotasks();
+    const hungNodes = new Set<NodeId>();
+    cluster.interfere = (_from, to, request) => {
+      // Hang the replica that receives the READ for the body, then the first one that receives a body fetch.
+      if ((request.kind === 'read' && request.wantBody) || (request.kind === 'body-fetch' && hungNodes.size === 1))
+        hungNodes.add(to);
+      return hungNodes.has(to) ? 'hang' : undefined;
+    };
+    const startedAt = cluster.clock.nowMs;
+    expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
+    expect(hungNodes.size).toBe(2);
+    expect(cluster.clock.nowMs - startedAt).toBeLessThanOrEqual(3 * OPTIONS.readHedgeDelayMs);
+    expect(cluster.countSent('body-fetch')).toBe(2);
+  });
+  test('with consistency=one need only one replica and are marked as possibly stale', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'x');
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    expect(await get(cluster, cluster.node(0), 'one')).toMatchObject({ kind: 'found', isStalePossible: true });
+    expect(getBodyText(await get(cluster, cluster.node(3), 'one'))).toBe('x');
+  });
+  test('with consistency=one never return a corrupt body', async () => {
+    const cluster = createCluster();
+    await put(cluster, cluster.node(0), 'good');
+    await flushMicrotasks();
+    const head = cluster.node(0).store.head(objectKey('n', 48));
+    if (head === null || head.bodyId === null) throw new Error('no body');
+    cluster.node(0).store.corruptBody(head.bodyId, Buffer.from('evil'));
+    expect(getBodyText(await get(cluster, cluster.node(0), 'one'))).toBe('good');
+  });
+});
+
+describe('epochs', () => {
+  test('a coordinator with a stale layout adopts the newer one and continues', async () => {
+    const cluster = createCluster();
+    const ids = cluster.nodes.map((node) => node.id);
+    const newer = createSingleRangeLayout(2, ids, ids.slice(1));
+    for (const node of cluster.nodes.slice(1)) await node.views.adopt(newer);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
+    expect(cluster.node(0).views.view.layout.epoch).toBe(2);
+    expect(cluster.node(0).store.head(objectKey('n', 48))?.kind).toBe('none');
+  });
+  test('replicas with a stale layout receive the newer one', async () => {
+    const cluster = createCluster();
+    const ids = cluster.nodes.map((node) => node.id);
+    await cluster.node(0).views.adopt(createSingleRangeLayout(2, ids, ids.slice(1)));
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
+    expect(getBodyText(await get(cluster, cluster.node(2)))).toBe('x');
+    expect(cluster.node(3).views.view.layout.epoch).toBe(2);
+  });
+  test('a write to a moving token range needs a majority of both replica sets', async () => {
+    const cluster = new ReplicaRing(6, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.slice(3)));
+    cluster.interfere = isolate(cluster.node(4).id, cluster.node(5).id);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied' });
+    cluster.interfere = isolate(cluster.node(5).id);
+    expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
+  });
+});
+
+describe('bounds', () => {
+  test('writes to one key are serialized, and rejected when its queue is full', async () => {
+    const cluster = createCluster();
+    const outcomes = Array.from({ length: OPTIONS.keyWaitingMax + 3 }, (_, i) =>
+      cluster.node(0).coordinator.put({
+        name: 'n',
+        body: Buffer.from(`${i}`),
+        contentType: '',
+        meta: [],
+        condition: { kind: 'none' },
+        opId: null,
+      }),
+    );
+    const results = await cluster.clock.until(Promise.all(outcomes));
+    expect(results.filter((result) => result.kind === 'stored')).toHaveLength(OPTIONS.keyWaitingMax + 1);
+    expect(
+      results.filter((result) => result.kind === 'not-applied' && result.code === 'DHT_ERR_OVERLOADED'),
+    ).toHaveLength(2);
+    // No write preempted another, so each took one round.
+    expect(cluster.countSent('prepare')).toBe(3 * (OPTIONS.keyWaitingMax + 1));
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`${OPTIONS.keyWaitingMax}`);
+  });
+  test('concurrent writes to one key through different coordinators all complete', async () => {
+    const cluster = createCluster();
+    const write = (node: RingNode, text: string): Promise<PutOutcome> =>
+      node.coordinator.put({
+        name: 'n',
+        body: Buffer.from(text),
+        contentType: '',
+        meta: [],
+        condition: { kind: 'none' },
+        opId: null,
+      });
+    const results = await cluster.clock.until(Promise.all(cluster.nodes.map((node, i) => write(node, `${i}`))));
+    expect(results.map((result) => result.kind)).toEqual(['stored', 'stored', 'stored', 'stored']);
+    expect(results.filter((result) => result.kind === 'stored' && result.isCreated)).toHaveLength(1);
+  });
+  test('shutdown fails waiting operations and leaves no timers', async () => {
+    const cluster = createCluster();
+    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    const outcome = cluster.node(0).coordinator.put({
+      name: 'n',
+      body: Buffer.from('x'),
+      contentType: '',
+      meta: [],
+      condition: { kind: 'none' },
+      opId: null,
+    });
+    await flushMicrotasks();
+    cluster.node(0).coordinator.stop();
+    expect(await outcome).toMatchObject({ kind: 'not-applied' });
+    expect(cluster.clock.timerCount).toBe(0);
+  });
+});

@@ -1,0 +1,206 @@
+import { describe, expect, test } from '@jest/globals';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import { flushMicrotasks } from '../../../support/replica-ring.ts';
+import {
+  getBodyId,
+  generateBytes,
+  getExisting,
+  KEY,
+  createLargeBodyRing,
+  putBytes,
+  readAll,
+  SMALL_BODY_LIMITS,
+} from '../../../support/large-bodies.ts';
+
+const BYTES = generateBytes(330);
+const FULL_RANGE = { offset: 0, length: 330 };
+
+describe('a large get', () => {
+  test('returns the same bytes through every node', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), BYTES);
+    for (const node of cluster.nodes) {
+      const outcome = await getExisting(cluster, node);
+      expect([outcome.body, outcome.record.body.where]).toEqual([null, 'file']);
+      expect((await readAll(cluster, outcome.open(FULL_RANGE))).equals(BYTES)).toBe(true);
+    }
+  });
+
+  test.each([
+    [0, 1],
+    [31, 2],
+    [32, 32],
+    [100, 150],
+    [329, 1],
+    [320, 500],
+    [330, 5],
+    [0, 0],
+  ])('returns the range at offset %i with length %i', async (offset, length) => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), BYTES);
+    const { open } = await getExisting(cluster, cluster.node(1));
+    expect((await readAll(cluster, open({ offset, length }))).equals(BYTES.subarray(offset, offset + length))).toBe(
+      true,
+    );
+  });
+
+  test('serves ranges of a small body without another RPC', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(16));
+    const { open } = await getExisting(cluster, cluster.node(3));
+    const calls = cluster.calls.length;
+    expect((await readAll(cluster, open({ offset: 3, length: 5 }))).equals(generateBytes(16).subarray(3, 8))).toBe(
+      true,
+    );
+    expect(cluster.calls.length).toBe(calls);
+  });
+
+  test('reads locally if this node is a replica', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), BYTES);
+    const initialCount = cluster.calls.length;
+    await readAll(cluster, (await getExisting(cluster, cluster.node(2))).open(FULL_RANGE));
+    const fetches = cluster.calls.slice(initialCount).filter(({ request }) => request.kind === 'body-fetch');
+    expect(new Set(fetches.map(({ to }) => to))).toEqual(new Set([cluster.node(2).id]));
+  });
+
+  test('fetches lazily and limits read-ahead', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
+    await flushMicrotasks();
+    const initialCount = cluster.countSent('body-fetch');
+    expect(initialCount).toBe(1);
+    await reader.next();
+    await flushMicrotasks();
+    expect(cluster.countSent('body-fetch') - initialCount).toBeLessThanOrEqual(3);
+    reader.cancel();
+    expect(await reader.next()).toBe(null);
+  });
+
+  test('streams from the nearest replica with consistency=one', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), BYTES);
+    await flushMicrotasks();
+    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
+    const outcome = await cluster.clock.until(
+      cluster.node(2).coordinator.get({ name: 'n', consistency: 'one', wantBody: true }),
+    );
+    if (outcome.kind !== 'found') throw new Error(outcome.kind);
+    expect(outcome.isStalePossible).toBe(true);
+    expect((await readAll(cluster, outcome.open(FULL_RANGE))).equals(BYTES)).toBe(true);
+  });
+});
+
+describe('replica failure during a read', () => {
+  const OFFSETS = Array.from(
+    { length: Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes) },
+    (_, i) => i * SMALL_BODY_LIMITS.chunkBytes,
+  );
+
+  test.each(OFFSETS)('fails over to another replica at byte %i', async (offset) => {
+    for (const fault of ['lose-reply', 'hang'] as const) {
+      const cluster = createLargeBodyRing();
+      await putBytes(cluster, cluster.node(0), BYTES);
+      await flushMicrotasks();
+      const { open } = await getExisting(cluster, cluster.node(0));
+      cluster.interfere = (_from, to, request) =>
+        to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? fault : undefined;
+      expect((await readAll(cluster, open(FULL_RANGE))).equals(BYTES)).toBe(true);
+    }
+  });
+
+  test('waits if all replicas are temporarily unreachable', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), BYTES);
+    const { open } = await getExisting(cluster, cluster.node(3));
+    const reader = open(FULL_RANGE);
+    const first = await cluster.clock.until(reader.next());
+    const startedAt = cluster.clock.nowMs;
+    cluster.interfere = (_from, _to, request) =>
+      request.kind === 'body-fetch' && cluster.clock.nowMs < startedAt + 10_000 ? 'lose-request' : undefined;
+    expect(Buffer.concat([first ?? Buffer.alloc(0), await readAll(cluster, reader)]).equals(BYTES)).toBe(true);
+  });
+
+  test('rejects instead of truncating the body if all replicas stay unreachable', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
+    await cluster.clock.until(reader.next());
+    cluster.interfere = () => 'lose-request';
+    await expect(readAll(cluster, reader)).rejects.toThrow('no replica that holds the object data responded');
+  });
+});
+
+describe('replacing an object', () => {
+  test('during a read fails that read immediately instead of mixing versions', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
+    await cluster.clock.until(reader.next());
+    await putBytes(cluster, cluster.node(0), BYTES);
+    await flushMicrotasks();
+    const startedAt = cluster.clock.nowMs;
+    await expect(readAll(cluster, reader)).rejects.toThrow('replaced or deleted during the read');
+    expect(cluster.clock.nowMs).toBe(startedAt);
+  });
+
+  test('before the first byte is sent restarts the read on the new record', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(200, 3));
+    await flushMicrotasks();
+    const oldBodyId = getBodyId(cluster.node(0));
+    let isReplaced = false;
+    cluster.interfere = (_from, _to, request) => {
+      if (request.kind !== 'body-fetch' || request.bodyId !== oldBodyId || isReplaced) return undefined;
+      isReplaced = true;
+      for (const { store } of cluster.nodes) store.corruptBody(oldBodyId, null);
+      void putBytes(cluster, cluster.node(1), BYTES);
+      return undefined;
+    };
+    const { open } = await getExisting(cluster, cluster.node(0));
+    expect([isReplaced, (await readAll(cluster, open(FULL_RANGE))).equals(BYTES)]).toEqual([true, true]);
+  });
+});
+
+describe('a corrupt body', () => {
+  const corruptBytes = Buffer.from(BYTES).fill(0, 100, 101);
+
+  test('is visible in the digest that inspect reports', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), BYTES);
+    await flushMicrotasks();
+    const { replica, store } = cluster.node(1);
+    const intactReply = await replica.inspect({ kind: 'inspect', name: 'n' }, 1_000);
+    store.corruptBody(getBodyId(cluster.node(1)), corruptBytes);
+    const corruptReply = await replica.inspect({ kind: 'inspect', name: 'n' }, 1_000);
+    if (intactReply.kind !== 'inspect-reply' || corruptReply.kind !== 'inspect-reply')
+      throw new Error('expected an inspect reply');
+    expect(intactReply.accepted?.record).toMatchObject({ body: { sha256: intactReply.sha256 } });
+    expect(corruptReply.sha256).not.toBe(intactReply.sha256);
+  });
+});
+
+test('a replica that cannot fetch a large body does not accept its record and queues a repair', async () => {
+  const cluster = createLargeBodyRing();
+  await putBytes(cluster, cluster.node(0), BYTES);
+  await flushMicrotasks();
+  const acceptRequest = cluster.calls.find(({ request }) => request.kind === 'accept')?.request;
+  if (acceptRequest?.kind !== 'accept') throw new Error('expected an ACCEPT');
+  const [a, b, c] = cluster.nodes.map(({ id }) => id) as [NodeId, NodeId, NodeId];
+  const record =
+    acceptRequest.record.kind === 'object'
+      ? { ...acceptRequest.record, body: { ...acceptRequest.record.body, bodyId: 'e'.repeat(32) as never } }
+      : acceptRequest.record;
+  const request = {
+    ...acceptRequest,
+    ballot: { ...acceptRequest.ballot, hlc: acceptRequest.ballot.hlc + 1 },
+    record,
+    holders: [a, b, c],
+  };
+  const reply = await cluster.clock.until(cluster.node(2).replica.accept(request, 2_000));
+  expect(reply).toMatchObject({ kind: 'accept-reply', state: 'body-missing' });
+  expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(acceptRequest.ballot);
+  await flushMicrotasks();
+  expect(cluster.node(2).queuedRepairs).toEqual(['n']);
+});

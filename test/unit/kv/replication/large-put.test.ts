@@ -1,0 +1,455 @@
+import { hash } from 'node:crypto';
+import { describe, expect, test } from '@jest/globals';
+import { countLiveChunks } from '../../../../src/common/domain/body-memory.ts';
+import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import { createSingleRangeLayout, flushMicrotasks, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import {
+  generateBytes,
+  getBodyId,
+  getExisting,
+  KEY,
+  createLargeBodyRing,
+  putBytes,
+  readAll,
+  SMALL_BODY_LIMITS,
+  startPut,
+  TestSource,
+  until,
+} from '../../../support/large-bodies.ts';
+
+const BYTES = generateBytes(330);
+const CHUNKS = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
+
+/** Returns whether the node holds the record and a body equal to `bytes`. */
+async function hasObject(node: RingNode, bytes: Buffer): Promise<boolean> {
+  if (node.store.head(KEY)?.kind !== 'object') return false;
+  const body = await node.store.readBody(KEY, getBodyId(node), 0, bytes.length + 1);
+  return body?.bytes.equals(bytes) === true;
+}
+
+async function expectReplicated(cluster: ReplicaRing, nodes: readonly RingNode[], bytes: Buffer): Promise<void> {
+  await until(cluster, () => nodes.every((node) => node.store.head(KEY)?.kind === 'object'));
+  for (const node of nodes) expect(await hasObject(node, bytes)).toBe(true);
+}
+
+describe('a large put', () => {
+  test.each([1, 20, 32, 33, 1000])(
+    'reaches every replica in full chunks when the client sends %i bytes at a time',
+    async (writeSize) => {
+      const cluster = createLargeBodyRing();
+      const outcome = await cluster.clock.until(startPut(cluster.node(3), new TestSource(BYTES, writeSize)));
+      expect(outcome).toMatchObject({
+        kind: 'stored',
+        isCreated: true,
+        receipt: { size: 330, sha256: hash('sha256', BYTES, 'hex') },
+      });
+      await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
+      expect([
+        cluster.countSent('stage'),
+        cluster.countSent('stage-end'),
+        cluster.countSent('prepare'),
+        cluster.countSent('accept'),
+      ]).toEqual([3 * CHUNKS, 3, 3, 3]);
+      expect(cluster.calls.every(({ request }) => request.kind !== 'prepare' || request.body === null)).toBe(true);
+      expect(cluster.node(3).store.head(KEY)).toBe(null);
+    },
+  );
+
+  test('falls back to an inline put if the body is small', async () => {
+    const cluster = createLargeBodyRing();
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(16))).kind).toBe('stored');
+    expect([cluster.countSent('stage'), cluster.countSent('prepare')]).toEqual([0, 3]);
+    expect((await getExisting(cluster, cluster.node(1))).body).toEqual(generateBytes(16));
+  });
+
+  test('sends no empty chunk if the size is a multiple of the chunk size', async () => {
+    const cluster = createLargeBodyRing();
+    expect(await putBytes(cluster, cluster.node(0), generateBytes(64))).toMatchObject({
+      kind: 'stored',
+      receipt: { size: 64 },
+    });
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(64));
+    expect(cluster.countSent('stage')).toBe(6);
+  });
+
+  test('leaves no open writer or staging file', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), BYTES);
+    await flushMicrotasks();
+    for (const { store } of cluster.nodes) expect([store.writerCount, store.staging.size]).toEqual([0, 0]);
+  });
+});
+
+describe('replica failure during an upload', () => {
+  test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
+    'a replica that fails permanently at chunk %i is dropped and downloads the rest from its peers',
+    async (chunk) => {
+      const cluster = createLargeBodyRing();
+      const victim = cluster.node(2).id;
+      cluster.interfere = (_from, to, request) =>
+        to === victim && request.kind === 'stage' && request.offset >= chunk * SMALL_BODY_LIMITS.chunkBytes
+          ? 'lose-request'
+          : undefined;
+      expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
+      await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
+      expect(cluster.downloadedBytes).toBe(330 - chunk * SMALL_BODY_LIMITS.chunkBytes);
+      expect(cluster.node(2).store.writerCount).toBe(0);
+    },
+  );
+
+  test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
+    'chunk %i is resent after a transient failure',
+    async (chunk) => {
+      const cluster = createLargeBodyRing();
+      const victims = [cluster.node(1).id, cluster.node(2).id];
+      let failuresLeft = 2;
+      cluster.interfere = (_from, to, request) =>
+        victims.includes(to) &&
+        request.kind === 'stage' &&
+        request.offset === chunk * SMALL_BODY_LIMITS.chunkBytes &&
+        failuresLeft-- > 0
+          ? 'lose-reply'
+          : undefined;
+      expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
+      await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
+      expect(cluster.downloadedBytes).toBe(0);
+    },
+  );
+
+  test('stage-end is resent if its reply is lost', async () => {
+    const cluster = createLargeBodyRing();
+    let failuresLeft = 3;
+    cluster.interfere = (_from, _to, request) =>
+      request.kind === 'stage-end' && failuresLeft-- > 0 ? 'lose-reply' : undefined;
+    expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
+  });
+
+  test('fails early without proposing if two of three replicas are unreachable', async () => {
+    const cluster = createLargeBodyRing();
+    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
+    expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
+      kind: 'not-applied',
+      code: 'DHT_ERR_NO_QUORUM',
+    });
+    expect(cluster.countSent('prepare')).toBe(0);
+    expect(cluster.clock.nowMs).toBeLessThan(5_000);
+    await flushMicrotasks();
+    expect(cluster.node(0).store.staging.size).toBe(0);
+  });
+
+  test('tolerates one full replica but rejects the put if two are full', async () => {
+    const cluster = createLargeBodyRing();
+    cluster.node(2).store.isFull = true;
+    expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
+      kind: 'stored',
+      receipt: { durableCopies: 2 },
+    });
+    cluster.node(1).store.isFull = true;
+    expect(await putBytes(cluster, cluster.node(0), generateBytes(100, 2))).toMatchObject({
+      kind: 'not-applied',
+      code: 'DHT_ERR_DISK_FULL',
+    });
+  });
+});
+
+describe('upload flow control', () => {
+  test('matches the second fastest replica, and drops and later repairs one that lags too far', async () => {
+    const cluster = createLargeBodyRing();
+    const disk = Promise.withResolvers<undefined>();
+    cluster.node(2).store.beforeAppend = () => disk.promise;
+    const largeBody = generateBytes(2_000);
+    expect(await putBytes(cluster, cluster.node(0), largeBody)).toMatchObject({
+      kind: 'stored',
+      receipt: { durableCopies: 2 },
+    });
+    expect(cluster.clock.nowMs).toBeLessThanOrEqual(250);
+    const slowReplicaCalls = cluster.calls.filter(
+      ({ to, request }) => to === cluster.node(2).id && request.kind === 'stage',
+    );
+    expect(slowReplicaCalls.length * SMALL_BODY_LIMITS.chunkBytes).toBeLessThanOrEqual(
+      SMALL_BODY_LIMITS.lagBytesMax + SMALL_BODY_LIMITS.chunkBytes,
+    );
+    disk.resolve(undefined);
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), largeBody);
+    expect(cluster.downloadedBytes).toBeGreaterThan(1_000);
+  });
+
+  test('waits for a slightly slower replica', async () => {
+    const cluster = createLargeBodyRing();
+    cluster.node(2).store.beforeAppend = () =>
+      new Promise((resolve) => {
+        cluster.clock.after(2, () => {
+          resolve();
+        });
+      });
+    for (const i of [0, 1])
+      cluster.node(i).store.beforeAppend = () =>
+        new Promise((resolve) => {
+          cluster.clock.after(1, () => {
+            resolve();
+          });
+        });
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
+    expect(cluster.downloadedBytes).toBe(0);
+  });
+
+  test('does not wait for a much slower replica', async () => {
+    const cluster = createLargeBodyRing();
+    cluster.node(2).store.beforeAppend = () =>
+      new Promise((resolve) => {
+        cluster.clock.after(100, () => {
+          resolve();
+        });
+      });
+    for (const i of [0, 1])
+      cluster.node(i).store.beforeAppend = () =>
+        new Promise((resolve) => {
+          cluster.clock.after(1, () => {
+            resolve();
+          });
+        });
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
+    expect(cluster.clock.nowMs).toBeLessThan(500);
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
+    expect(cluster.downloadedBytes).toBeGreaterThan(1_000);
+  });
+
+  test('applies backpressure to the source when the quorum is slow', async () => {
+    const cluster = createLargeBodyRing();
+    const disk = Promise.withResolvers<undefined>();
+    for (const i of [1, 2]) cluster.node(i).store.beforeAppend = () => disk.promise;
+    const source = new TestSource(generateBytes(2_000), 20);
+    const outcome = startPut(cluster.node(0), source);
+    for (let i = 0; i < 20; i++) await flushMicrotasks();
+    expect(source.consumedBytes).toBeLessThanOrEqual(SMALL_BODY_LIMITS.lagBytesMax);
+    disk.resolve(undefined);
+    expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+    expect(cluster.downloadedBytes).toBe(0);
+  });
+
+  test('rejects uploads above the concurrency limit without reading their bodies', async () => {
+    const cluster = createLargeBodyRing();
+    const disk = Promise.withResolvers<undefined>();
+    for (const { store } of cluster.nodes) store.beforeAppend = () => disk.promise;
+    const sources = [1, 2, 3].map((salt) => new TestSource(generateBytes(2_000, salt), 20));
+    const outcomes = sources.map((source, i) => startPut(cluster.node(0), source, { name: `n${i}` }));
+    expect(await outcomes[2]).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_OVERLOADED' });
+    expect(sources[2]?.consumedBytes).toBe(20);
+    disk.resolve(undefined);
+    expect((await cluster.clock.until(Promise.all(outcomes.slice(0, 2)))).map(({ kind }) => kind)).toEqual([
+      'stored',
+      'stored',
+    ]);
+  });
+});
+
+describe('a failed upload leaves no object or staged data', () => {
+  const expectNoTrace = async (cluster: ReplicaRing): Promise<void> => {
+    await flushMicrotasks();
+    expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([0, 0]);
+    for (const { store } of cluster.nodes) expect([store.staging.size, store.writerCount]).toEqual([0, 0]);
+    expect(
+      (
+        await cluster.clock.until(
+          cluster.node(1).coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
+        )
+      ).kind,
+    ).toBe('absent');
+  };
+
+  test.each([0, 10, 20, 40, 100, 320])('when the client aborts after %i bytes', async (abortOffset) => {
+    const cluster = createLargeBodyRing();
+    const source = new TestSource(BYTES, 20);
+    source.failAfterBytes = abortOffset;
+    expect(await cluster.clock.until(startPut(cluster.node(0), source))).toMatchObject({
+      kind: 'not-applied',
+      code: 'DHT_ERR_REQUEST_INVALID',
+    });
+    await expectNoTrace(cluster);
+  });
+
+  test.each([10, 330])('when the digest does not match (%i-byte body)', async (size) => {
+    const cluster = createLargeBodyRing();
+    const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } => ({
+      code: 'DHT_ERR_DIGEST_MISMATCH',
+      detail: 'no',
+    });
+    expect(await putBytes(cluster, cluster.node(0), generateBytes(size), { verify })).toMatchObject({
+      kind: 'not-applied',
+      code: 'DHT_ERR_DIGEST_MISMATCH',
+    });
+    await expectNoTrace(cluster);
+  });
+
+  test.each([329, 331, 5])('when the length differs from the declared %i bytes', async (expectedSize) => {
+    const cluster = createLargeBodyRing();
+    expect(await putBytes(cluster, cluster.node(0), BYTES, { expectedSize })).toMatchObject({
+      kind: 'not-applied',
+      code: 'DHT_ERR_REQUEST_INVALID',
+    });
+    await expectNoTrace(cluster);
+  });
+
+  test('when the node shuts down mid-upload, and leaves no timers', async () => {
+    const cluster = createLargeBodyRing();
+    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
+    const outcome = startPut(cluster.node(0), new TestSource(BYTES, 20));
+    await flushMicrotasks();
+    cluster.node(0).coordinator.stop();
+    expect(await outcome).toMatchObject({ kind: 'not-applied' });
+    for (const { staging, sleeper } of cluster.nodes) {
+      sleeper.stop();
+      await staging.stop();
+    }
+    await flushMicrotasks();
+    expect(cluster.clock.timerCount).toBe(0);
+  });
+});
+
+describe('a body that is lost between staging and ACCEPT', () => {
+  /** Deletes the body from every node on each ACCEPT, and optionally partitions one node from then on. */
+  const loseBodies = (cluster: ReplicaRing, partitionedNode: NodeId | null): void => {
+    cluster.interfere = (from, to, request) => {
+      if (request.kind === 'accept' && request.record.kind === 'object') {
+        for (const { store } of cluster.nodes) store.corruptBody(request.record.body.bodyId, null);
+      }
+      return partitionedNode !== null &&
+        from !== to &&
+        (from === partitionedNode || to === partitionedNode) &&
+        cluster.countSent('accept') > 0
+        ? 'hang'
+        : undefined;
+    };
+  };
+
+  test('ends the put immediately as unknown if all replicas report it missing', async () => {
+    const cluster = createLargeBodyRing();
+    loseBodies(cluster, null);
+    expect(await putBytes(cluster, cluster.node(3), BYTES)).toMatchObject({
+      kind: 'unknown',
+      detail: expect.stringContaining('no longer on any replica'),
+    });
+    expect(cluster.clock.nowMs).toBeLessThan(100);
+  });
+
+  test('times out as unknown if one replica hangs, and does not block the next write', async () => {
+    const cluster = createLargeBodyRing();
+    loseBodies(cluster, cluster.node(2).id);
+    const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
+    expect((await cluster.clock.until(first)).kind).toBe('unknown');
+    expect(cluster.clock.nowMs).toBeLessThan(32_000);
+    cluster.interfere = () => undefined;
+    const nextStartedAt = cluster.clock.nowMs;
+    expect((await putBytes(cluster, cluster.node(0), generateBytes(3))).kind).toBe('stored');
+    expect(cluster.clock.nowMs - nextStartedAt).toBeLessThan(1_000);
+  });
+});
+
+describe('conditions and retries', () => {
+  test('a precondition that already fails is reported before the body is uploaded', async () => {
+    const cluster = createLargeBodyRing();
+    await putBytes(cluster, cluster.node(0), generateBytes(3));
+    const outcome = await putBytes(cluster, cluster.node(1), BYTES, { condition: { kind: 'absent' } });
+    expect(outcome.kind).toBe('precondition-failed');
+    expect(cluster.countSent('stage')).toBe(0);
+  });
+
+  test('the precondition is evaluated again in the Paxos round', async () => {
+    const cluster = createLargeBodyRing();
+    const source = new TestSource(BYTES, 20);
+    const next = source.next.bind(source);
+    let wasOvertaken = false;
+    source.next = async () => {
+      if (source.consumedBytes > 100 && !wasOvertaken) {
+        wasOvertaken = true;
+        await cluster.node(1).coordinator.put({
+          name: 'n',
+          body: generateBytes(3),
+          contentType: '',
+          meta: [],
+          condition: { kind: 'none' },
+          opId: null,
+        });
+      }
+      return next();
+    };
+    const outcome = await cluster.clock.until(startPut(cluster.node(0), source, { condition: { kind: 'absent' } }));
+    expect([wasOvertaken, outcome.kind]).toEqual([true, 'precondition-failed']);
+    expect((await getExisting(cluster, cluster.node(2))).body).toEqual(generateBytes(3));
+  });
+});
+
+describe('a layout change during an upload', () => {
+  test('a new replica downloads the body when it receives the ACCEPT', async () => {
+    const cluster = createLargeBodyRing();
+    const [a, b, c, d] = cluster.nodes.map(({ id }) => id) as [NodeId, NodeId, NodeId, NodeId];
+    const source = new TestSource(BYTES, 20);
+    const next = source.next.bind(source);
+    source.next = () => {
+      if (source.consumedBytes === 100)
+        for (const { views } of cluster.nodes)
+          void views.adopt(createSingleRangeLayout(2, [a, b, c, d], [a, b, c], [d, b, c]));
+      return next();
+    };
+    cluster.interfere = (_from, to, request) => (to === b && request.kind === 'accept' ? 'lose-request' : undefined);
+    const outcome = await cluster.clock.until(startPut(cluster.node(0), source));
+    expect(outcome.kind).toBe('stored');
+    expect(await hasObject(cluster.node(3), BYTES)).toBe(true);
+    expect(cluster.downloadedBytes).toBe(330);
+    expect(cluster.calls.some(({ to, request }) => to === d && request.kind === 'stage')).toBe(false);
+  });
+});
+
+describe('the chunk buffers of a large put', () => {
+  /** Returns the number of pooled chunks still in use after all replicas have stored the object. */
+  const countChunksInUse = async (cluster: ReplicaRing): Promise<number> => {
+    const before = countLiveChunks();
+    const bytes = generateBytes(3 * BODY_LIMITS.chunkBytes);
+    expect((await cluster.clock.until(startPut(cluster.node(3), new TestSource(bytes, 50_000)))).kind).toBe('stored');
+    await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytes);
+    return countLiveChunks() - before;
+  };
+  const createFullSizeCluster = (): ReplicaRing =>
+    new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
+
+  test('return to the pool once every replica has written them', async () => {
+    expect(await countChunksInUse(createFullSizeCluster())).toBe(0);
+  });
+
+  test('are not reused after a chunk was resent', async () => {
+    const cluster = createFullSizeCluster();
+    let isLost = false;
+    cluster.interfere = (_from, _to, request) => {
+      if (isLost || request.kind !== 'stage') return undefined;
+      isLost = true;
+      return 'lose-request';
+    };
+    expect(await countChunksInUse(cluster)).toBe(3);
+  });
+});
+
+describe('a read during an upload', () => {
+  test('returns either the complete old object or the complete new one', async () => {
+    const cluster = createLargeBodyRing();
+    const first = generateBytes(200, 5);
+    await putBytes(cluster, cluster.node(0), first);
+    const source = new TestSource(BYTES, 20);
+    const gate = Promise.withResolvers<undefined>();
+    const next = source.next.bind(source);
+    source.next = async () => {
+      if (source.consumedBytes === 200) await gate.promise;
+      return next();
+    };
+    const outcome = startPut(cluster.node(1), source);
+    const before = await getExisting(cluster, cluster.node(3));
+    expect((await readAll(cluster, before.open({ offset: 0, length: 200 }))).equals(first)).toBe(true);
+    gate.resolve(undefined);
+    expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+    const after = await getExisting(cluster, cluster.node(3));
+    expect((await readAll(cluster, after.open({ offset: 0, length: 330 }))).equals(BYTES)).toBe(true);
+  });
+});

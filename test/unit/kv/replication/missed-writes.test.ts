@@ -1,0 +1,119 @@
+/** Reads and writes report replicas that missed a write to the repair subsystem. */
+import { describe, expect, test } from '@jest/globals';
+import { isZeroBallot } from '../../../../src/common/domain/ballot.ts';
+import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+
+const NAME = 'n';
+
+async function put(cluster: ReplicaRing, body: string): Promise<string> {
+  const outcome = await cluster.clock.until(
+    cluster.node(0).coordinator.put({
+      name: NAME,
+      body: Buffer.from(body),
+      contentType: 'text/plain',
+      meta: [],
+      condition: { kind: 'none' },
+      opId: null,
+    }),
+  );
+  await flushMicrotasks();
+  return outcome.kind;
+}
+
+const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+
+function dropRequests(cluster: ReplicaRing, kinds: readonly PeerRequest['kind'][]): void {
+  cluster.interfere = (_from, to, request) =>
+    to === cluster.node(2).id && kinds.includes(request.kind) ? 'lose-request' : undefined;
+}
+
+describe('hinted handoff', () => {
+  test('stores a hint only for the replica that did not reply', async () => {
+    const cluster = createCluster();
+    dropRequests(cluster, ['prepare', 'accept']);
+    expect(await put(cluster, 'x')).toBe('stored');
+    const accepted = [...cluster.node(0).store.scan({ from: 0, to: 0 } as never, null, 10).entries][0]?.accepted;
+    expect(cluster.missed).toEqual([
+      { seenBy: cluster.node(0).id, missedBy: cluster.node(2).id, name: NAME, accepted, cause: 'write' },
+    ]);
+  });
+
+  test('stores a hint when the ACCEPT times out after the write has completed', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (_from, to, request) =>
+      to === cluster.node(2).id && request.kind === 'accept' ? 'hang' : undefined;
+    expect(await put(cluster, 'x')).toBe('stored');
+    expect(cluster.missed).toEqual([]);
+    cluster.clock.step();
+    await flushMicrotasks();
+    expect(cluster.missed).toMatchObject([{ missedBy: cluster.node(2).id, cause: 'write' }]);
+  });
+
+  test('stores a hint for a replica with a newer layout, however late it replies', async () => {
+    for (const delayTicks of [0, 1, 4, 16, 64]) {
+      const cluster = createCluster();
+      const ids = cluster.nodes.map(({ id }) => id);
+      const newer = createSingleRangeLayout(2, ids, ids);
+      cluster.interfere = (_from, to, request) => {
+        if (to !== cluster.node(2).id || request.kind !== 'accept' || request.epoch === newer.epoch) return undefined;
+        cluster.node(2).views.view = { ...cluster.node(2).views.view, layout: newer };
+        return 'late';
+      };
+      cluster.replyDelayTicks = delayTicks;
+      expect(await put(cluster, 'x')).toBe('stored');
+      const isHeld = cluster
+        .node(2)
+        .store.scan({ from: 0, to: 0 } as never, null, 10)
+        .entries.some(({ accepted }) => !isZeroBallot(accepted));
+      expect({ replyDelayTicks: delayTicks, isHeld, missedBy: cluster.missed.map(({ missedBy }) => missedBy) }).toEqual(
+        {
+          replyDelayTicks: delayTicks,
+          isHeld,
+          missedBy: isHeld ? [] : [cluster.node(2).id],
+        },
+      );
+    }
+  });
+
+  test('stores no hint for a replica that adopts the newer layout and accepts', async () => {
+    const cluster = createCluster();
+    const ids = cluster.nodes.map(({ id }) => id);
+    cluster.node(0).views.view = { ...cluster.node(0).views.view, layout: createSingleRangeLayout(2, ids, ids) };
+    expect(await put(cluster, 'x')).toBe('stored');
+    expect(cluster.missed).toEqual([]);
+  });
+
+  test('stores no hint if all replicas accepted', async () => {
+    const cluster = createCluster();
+    expect(await put(cluster, 'x')).toBe('stored');
+    expect(cluster.missed).toEqual([]);
+  });
+
+  test('stores no hint for a write that was not chosen', async () => {
+    const cluster = createCluster();
+    cluster.interfere = (_from, to, request) =>
+      to !== cluster.node(0).id && request.kind === 'accept' ? 'lose-request' : undefined;
+    void put(cluster, 'x');
+    await flushMicrotasks();
+    expect(cluster.missed).toEqual([]);
+  });
+});
+
+describe('read repair', () => {
+  test('stores a hint for a stale replica', async () => {
+    const cluster = createCluster();
+    dropRequests(cluster, ['prepare', 'accept']);
+    await put(cluster, 'x');
+    cluster.missed.length = 0;
+    cluster.interfere = () => undefined;
+    // Node c first queries itself and one peer. They differ, so it queries the third replica too.
+    const outcome = await cluster.clock.until(
+      cluster.node(2).coordinator.get({ name: NAME, consistency: 'linearizable', wantBody: true }),
+    );
+    expect(outcome.kind).toBe('found');
+    expect(cluster.missed).toMatchObject([
+      { seenBy: cluster.node(2).id, missedBy: cluster.node(2).id, name: NAME, cause: 'read' },
+    ]);
+  });
+});

@@ -1,0 +1,261 @@
+import { hash } from 'node:crypto';
+import { describe, expect, jest, test } from '@jest/globals';
+import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import type { BodyId } from '../../../../src/common/domain/ids.ts';
+import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
+import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import type { AcceptRequest, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { ballot, live } from '../../../support/register-replica.ts';
+
+const KEY = objectKey('n', 48);
+const BODY = Buffer.from('hello');
+const BODY_ID = '1'.repeat(32) as BodyId;
+const SHA = hash('sha256', BODY, 'hex');
+
+const createCluster = (rules: Rules = ALL_RULES): ReplicaRing =>
+  new ReplicaRing(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3)), rules);
+
+function record(hlc: number): LiveRecord {
+  const base = live(ballot(hlc, 2));
+  if (base.kind !== 'object') throw new Error(base.kind);
+  return { ...base, body: { bodyId: BODY_ID, size: BODY.length, sha256: SHA, where: 'inline', chunkCrcs: [] } };
+}
+
+const prepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): PrepareRequest => ({
+  kind: 'prepare',
+  epoch,
+  name: 'n',
+  ballot: ballot(hlc, epoch),
+  staged: body === null ? null : { bodyId: BODY_ID, sha256: SHA },
+  body,
+});
+
+const accept = (cluster: ReplicaRing, hlc: number, epoch = 2): AcceptRequest => ({
+  kind: 'accept',
+  epoch,
+  name: 'n',
+  ballot: ballot(hlc, epoch),
+  record: record(hlc),
+  holders: cluster.nodes.map((node) => node.id),
+});
+
+const isSettled = async (promise: Promise<unknown>): Promise<boolean> => {
+  let isDone = false;
+  void promise.then(() => {
+    isDone = true;
+  });
+  await flushMicrotasks();
+  return isDone;
+};
+
+describe('replies wait for fsync', () => {
+  test('for promises, acceptances, rejections and reads', async () => {
+    const cluster = createCluster();
+    const { replica, store } = cluster.node(0);
+    store.hold();
+    const pendingReplies = [
+      replica.prepare(prepare(5), 1_000),
+      replica.prepare(prepare(4), 1_000),
+      replica.accept(accept(cluster, 5), 100),
+    ];
+    const read = replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000);
+    for (const reply of [...pendingReplies, read]) expect(await isSettled(reply)).toBe(false);
+    store.sync();
+    expect(await Promise.all(pendingReplies)).toMatchObject([
+      { state: 'promised' },
+      { state: 'rejected' },
+      { state: 'accepted' },
+    ]);
+    expect(await read).toMatchObject({ kind: 'read-reply', accepted: { ballot: ballot(5, 2) } });
+  });
+  test('unless the rule is disabled', async () => {
+    const { replica, store } = createCluster({ ...ALL_RULES, replyAfterFsync: false }).node(0);
+    store.hold();
+    expect(await isSettled(replica.prepare(prepare(5), 1_000))).toBe(true);
+  });
+});
+
+describe('the epoch fence', () => {
+  test('returns the layout to a sender with an older epoch, and only the epoch to one with a newer epoch', async () => {
+    const { replica, views } = createCluster().node(0);
+    expect(await replica.prepare(prepare(5, 1), 1_000)).toEqual({
+      kind: 'stale-epoch',
+      epoch: 2,
+      layout: views.view.layout,
+    });
+    expect(await replica.prepare(prepare(5, 3), 1_000)).toEqual({ kind: 'stale-epoch', epoch: 2, layout: null });
+  });
+  test('rejects a request for a key that the node does not replicate', async () => {
+    expect(await createCluster().node(3).replica.prepare(prepare(5), 1_000)).toMatchObject({
+      kind: 'fault',
+      code: 'DHT_ERR_CONFLICT',
+    });
+  });
+  test('holds requests while a new layout is being persisted, then checks the epoch', async () => {
+    const cluster = createCluster();
+    const { replica, views } = cluster.node(0);
+    let open = (): void => undefined;
+    views.closed = new Promise((resolve) => {
+      open = resolve;
+    });
+    const reply = replica.prepare(prepare(5), 1_000);
+    expect(await isSettled(reply)).toBe(false);
+    const ids = cluster.nodes.map((node) => node.id);
+    await views.adopt(createSingleRangeLayout(3, ids, ids.slice(0, 3)));
+    views.closed = null;
+    open();
+    expect(await reply).toMatchObject({ kind: 'stale-epoch', epoch: 3 });
+  });
+  test.each([
+    ['prepare', (cluster: ReplicaRing) => cluster.node(0).replica.prepare(prepare(5), 1_000)],
+    [
+      'accept',
+      (cluster: ReplicaRing) =>
+        cluster
+          .node(0)
+          .replica.accept(
+            { ...accept(cluster, 5), record: { ...record(5), body: { ...record(5).body, size: 0 } } },
+            1_000,
+          ),
+    ],
+    [
+      'read',
+      (cluster: ReplicaRing) =>
+        cluster.node(0).replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000),
+    ],
+  ])('drops a %s that expired while a new layout was being persisted', async (_kind, send) => {
+    for (const [waitedMs, isExpired] of [
+      [999, false],
+      [1_000, true],
+    ] as const) {
+      const cluster = createCluster();
+      const { replica, store, views } = cluster.node(0);
+      // Store the body first, so that only the layout change delays the ACCEPT.
+      await replica.prepare(prepare(4), 1_000);
+      let open = (): void => undefined;
+      views.closed = new Promise((resolve) => {
+        open = resolve;
+      });
+      const reply = send(cluster);
+      cluster.clock.nowMs += waitedMs;
+      views.closed = null;
+      open();
+      expect((await reply).kind === 'fault').toBe(isExpired);
+      if (isExpired) expect(store.head(KEY)).toMatchObject({ promised: ballot(4, 2) });
+    }
+  });
+  test('keeps waiting if a second layout arrives right after the first is persisted', async () => {
+    const cluster = createCluster();
+    const { replica, views } = cluster.node(0);
+    let openFirst = (): void => undefined;
+    let openSecond = (): void => undefined;
+    const second = new Promise<void>((resolve) => {
+      openSecond = resolve;
+    });
+    let checkCount = 0;
+    const first = new Promise<void>((resolve) => {
+      openFirst = resolve;
+    });
+    // The barrier is a promise while a layout is being persisted. Return null only once, as if another layout
+    // followed.
+    const barriers = [first, first, null, second, second, null, null];
+    jest
+      .spyOn(views, 'layoutBarrier')
+      .mockImplementation(() => barriers[Math.min(checkCount++, barriers.length - 1)] ?? null);
+    const reply = replica.prepare(prepare(5), 1_000);
+    openFirst();
+    expect(await isSettled(reply)).toBe(false);
+    openSecond();
+    expect(await reply).toMatchObject({ state: 'promised' });
+  });
+  test('admits any epoch if the rule is disabled', async () => {
+    expect(
+      await createCluster({ ...ALL_RULES, epochFence: false })
+        .node(0)
+        .replica.prepare(prepare(5, 1), 1_000),
+    ).toMatchObject({ state: 'promised' });
+  });
+});
+
+describe('bodies', () => {
+  test('ACCEPT fetches a missing body before accepting the record', async () => {
+    const cluster = createCluster();
+    await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
+    expect(cluster.node(0).store.hasBody(KEY, BODY_ID)).toBe(true);
+  });
+  test('a repeated ACCEPT refetches a corrupt body before succeeding', async () => {
+    const cluster = createCluster();
+    const { replica, store } = cluster.node(0);
+    await store.stage(KEY, BODY_ID, BODY);
+    await replica.accept(accept(cluster, 5), 1_000);
+    store.corruptBody(BODY_ID, null);
+    expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
+    expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
+    expect(store.hasBody(KEY, BODY_ID)).toBe(true);
+  });
+  test('ACCEPT fails and changes nothing if no replica has the body', async () => {
+    const cluster = createCluster();
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    expect(cluster.node(0).store.head(KEY)).toBeNull();
+  });
+  test('a fetched body with the wrong digest is rejected', async () => {
+    const cluster = createCluster();
+    await cluster.node(1).store.stage(KEY, BODY_ID, Buffer.from('jello'));
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+  });
+  test('ACCEPT honors a promise made while the body was being fetched', async () => {
+    const cluster = createCluster();
+    await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
+    cluster.interfere = (_from, _to, request) => {
+      if (request.kind === 'body-fetch') void cluster.node(0).replica.prepare(prepare(9, 2, null), 1_000);
+      return undefined;
+    };
+    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({
+      state: 'rejected',
+      promised: ballot(9, 2),
+    });
+  });
+  test('a rejected PREPARE still stages its body', async () => {
+    const { replica, store } = createCluster().node(0);
+    await replica.prepare(prepare(9, 2, null), 1_000);
+    expect(await replica.prepare(prepare(5), 1_000)).toMatchObject({ state: 'rejected', isStaged: true });
+    expect(store.hasBody(KEY, BODY_ID)).toBe(true);
+  });
+  test('bodies are served in any epoch', async () => {
+    const { replica, store } = createCluster().node(3);
+    await store.stage(KEY, BODY_ID, BODY);
+    const request = { kind: 'body-fetch', bodyId: BODY_ID, name: 'n', offset: 1, length: 3 } as const;
+    expect(await replica.bodyFetch(request)).toEqual({
+      kind: 'body-fetch-reply',
+      isHeld: true,
+      size: 5,
+      body: Buffer.from('ell'),
+    });
+    expect(await replica.bodyFetch({ ...request, bodyId: '2'.repeat(32) as BodyId })).toMatchObject({ isHeld: false });
+  });
+});
+
+test('inspect reports the stored record and the digest of the stored bytes', async () => {
+  const cluster = createCluster();
+  const { replica, store } = cluster.node(0);
+  expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
+    accepted: null,
+    sha256: null,
+    promised: ZERO_BALLOT,
+  });
+  await replica.prepare(prepare(5), 1_000);
+  await replica.accept(accept(cluster, 5), 100);
+  expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
+    sha256: SHA,
+    isDurable: true,
+    epoch: 2,
+  });
+  store.corruptBody(BODY_ID, Buffer.from('jello'));
+  expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
+    sha256: hash('sha256', 'jello', 'hex'),
+  });
+});

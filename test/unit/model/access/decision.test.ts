@@ -1,0 +1,192 @@
+import { describe, expect, test } from '@jest/globals';
+import { CANNED_ACLS, expandAcl, isPublicAcl, type Acl, type CannedAcl } from '../../../../src/model/access/acl.ts';
+import { USER_PERMISSIONS, type Action } from '../../../../src/model/access/actions.ts';
+import {
+  decide,
+  type AccessRequest,
+  type BucketAccess,
+  type ObjectAccess,
+} from '../../../../src/model/access/decision.ts';
+import { parsePolicy, type Policy } from '../../../../src/model/access/policy.ts';
+import { ANONYMOUS, adminUser, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
+
+// `rights` (permissions), "see" (viewer) and "run" (operator) are stored names.
+const user = (name: string, grants: readonly Grant[] = []): Principal => ({
+  kind: 'user',
+  name,
+  grants,
+  mayCreateBuckets: false,
+  roles: ['see', 'run'],
+});
+const [OWNER, BERT] = [user('anna'), user('bert')];
+const BLOCK = {
+  blockPublicAcls: false,
+  ignorePublicAcls: false,
+  blockPublicPolicy: false,
+  restrictPublicBuckets: false,
+};
+
+const settings = (overrides: Partial<BucketAccess> = {}): BucketAccess => ({
+  owner: 'anna',
+  acl: [],
+  policy: null,
+  publicAccessBlock: null,
+  hasAcls: true,
+  isVersioned: false,
+  ...overrides,
+});
+const request = (principal: Principal, overrides: Partial<AccessRequest> = {}): AccessRequest => ({
+  principal,
+  action: 's3:GetObject',
+  bucket: 'photos',
+  key: '2026/a.jpg',
+  settings: settings(),
+  object: null,
+  conditionValues: () => [],
+  ...overrides,
+});
+const decisionKind = (principal: Principal, overrides: Partial<AccessRequest> = {}): string =>
+  decide(request(principal, overrides)).kind;
+const policy = (members: object): Policy => {
+  const statement = {
+    Principal: '*',
+    Action: '*',
+    Resource: ['arn:aws:s3:::photos', 'arn:aws:s3:::photos/*'],
+    ...members,
+  };
+  return parsePolicy(JSON.stringify({ Statement: statement }), 'photos') as Policy;
+};
+
+test('an authorization records the principal, action and object', () => {
+  const decision = decide(request(OWNER));
+  const authz = decision.kind === 'granted' ? decision.authorization : null;
+  expect(authz).toMatchObject({ principal: OWNER, action: 's3:GetObject', name: 'photos/2026/a.jpg' });
+});
+
+test('by default only the bucket owner and administrators have access', () => {
+  expect(decisionKind(OWNER)).toBe('granted');
+  expect(decisionKind(adminUser('root'))).toBe('granted');
+  expect(decisionKind(BERT)).toBe('denied');
+  expect(decisionKind(ANONYMOUS)).toBe('denied');
+  expect(decisionKind(OWNER, { settings: null })).toBe('denied');
+});
+
+test.each<readonly [string, Partial<AccessRequest>, boolean]>([
+  ['2026/a.jpg', {}, true],
+  ['2025/a.jpg', { key: '2025/a.jpg' }, false],
+  ['another bucket', { bucket: 'photos2' }, false],
+  ['an action that needs another permission', { action: 's3:PutObject' }, false],
+  ['a bucket-level action', { action: 's3:GetBucketVersioning', key: null }, false],
+  [
+    'a bucket-level action with a prefix parameter',
+    { action: 's3:GetBucketVersioning', key: null, conditionValues: () => ['2026/'] },
+    false,
+  ],
+  ['a listing inside the prefix', { action: 's3:ListBucket', key: null, conditionValues: () => ['2026/'] }, true],
+  ['a listing outside the prefix', { action: 's3:ListBucket', key: null, conditionValues: () => ['2025/'] }, false],
+  ['a listing of the whole bucket', { action: 's3:ListBucket', key: null }, false],
+  ['a matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2026/x' }, true],
+  ['a non-matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2025/x' }, false],
+])('evaluates a grant on photos/2026/ for %s', (_name, overrides, isGranted) => {
+  const reader = user('bert', [{ resource: 'photos/2026/', rights: ['read', 'list'] }]);
+  expect(decisionKind(reader, overrides)).toBe(isGranted ? 'granted' : 'denied');
+});
+
+test('listing buckets requires a user, and creating one requires the permission', () => {
+  const service = { bucket: null, key: null, settings: null };
+  expect(decisionKind(ANONYMOUS, { ...service, action: 's3:ListAllMyBuckets' })).toBe('denied');
+  expect(decisionKind(BERT, { ...service, action: 's3:ListAllMyBuckets' })).toBe('granted');
+  expect(decisionKind(BERT, { ...service, action: 's3:CreateBucket' })).toBe('denied');
+});
+
+describe('bucket policies', () => {
+  const fullyGranted = user('bert', [{ resource: '', rights: USER_PERMISSIONS }]);
+  const denySettings = settings({ policy: policy({ Effect: 'Deny' }) });
+  const allowSettings = settings({ policy: policy({ Effect: 'Allow' }) });
+
+  test('a Deny overrides grants and bucket ownership, but the owner can still change the policy', () => {
+    for (const principal of [fullyGranted, OWNER])
+      expect(decisionKind(principal, { settings: denySettings })).toBe('denied');
+    const policyActions: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
+    for (const action of policyActions) {
+      expect(decisionKind(OWNER, { settings: denySettings, key: null, action })).toBe('granted');
+      expect(decisionKind(fullyGranted, { settings: denySettings, key: null, action })).toBe('denied');
+    }
+    expect(decisionKind(adminUser('root'), { settings: denySettings })).toBe('granted');
+  });
+
+  test('an Allow admits anonymous clients unless RestrictPublicBuckets is set', () => {
+    expect(decisionKind(ANONYMOUS, { settings: allowSettings })).toBe('granted');
+    const restricted = { ...allowSettings, publicAccessBlock: { ...BLOCK, restrictPublicBuckets: true } };
+    expect(decisionKind(ANONYMOUS, { settings: restricted })).toBe('denied');
+    expect(decisionKind(OWNER, { settings: restricted })).toBe('granted');
+  });
+
+  test('a condition on object tags requires reading the object', () => {
+    const tagged = settings({
+      policy: policy({ Effect: 'Deny', Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } }),
+    });
+    const unknown = { settings: tagged, conditionValues: () => undefined };
+    expect(decisionKind(OWNER, unknown)).toBe('needs-object');
+    expect(decisionKind(OWNER, { ...unknown, conditionValues: () => ['b'] })).toBe('denied');
+    expect(decisionKind(OWNER, { ...unknown, conditionValues: () => ['c'] })).toBe('granted');
+  });
+});
+
+describe('ACLs', () => {
+  /** Expected read access to an object that carl owns. */
+  const EXPECTED: Readonly<Record<CannedAcl, readonly [anonymous: boolean, user: boolean, bucketOwner: boolean]>> = {
+    private: [false, false, false],
+    'public-read': [true, true, true],
+    'public-read-write': [true, true, true],
+    'authenticated-read': [false, true, true],
+    'bucket-owner-read': [false, false, true],
+    'bucket-owner-full-control': [false, false, true],
+  };
+  const withObjectAcl = (acl: Acl): { readonly object: ObjectAccess } => ({
+    object: { owner: 'carl', acl, isWriterOwned: true },
+  });
+  // A bucket owner has access regardless of the ACL, so these cases use another owner.
+  const withBucketOwner = (name: string): Partial<AccessRequest> => ({ settings: settings({ owner: name }) });
+
+  test.each(CANNED_ACLS)('applies the canned object ACL %s', (canned) => {
+    const acl = expandAcl(canned, 'carl', 'anna');
+    const decisions = [ANONYMOUS, BERT, OWNER].map((candidate) =>
+      decisionKind(candidate, { ...withObjectAcl(acl), ...withBucketOwner('dora') }),
+    );
+    expect(decisions.map((candidate) => candidate === 'granted')).toEqual(EXPECTED[canned]);
+    expect(decisionKind(user('carl'), withObjectAcl(acl))).toBe('granted');
+    expect(isPublicAcl(acl)).toBe(/^(?:public|authenticated)/.test(canned));
+  });
+
+  const publicSettings = settings({ acl: expandAcl('public-read-write', 'anna', 'anna') });
+
+  test('a public-read-write bucket ACL allows listing and writing, but not reading or administration', () => {
+    const decideAnonymous = (action: Action, key: string | null): string =>
+      decisionKind(ANONYMOUS, { settings: publicSettings, action, key });
+    expect(decideAnonymous('s3:ListBucket', null)).toBe('granted');
+    expect(decideAnonymous('s3:PutObject', 'a')).toBe('granted');
+    expect(decideAnonymous('s3:GetObject', 'a')).toBe('denied');
+    expect(decideAnonymous('s3:PutBucketAcl', null)).toBe('denied');
+    expect(decideAnonymous('s3:DeleteBucket', null)).toBe('denied');
+  });
+
+  test('disabled ACLs grant nothing, and IgnorePublicAcls ignores only public grants', () => {
+    const accessRequest = { action: 's3:ListBucket', key: null } as const;
+    expect(decisionKind(BERT, { ...accessRequest, settings: { ...publicSettings, hasAcls: false } })).toBe('denied');
+    const ignored = { ...publicSettings, publicAccessBlock: { ...BLOCK, ignorePublicAcls: true } };
+    expect(decisionKind(BERT, { ...accessRequest, settings: ignored })).toBe('denied');
+    const forBert: Acl = [{ grantee: { user: 'bert' }, permission: 'READ' }];
+    expect(decisionKind(BERT, { ...accessRequest, settings: { ...ignored, acl: forBert } })).toBe('granted');
+  });
+
+  test('the object ACL is read only if it can affect the decision', () => {
+    const decideWithoutObject = (principal: Principal, action: Action): string => {
+      const { object: _object, ...rest } = request(principal, { action });
+      return decide(rest).kind;
+    };
+    expect(decideWithoutObject(BERT, 's3:GetObject')).toBe('needs-object');
+    expect(decideWithoutObject(OWNER, 's3:GetObject')).toBe('granted');
+    expect(decideWithoutObject(BERT, 's3:PutObject')).toBe('denied');
+  });
+});

@@ -1,0 +1,189 @@
+import { beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { Documents } from '../../../../src/model/documents/documents.ts';
+import { Identities } from '../../../../src/model/identity/identities.ts';
+import { Keyring } from '../../../../src/model/identity/keyring.ts';
+import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { MemoryObjects } from '../../../support/memory-objects.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+
+const ROOT = { id: 'root-key', secret: 'secret-of-root' };
+// `rights` (permissions), "see" (viewer) and "own" (admin) are stored names.
+const ANNA = {
+  name: 'anna',
+  grants: [{ resource: 'photos/', rights: ['read'] }],
+  mayCreateBuckets: false,
+  roles: [],
+} as const;
+const CREDENTIAL = { id: 'anna-key', secret: 'secret-of-anna' };
+
+let store: MemoryObjects;
+let identities: Identities;
+
+/** Creates the `Identities` of another node that shares the same store. */
+function createNode(rootKey: typeof ROOT | null = ROOT): Identities {
+  const documents = new Documents(store);
+  const [random, clock] = [new NodeRandom(), new NodeClock()];
+  const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
+  return new Identities({ documents, keyring, clock, random, log: silentLog, rootKey: () => rootKey });
+}
+const dumpStore = (): string => [...store.registers].map(([name, { body }]) => name + body.toString('latin1')).join();
+
+beforeEach(async () => {
+  store = new MemoryObjects();
+  identities = createNode();
+  await identities.saveUser(ANNA, 'create');
+});
+
+describe('access keys', () => {
+  test('a key resolves to its user on every node, and its secret is not stored in plaintext', async () => {
+    expect(await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null })).toEqual(CREDENTIAL);
+    for (const node of [identities, createNode()])
+      expect(await node.findKey('anna-key')).toEqual({
+        ...CREDENTIAL,
+        user: { kind: 'user', ...ANNA },
+        createdMs: expect.any(Number),
+      });
+    expect(dumpStore()).toContain('anna-key');
+    expect(dumpStore()).not.toContain(CREDENTIAL.secret);
+    expect(JSON.stringify(await identities.listKeys('anna'))).not.toContain('secret');
+  });
+
+  test('a key that outlives a failed user deletion is not valid for a new user of that name', async () => {
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    jest.spyOn(identities, 'deleteKey').mockRejectedValueOnce(new Error('unavailable'));
+    await expect(identities.deleteUser('anna')).rejects.toThrow('unavailable');
+    await identities.saveUser(ANNA, 'create');
+    const { id } = await identities.createKey('anna', { credential: null, expiresMs: null });
+    expect(await createNode().findKey(CREDENTIAL.id)).toBeNull();
+    expect(await createNode().findKey(id)).toMatchObject({ user: { id: 'anna~2' } });
+  });
+
+  test('lookups of unknown keys have bounded concurrency and do not block cached keys', async () => {
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    // Recording the first use invalidates the cache entry, so look the key up again.
+    await identities.findKey('anna-key');
+    await new Promise(setImmediate);
+    await identities.findKey('anna-key');
+    let reads = 0;
+    let maxReads = 0;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    store.before = async () => {
+      maxReads = Math.max(maxReads, ++reads);
+      await promise;
+      reads--;
+    };
+    const unknownLookups = Array.from({ length: 200 }, (_, i) => identities.findKey(`unknown-${i}`));
+    expect(await identities.findKey('anna-key')).toMatchObject(CREDENTIAL);
+    resolve();
+    expect(new Set(await Promise.all(unknownLookups))).toEqual(new Set([null]));
+    expect(maxReads).toBe(16);
+    expect(await identities.findKey('unknown')).toBeNull();
+  });
+
+  test('a new key is valid immediately, even if an earlier lookup is still in flight', async () => {
+    const node = createNode();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const get = store.get.bind(store);
+    store.get = async (request) => {
+      const found = await get(request);
+      await promise;
+      return found;
+    };
+    const early = node.findKey('anna-key');
+    store.get = get;
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    const late = [node.findKey('anna-key'), node.findKey('anna-key')];
+    resolve();
+    expect(await early).toBeNull();
+    for (const found of await Promise.all(late)) expect(found).toMatchObject(CREDENTIAL);
+  });
+
+  test('generates a random credential if none is supplied', async () => {
+    const credentials = await Promise.all(
+      [1, 2].map(() => identities.createKey('anna', { credential: null, expiresMs: null })),
+    );
+    expect(new Set(credentials.map(({ secret }) => secret)).size).toBe(2);
+    for (const { id, secret } of credentials) {
+      expect(secret.length).toBeGreaterThanOrEqual(40);
+      expect((await identities.findKey(id))?.secret).toBe(secret);
+    }
+  });
+
+  test('a key is invalid after it expires, is deleted, or its user is deleted', async () => {
+    const create = async (id: string, expiresMs: number | null): Promise<void> => {
+      await identities.createKey('anna', { credential: { ...CREDENTIAL, id }, expiresMs });
+    };
+    await create('expired', Date.now() - 1);
+    await create('deleted', null);
+    await create('active', Date.now() + 60_000);
+    await identities.deleteKey('deleted');
+    for (const id of ['expired', 'deleted', 'nonexistent', '../user/anna'])
+      expect(await identities.findKey(id)).toBeNull();
+    expect(await identities.findKey('active')).not.toBeNull();
+    await identities.deleteUser('anna');
+    expect(await identities.findKey('active')).toBeNull();
+    expect(await identities.listKeys(null)).toEqual([]);
+  });
+
+  test.each([
+    ['a duplicate ID', CREDENTIAL, 'anna', 'DHT_ERR_CONFLICT'],
+    ["the root key's ID", { ...CREDENTIAL, id: ROOT.id }, 'anna', 'DHT_ERR_CONFLICT'],
+    ['a slash in the ID', { ...CREDENTIAL, id: 'a/bc' }, 'anna', 'DHT_ERR_REQUEST_INVALID'],
+    ['a short secret', { ...CREDENTIAL, secret: 'short' }, 'anna', 'DHT_ERR_REQUEST_INVALID'],
+    ['a nonexistent user', { ...CREDENTIAL, id: 'new-key' }, 'bert', 'DHT_ERR_NOT_FOUND'],
+  ])('createKey rejects %s', async (_name, credential, user, code) => {
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    await expect(identities.createKey(user, { credential, expiresMs: null })).rejects.toMatchObject({ code });
+  });
+});
+
+test('the root key works without a quorum', async () => {
+  store.before = () => Promise.reject(new Error('no quorum'));
+  expect(await identities.findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
+});
+
+describe('the root key', () => {
+  test('is accepted by nodes that were started without one', async () => {
+    expect(await createNode(null).findKey(ROOT.id)).toBeNull();
+    await identities.shareRootKey(null);
+    await identities.shareRootKey(ROOT.id);
+    expect(await createNode(null).findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
+    expect(dumpStore()).not.toContain(ROOT.secret);
+  });
+
+  test('is revoked on rotation', async () => {
+    await identities.shareRootKey(null);
+    const next = { id: 'next-root', secret: 'secret-of-next-root' };
+    await createNode(next).shareRootKey(ROOT.id);
+    expect(await createNode(null).findKey(ROOT.id)).toBeNull();
+    const changed = { ...next, secret: 'another-secret' };
+    await createNode(changed).shareRootKey(next.id);
+    expect(await createNode(null).findKey(next.id)).toMatchObject(changed);
+  });
+
+  test('never replaces or revokes a user key with the same ID', async () => {
+    const collidingRoot = { id: 'anna-key', secret: 'another-secret' };
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    await createNode(collidingRoot).shareRootKey(null);
+    await identities.shareRootKey(CREDENTIAL.id);
+    expect(await createNode(null).findKey(CREDENTIAL.id)).toMatchObject({ ...CREDENTIAL, user: { name: 'anna' } });
+  });
+});
+
+test('ignores unknown roles and permissions stored by a newer release', async () => {
+  const grants = [{ resource: 'photos/', rights: ['read', 'future'] }];
+  await new Documents(store).write('\0user/anna', { ...ANNA, grants, roles: ['see', 'future'] }, { kind: 'none' });
+  expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles: ['see'] });
+});
+
+test.each(['', 'root', 'a b', 'a/b', '-a', 'x'.repeat(64)])('rejects the user name "%s"', async (name) => {
+  const code = 'DHT_ERR_REQUEST_INVALID';
+  await expect(identities.saveUser({ ...ANNA, name }, 'any')).rejects.toMatchObject({ code });
+});
+
+test('rejects a duplicate user, and applies a permission update immediately', async () => {
+  await expect(identities.saveUser(ANNA, 'create')).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
+  await identities.saveUser({ ...ANNA, grants: [] }, 'any');
+  expect((await identities.findUser('anna'))?.grants).toEqual([]);
+});

@@ -1,0 +1,63 @@
+/** Tests the cluster health summary behind `dht status`, the console and `dht_ring_safe`. */
+import { expect, test } from '@jest/globals';
+import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { RingView } from '../../../../src/node/status/node-service.ts';
+import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
+import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
+
+function buildReport(memberCount: number, replicas: number, downCount = 0): RingView {
+  const downIds = Array.from({ length: downCount }, (_, i) => toHashedNodeId(`n${i + 1}:1`));
+  return buildRingReport({
+    layout: createInitialLayout({
+      clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
+      keyBits: 16,
+      replicas,
+      tokensPerNode: 2,
+      candidatesPerToken: 2,
+      members: Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
+    }),
+    keyBits: 16,
+    self: toHashedNodeId('n0:1'),
+    liveness: (nodeId) => (downIds.includes(nodeId) ? 'down' : 'alive'),
+    down: new Map(),
+    fork: null,
+    overload: { full: new Set(), slow: new Set() },
+    storageProblem: null,
+    // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
+    moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+    // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
+    repair: { underReplicatedObjects: 0, comparisonsLeft: 0, summary: '' } as unknown as RingView['repair'],
+  });
+}
+
+test.each([
+  [1, 3, false, 'At risk: each object has only one replica. A single disk failure can lose data.'],
+  [3, 1, false, 'At risk: each object has only one replica. A single disk failure can lose data.'],
+  [2, 3, false, 'At risk: each object has only 2 of 3 replicas.'],
+  [2, 2, true, 'Healthy: all nodes are up and all data is fully replicated.'],
+  [3, 3, true, 'Healthy: all nodes are up and all data is fully replicated.'],
+])('with %i live nodes and replication factor %i, isSafe is %j', (memberCount, replicas, isSafe, safety) => {
+  expect(buildReport(memberCount, replicas)).toMatchObject({ isSafe, safety });
+});
+
+test.each([
+  [1, 3, 3, 'Degraded: 1 of 3 nodes is down. All data is available with 2 of 3 replicas.'],
+  [1, 6, 3, 'Degraded: 1 of 6 nodes is down. All data is available with at least 2 of 3 replicas.'],
+  [2, 5, 5, 'Degraded: 2 of 5 nodes are down. All data is available with 3 of 5 replicas.'],
+])('reports all data as available with %i of %i nodes down', (downCount, memberCount, replicas, safety) => {
+  expect(buildReport(memberCount, replicas, downCount)).toMatchObject({ isSafe: false, safety });
+});
+
+test.each([
+  [2, 3, true],
+  [3, 6, false],
+])('counts the token ranges without a quorum with %i of %i nodes down', (downCount, memberCount, isTotalOutage) => {
+  const { isSafe, safety, arcs: ranges } = buildReport(memberCount, 3, downCount);
+  expect(isSafe).toBe(false);
+  expect(ranges.unavailable === ranges.total).toBe(isTotalOutage);
+  expect(safety).toBe(
+    `Unavailable: ${downCount} of ${memberCount} nodes are down. ${ranges.unavailable} of ${ranges.total} token ` +
+      'ranges have no quorum. Requests for the affected objects fail with 503.',
+  );
+});

@@ -1,0 +1,197 @@
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { ClusterAgreement } from '../../../../src/platform/kubernetes/cluster-agreement.ts';
+import { KubernetesClusterInfo } from '../../../../src/platform/kubernetes/kubernetes-cluster-info.ts';
+import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
+import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+import { MockApi } from '../../../support/mock-kubernetes-api.ts';
+
+/** Long enough for a slow machine. The timeout test uses its own, shorter value. */
+const CALL_TIMEOUT_MS = 30_000;
+
+let api: MockApi;
+let meter: PromMeter;
+let info: KubernetesClusterInfo;
+
+const load = (callTimeoutMs: number): Promise<KubernetesClusterInfo> =>
+  KubernetesClusterInfo.load(
+    { clock: new NodeClock(), meter },
+    { namespace: 'store', statefulSet: 'dht', secret: 'dht-cluster', callTimeoutMs },
+    (config) => {
+      config.loadFromClusterAndUser({ name: 'mock', server: api.url, skipTLSVerify: true }, { name: 'node' });
+    },
+  );
+
+beforeEach(async () => {
+  api = await MockApi.start();
+  meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+  info = await load(CALL_TIMEOUT_MS);
+});
+afterEach(() => api.stop());
+
+describe('desired replica count', () => {
+  test('is read from the StatefulSet spec on every call', async () => {
+    expect(await info.desired()).toEqual({ kind: 'known', uid: 'u1', replicas: 3, firstOrdinal: 0, isDeleting: false });
+    api.statefulSet = {
+      metadata: { uid: 'u1', deletionTimestamp: '2026-01-01T00:00:00Z' },
+      spec: { replicas: 5, ordinals: { start: 2 } },
+      status: { replicas: 9 },
+    };
+    expect(await info.desired()).toEqual({ kind: 'known', uid: 'u1', replicas: 5, firstOrdinal: 2, isDeleting: true });
+  });
+
+  test('updates the last-sync metric only on success', async () => {
+    const lastSync = async (): Promise<number> =>
+      Number(
+        /^dht_kubernetes_last_sync_timestamp_seconds\{resource="statefulsets"\} (\S+)$/m.exec(await meter.text())?.[1],
+      );
+    expect(await lastSync()).toBe(0);
+    const startTime = Date.now() / 1000;
+    await info.desired();
+    const syncTime = await lastSync();
+    expect(syncTime).toBeGreaterThanOrEqual(startTime - 0.001);
+    api.fault = 500;
+    await info.desired();
+    expect(await lastSync()).toBe(syncTime);
+  });
+
+  test('is "gone" only for a 404', async () => {
+    api.statefulSet = null;
+    expect(await info.desired()).toEqual({ kind: 'gone' });
+  });
+
+  test.each([401, 403, 429, 500, 503])('is unknown if the API returns %d', async (status) => {
+    api.fault = status;
+    expect((await info.desired()).kind).toBe('unknown');
+  });
+
+  test('is unknown if the API times out, and the timeout is counted', async () => {
+    api.fault = 'silent';
+    meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+    expect((await (await load(100)).desired()).kind).toBe('unknown');
+    expect(await meter.text()).toContain(
+      'dht_kubernetes_requests_total{resource="statefulsets",verb="get",code="timeout"} 1',
+    );
+  });
+
+  test('is unknown if the response is incomplete or the API is unreachable', async () => {
+    api.statefulSet = { metadata: {}, spec: {} };
+    expect((await info.desired()).kind).toBe('unknown');
+    await api.stop();
+    expect((await info.desired()).kind).toBe('unknown');
+    api = await MockApi.start();
+  });
+});
+
+describe('coordination through the Secret', () => {
+  const agreement = (): ClusterAgreement =>
+    new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
+
+  test('concurrent nodes agree on one generated secret', async () => {
+    const [a, b, c] = await Promise.all([
+      agreement().ensureSecret(),
+      agreement().ensureSecret(),
+      agreement().ensureSecret(),
+    ]);
+    expect(a).toMatch(/^[0-9a-f]{64}$/);
+    expect(b).toBe(a);
+    expect(c).toBe(a);
+  });
+
+  test("the loser of a race adopts the winner's value and preserves other entries", async () => {
+    api.write({ secret: 'an operator-provided cluster secret' });
+    api.beforeUpdate = () => {
+      api.write({ clusterId: 'first' });
+    };
+    expect(await agreement().recordMember('second', 'u1')).toBe('first');
+    expect(await agreement().ensureSecret()).toBe('an operator-provided cluster secret');
+  });
+
+  test('concurrent nodes of a new installation agree on one initial token', async () => {
+    const [a, b] = await Promise.all([agreement().ensureTokens(true), agreement().ensureTokens(true)]);
+    expect(a).toMatch(/^first:[0-9a-f]{48}$/);
+    expect(b).toBe(a);
+    await agreement().recordMember('bootstrapped', 'u1');
+    expect(await agreement().ensureTokens(true)).toBe(a);
+  });
+
+  test('a cluster that predates tokens keeps anonymous access, unless the caller disallows it', async () => {
+    api.write({ secret: 'an operator-provided cluster secret', clusterId: 'old' });
+    expect(await agreement().ensureTokens(true)).toBe('anonymous');
+    expect(await agreement().ensureTokens(false)).toBe('anonymous');
+    api.write({ tokens: '' });
+    expect(await agreement().ensureTokens(false)).toMatch(/^first:/);
+  });
+
+  test('keeps tokens set by an operator', async () => {
+    api.write({ tokens: 'web:a-token-of-the-operator\n' });
+    expect(await agreement().ensureTokens(true)).toBe('web:a-token-of-the-operator');
+  });
+
+  test('retries until the API recovers', async () => {
+    api.fault = 503;
+    const pendingSecret = agreement().ensureSecret();
+    await new Promise((resolve) => {
+      setTimeout(resolve, 400);
+    });
+    expect(api.requests.length).toBeGreaterThan(0);
+    api.fault = null;
+    api.write({ secret: 'a secret written after the outage' });
+    expect(await pendingSecret).toBe('a secret written after the outage');
+  });
+});
+
+describe('bootstrapping when the Secret records another cluster', () => {
+  const agreement = (): ClusterAgreement =>
+    new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
+  const entry = (name: string): string => Buffer.from(api.secret.data?.[name] ?? '', 'base64').toString();
+  const INSTALLED_AT = '2026-02-01T00:00:00Z';
+  const newClaim = (name: string): object => ({ metadata: { name, creationTimestamp: INSTALLED_AT } });
+  const oldClaim = (name: string): object => ({ metadata: { name, creationTimestamp: '2026-01-31T23:59:59Z' } });
+
+  beforeEach(() => {
+    api.write({ secret: 'kept', tokens: 'first:kept', clusterId: 'old', statefulSetUid: 'u1' });
+    api.statefulSet = { metadata: { uid: 'u2', creationTimestamp: INSTALLED_AT }, spec: { replicas: 3 } };
+    api.claims = [newClaim('data-dht-0'), oldClaim('data-other-dht-0'), oldClaim('data-dht-backup-0')];
+  });
+
+  test('is permitted once after a reinstall on new volumes, and keeps the secret and tokens', async () => {
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
+    expect((await agreement().claimBootstrap('third', 'u2')).kind).toBe('denied');
+    expect(['clusterId', 'secret', 'tokens'].map(entry)).toEqual(['new', 'kept', 'first:kept']);
+  });
+
+  test.each<[string, string, () => unknown]>([
+    [
+      'a volume claim from an earlier installation remains, even one beyond the replica count',
+      'data-dht-7',
+      () => (api.claims = [oldClaim('data-dht-7')]),
+    ],
+    ['claims cannot be listed', '403', () => (api.claims = null)],
+    ['the StatefulSet cannot be read', '404', () => (api.statefulSet = null)],
+    ['a member started in this StatefulSet', 'this StatefulSet', () => agreement().recordMember('old', 'u2')],
+    ['a member started in an unknown StatefulSet', 'this StatefulSet', () => agreement().recordMember('old', null)],
+    [
+      'a member starts during the check',
+      'this StatefulSet',
+      () =>
+        (api.beforeUpdate = (): void => {
+          api.write({ statefulSetUid: 'u2' });
+        }),
+    ],
+  ])('is rejected if %s', async (_when, detail, arrange) => {
+    await arrange();
+    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({
+      kind: 'denied',
+      detail: expect.stringContaining(detail),
+    });
+    expect(entry('clusterId')).toBe('old');
+  });
+
+  test('a member of another cluster leaves the record unchanged', async () => {
+    expect(await agreement().recordMember('foreign', 'u2')).toBe('old');
+    expect(['clusterId', 'statefulSetUid'].map(entry)).toEqual(['old', 'u1']);
+  });
+});

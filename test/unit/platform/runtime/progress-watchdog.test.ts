@@ -1,0 +1,109 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import { ProgressWatchdog, type WatchedConnection } from '../../../../src/platform/runtime/progress-watchdog.ts';
+
+const MIN_PROGRESS_BYTES = 10_000;
+const MAX_STALLED_CHECKS = 3;
+
+class FakeSocket {
+  bytesRead = 0;
+  bytesWritten = 0;
+  writableLength = 0;
+  isDestroyed = false;
+
+  destroy(): never {
+    this.isDestroyed = true;
+    return undefined as never;
+  }
+}
+
+describe('ProgressWatchdog', () => {
+  let check: () => void;
+  let socket: FakeSocket;
+  const req = { complete: false, readableFlowing: true };
+  const res = { closed: false, writableEnded: false, writableNeedDrain: false, headersSent: false };
+
+  beforeEach(() => {
+    const watchdog = new ProgressWatchdog({
+      intervalMs: 10_000,
+      sentBytesMin: MIN_PROGRESS_BYTES,
+      stalledChecksMax: MAX_STALLED_CHECKS,
+    });
+    socket = new FakeSocket();
+    Object.assign(req, { complete: false, readableFlowing: true, socket });
+    Object.assign(res, { closed: false, writableEnded: false, writableNeedDrain: false, headersSent: false });
+    const connection: WatchedConnection = {
+      socket,
+      exchange: { req: req as unknown as IncomingMessage, res: res as unknown as ServerResponse },
+    };
+    check = () => {
+      watchdog.check([connection]);
+    };
+  });
+
+  test('disconnects an upload that is below the minimum rate', () => {
+    check();
+    expect(socket.isDestroyed).toBe(false);
+    socket.bytesRead += MIN_PROGRESS_BYTES - 1;
+    check();
+    expect(socket.isDestroyed).toBe(true);
+  });
+
+  test('keeps a slow upload that makes progress', () => {
+    for (let i = 0; i < 100; i++) {
+      check();
+      socket.bytesRead += MIN_PROGRESS_BYTES;
+    }
+    expect(socket.isDestroyed).toBe(false);
+  });
+
+  test('disconnects a stalled download, ignoring bytes that are only queued', () => {
+    req.complete = true;
+    res.writableEnded = true;
+    for (let i = 0; i <= MAX_STALLED_CHECKS; i++) {
+      expect(socket.isDestroyed).toBe(false);
+      socket.bytesWritten = socket.writableLength = 100_000 * i;
+      check();
+    }
+    expect(socket.isDestroyed).toBe(true);
+  });
+
+  test('keeps a download that progresses in bursts', () => {
+    req.complete = true;
+    res.writableNeedDrain = true;
+    for (let i = 0; i < 30; i++) {
+      check();
+      if (i % MAX_STALLED_CHECKS === 0) socket.bytesWritten += 1;
+    }
+    expect(socket.isDestroyed).toBe(false);
+    for (let i = 0; i <= MAX_STALLED_CHECKS; i++) check();
+    expect(socket.isDestroyed).toBe(true);
+  });
+
+  test('does not penalize a client for server-side backpressure', () => {
+    req.readableFlowing = false;
+    for (let i = 0; i < 10; i++) check();
+    expect(socket.isDestroyed).toBe(false);
+    req.readableFlowing = true;
+    check();
+    expect(socket.isDestroyed).toBe(false);
+    check();
+    expect(socket.isDestroyed).toBe(true);
+  });
+
+  test('ignores clients that are waiting for the server or between requests', () => {
+    req.complete = true;
+    for (let i = 0; i < 10; i++) check();
+    res.writableEnded = res.closed = true;
+    for (let i = 0; i < 10; i++) check();
+    expect(socket.isDestroyed).toBe(false);
+  });
+
+  test('gives a new request a full interval', () => {
+    req.complete = true;
+    check();
+    req.complete = false;
+    check();
+    expect(socket.isDestroyed).toBe(false);
+  });
+});

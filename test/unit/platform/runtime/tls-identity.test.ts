@@ -1,0 +1,33 @@
+import { createPrivateKey, generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { expect, test } from '@jest/globals';
+import { checkTls } from '../../../../src/platform/runtime/tls-identity.ts';
+import { CERTIFICATE, CERTIFICATE_KEY } from '../../../support/gateway-certificate.ts';
+
+const key = createPrivateKey(CERTIFICATE_KEY);
+const pkcs8 = { type: 'pkcs8', format: 'pem' } as const;
+const otherKey = generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey;
+
+test.each<[string, string | Buffer, string | Buffer, RegExp]>([
+  ['swapped files', CERTIFICATE_KEY, CERTIFICATE, /swap them/],
+  [
+    'a key with a passphrase',
+    CERTIFICATE,
+    key.export({ ...pkcs8, cipher: 'aes-256-cbc', passphrase: 'x' }),
+    /protected by a passphrase.*openssl pkey/,
+  ],
+  ['a DER certificate', new X509Certificate(CERTIFICATE).raw, CERTIFICATE_KEY, /--tls-cert-file.*x509 -inform der/],
+  ['a DER key', CERTIFICATE, key.export({ type: 'pkcs8', format: 'der' }), /--tls-key-file.*pkey -inform der/],
+  ['an empty certificate', '', CERTIFICATE_KEY, /--tls-cert-file contains no PEM certificate/],
+  ['an empty key', CERTIFICATE, '', /--tls-key-file contains no PEM private key/],
+  ['the key of another certificate', CERTIFICATE, otherKey.export(pkcs8), /does not match the certificate|mismatch/],
+])('rejects %s with a specific message', (_name, cert, privateKey, expectedMessage) => {
+  expect(() => {
+    checkTls({ cert: Buffer.from(cert), key: Buffer.from(privateKey) });
+  }).toThrow(expectedMessage);
+});
+
+test('accepts a matching certificate and key', () => {
+  expect(() => {
+    checkTls({ cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) });
+  }).not.toThrow();
+});

@@ -1,0 +1,230 @@
+/** Checks ring arithmetic, preference lists and layouts against reference implementations (invariants I3, I4). */
+import { describe, expect, test } from '@jest/globals';
+import { fc } from '../../support/property-testing.ts';
+import type { NodeId } from '../../../src/common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
+import { isInTokenRange, type TokenRange } from '../../../src/common/domain/ring-position.ts';
+import { createInitialLayout } from '../../../src/cluster/layout/initial-layout.ts';
+import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
+import { findRangesHeldBy, findRangesNotHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
+import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
+import { computeNeighbors } from '../../../src/cluster/ring/neighbors.ts';
+import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
+import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
+import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
+import {
+  buildJoiningNode,
+  buildStableLayout,
+  buildMember,
+  NO_NODE_IDS,
+  toSortableNodeId,
+  position,
+  toHashedNodeId,
+} from '../cluster/ring/ring-fixture.ts';
+
+const KEY_BITS = 8;
+const RING_SIZE = 256;
+
+/** Generates rings with colliding tokens, multiple tokens per node and up to four zones. */
+const members = fc
+  .array(fc.record({ tokens: fc.array(fc.nat(RING_SIZE - 1), { minLength: 1, maxLength: 4 }), zone: fc.nat(3) }), {
+    minLength: 1,
+    maxLength: 9,
+  })
+  .map((list) => list.map(({ tokens, zone }, i) => buildMember(`n${i}`, tokens, `z${zone}`)));
+const replicaCount = fc.integer({ min: 1, max: 5 });
+
+/** Reference implementation: walks tokens clockwise, taking unused zones first and then the skipped nodes. */
+function naiveList(ringMembers: readonly LayoutMember[], pos: number, count: number): NodeId[] {
+  const order = ringMembers
+    .flatMap((m) =>
+      m.tokens.map((token) => ({ nodeId: m.nodeId, zone: m.zone, distance: (token - pos + RING_SIZE) % RING_SIZE })),
+    )
+    .sort((x, y) => x.distance - y.distance || (x.nodeId < y.nodeId ? -1 : 1));
+  const zoneCount = new Set(ringMembers.map((m) => m.zone)).size;
+  const chosen: NodeId[] = [];
+  const zones = new Set<string>();
+  let skipped: NodeId[] = [];
+  for (const { nodeId, zone } of order) {
+    if (chosen.includes(nodeId) || skipped.includes(nodeId)) continue;
+    if (zones.size < zoneCount && zones.has(zone)) {
+      skipped.push(nodeId);
+      continue;
+    }
+    zones.add(zone);
+    chosen.push(nodeId);
+    if (zones.size === zoneCount) {
+      chosen.push(...skipped);
+      skipped = [];
+    }
+  }
+  return chosen.slice(0, Math.min(count, ringMembers.length));
+}
+
+describe('any ring', () => {
+  test('assigns each position min(n, members) distinct nodes, in distinct zones where possible (I3)', () => {
+    fc.assert(
+      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (ringMembers, n, pos) => {
+        const list = buildPreferenceList(buildTokenRing(ringMembers), position(pos), n);
+        expect(list).toEqual(naiveList(ringMembers, pos, n));
+        expect(new Set(list).size).toBe(Math.min(n, ringMembers.length));
+        const zoneByNode = new Map(ringMembers.map((m) => [m.nodeId, m.zone]));
+        const zoneCount = new Set(zoneByNode.values()).size;
+        expect(new Set(list.map((id) => zoneByNode.get(id))).size).toBe(Math.min(list.length, zoneCount));
+      }),
+    );
+  });
+
+  test('yields preference lists that are independent of member order', () => {
+    fc.assert(
+      fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (ringMembers, n, pos) => {
+        expect(buildPreferenceList(buildTokenRing([...ringMembers].reverse()), position(pos), n)).toEqual(
+          buildPreferenceList(buildTokenRing(ringMembers), position(pos), n),
+        );
+      }),
+    );
+  });
+
+  test('is covered exactly once by its token ranges, and placement finds the right range', () => {
+    fc.assert(
+      fc.property(members, replicaCount, (ringMembers, replicas) => {
+        const layout = buildStableLayout(ringMembers, { keyBits: KEY_BITS, replicas });
+        const ends = layout.ranges.map((range) => range.end);
+        expect(ends).toEqual([...new Set(ends)].sort((x, y) => x - y));
+        for (let pos = 0; pos < RING_SIZE; pos++) {
+          const covering = getAllReplicaSets(layout).filter((sets) => isInTokenRange(pos, sets.from, sets.end));
+          expect(covering).toEqual([findReplicaSets(layout, position(pos))]);
+          expect(covering[0]?.old).toEqual(naiveList(ringMembers, pos, replicas));
+        }
+        const nodeShares = [...computeRingShares(layout).values()];
+        expect(nodeShares.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
+        expect(nodeShares.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(
+          Math.min(replicas, ringMembers.length),
+        );
+        const positions = Array.from({ length: RING_SIZE }, (_, pos) => pos);
+        const countCoverage = (ranges: readonly TokenRange[]): number[] =>
+          positions.map((pos) => ranges.filter((range) => isInTokenRange(pos, range.from, range.to)).length);
+        for (const { nodeId } of ringMembers) {
+          const isHeld = positions.map((pos) => findReplicaSets(layout, position(pos)).all.includes(nodeId));
+          expect(countCoverage(findRangesHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 1 : 0)));
+          expect(countCoverage(findRangesNotHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 0 : 1)));
+        }
+      }),
+      { numRuns: 40 },
+    );
+  });
+
+  test('forms one cycle of successors and predecessors whose intervals cover the ring once (I4)', () => {
+    fc.assert(
+      fc.property(members, fc.array(fc.nat(8)), (ringMembers, down) => {
+        const layout = buildStableLayout(ringMembers, { keyBits: KEY_BITS });
+        const unreachable = new Set(down.map((i) => toSortableNodeId(`n${i}`)));
+        const up = layout.members.filter((m) => !unreachable.has(m.nodeId));
+        let covered = 0;
+        const visited = new Set<NodeId>();
+        let pos = up[0]?.nodeId;
+        while (pos !== undefined && !visited.has(pos)) {
+          visited.add(pos);
+          const nodeNeighbors = computeNeighbors(layout, pos, unreachable);
+          if (nodeNeighbors === null) throw new Error('Expected neighbors for a member.');
+          expect(computeNeighbors(layout, nodeNeighbors.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(pos);
+          expect(nodeNeighbors.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
+          const self = up.find((m) => m.nodeId === pos);
+          const distance =
+            ((self?.tokens[0] ?? 0) - (nodeNeighbors.predecessor.tokens[0] as number) + RING_SIZE) % RING_SIZE;
+          covered += distance;
+          pos = nodeNeighbors.successor.nodeId;
+        }
+        expect(visited.size).toBe(up.length);
+        // The sum is 0 if all reachable nodes have the same key. One interval is then the whole ring.
+        if (up.length > 0) expect([RING_SIZE, 0]).toContain(covered);
+        if (new Set(up.map((m) => m.tokens[0])).size > 1) expect(covered).toBe(RING_SIZE);
+      }),
+    );
+  });
+});
+
+describe('a membership change', () => {
+  const options = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
+
+  function decideNext(layout: Layout, change: Partial<LayoutPlanInput>): Layout {
+    const ids = [...layout.members.map((m) => m.nodeId), ...(change.joins ?? []).map((j) => j.nodeId)];
+    const result = planNextLayout(
+      layout,
+      {
+        joins: [],
+        leaves: new Set(),
+        removals: new Set(),
+        live: new Set(ids),
+        seen: new Map(ids.map((id) => [id, layout.epoch])),
+        layoutAgeMs: 0,
+        caughtUpForMs: 0,
+        caughtUp: new Map(ids.map((id) => [id, new Set(layout.ranges.map((range) => range.end))])),
+        ...change,
+      },
+      options,
+    );
+    if (result === null) throw new Error('Expected a next layout.');
+    return result;
+  }
+
+  test('moves only the ranges of the joining or leaving node', () => {
+    fc.assert(
+      fc.property(fc.integer({ min: 3, max: 8 }), fc.nat(1000), (count, salt) => {
+        const name = (i: number): string => `n${salt}-${i}:1`;
+        const start = createInitialLayout({
+          clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'],
+          keyBits: 16,
+          replicas: 3,
+          tokensPerNode: 3,
+          candidatesPerToken: 2,
+          members: Array.from({ length: count }, (_, i) => buildJoiningNode(name(i))),
+        });
+        const joiningNode = buildJoiningNode(name(count));
+        const joining = decideNext(start, { joins: [joiningNode] });
+        for (const sets of getAllReplicaSets(joining)) {
+          expect(sets.new.filter((id) => !sets.old.includes(id) && id !== joiningNode.nodeId)).toEqual([]);
+          expect(sets.isMoving).toBe(sets.new.includes(joiningNode.nodeId));
+        }
+        const leavingNode = toHashedNodeId(name(0));
+        const leaving = decideNext(decideNext(joining, {}), { leaves: new Set([leavingNode]) });
+        for (const sets of getAllReplicaSets(leaving)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
+      }),
+      { numRuns: 40 },
+    );
+  });
+
+  test('records the replica sets from before and after the change in its transitional layout (I3)', () => {
+    fc.assert(
+      fc.property(fc.array(fc.nat(9), { minLength: 1, maxLength: 8 }), (steps) => {
+        let layout = createInitialLayout({
+          clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'],
+          keyBits: 8,
+          replicas: 3,
+          tokensPerNode: 2,
+          candidatesPerToken: 1,
+          members: [buildJoiningNode('n0:1')],
+        });
+        for (const step of steps) {
+          const id = toHashedNodeId(`n${step}:1`);
+          const isMember = layout.members.some((m) => m.nodeId === id);
+          if (isMember && layout.members.length === 1) continue;
+          const moving = decideNext(
+            layout,
+            isMember ? { leaves: new Set([id]) } : { joins: [buildJoiningNode(`n${step}:1`)] },
+          );
+          const stable = decideNext(moving, {});
+          expect([moving.epoch, stable.epoch]).toEqual([layout.epoch + 1, layout.epoch + 2]);
+          for (let pos = 0; pos < RING_SIZE; pos++) {
+            expect(findReplicaSets(moving, position(pos)).old).toEqual(findReplicaSets(layout, position(pos)).old);
+            expect(findReplicaSets(moving, position(pos)).new).toEqual(findReplicaSets(stable, position(pos)).old);
+            expect(findReplicaSets(stable, position(pos)).old).toHaveLength(Math.min(3, stable.members.length));
+          }
+          expect(computeNeighbors(stable, stable.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();
+          layout = stable;
+        }
+      }),
+      { numRuns: 40 },
+    );
+  });
+});

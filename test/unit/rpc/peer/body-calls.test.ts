@@ -1,0 +1,297 @@
+/** Tests body connections: ordering, backpressure and isolation from small calls. */
+import { describe, expect, test } from '@jest/globals';
+import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { countLiveChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
+import type { BodyId } from '../../../../src/common/domain/ids.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
+import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
+import type { PeerReply, StageRequest } from '../../../../src/rpc/protocol/message.ts';
+import { encodeFakeHello } from './hello-bytes.ts';
+import { CLUSTER, runPeerSimulation } from './peer-simulation.ts';
+
+const A = 'a:1';
+const B = { advertise: 'b:1', nodeId: null };
+const CHUNK = 256 * 1024;
+const bodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
+const stage = (body: number, offset: number, bytes = 64): StageRequest => ({
+  kind: 'stage',
+  name: 'x',
+  bodyId: bodyId(body),
+  offset,
+  body: Buffer.alloc(bytes, offset),
+});
+const stageReply = (length: number): PeerReply => ({ kind: 'stage-reply', state: 'ok', length });
+const fetchRequest = (offset: number, length: number) =>
+  ({ kind: 'body-fetch', bodyId: bodyId(1), name: 'x', offset, length }) as const;
+const READ = { kind: 'read', epoch: 1, name: 'x', wantBody: false } as const;
+const readReply: PeerReply = {
+  kind: 'read-reply',
+  epoch: 1,
+  promised: ZERO_BALLOT,
+  accepted: null,
+  watermark: ZERO_BALLOT,
+  body: null,
+};
+
+describe('large body transfer', () => {
+  test('delivers chunks of any size intact and in order across concurrent uploads', async () => {
+    await runPeerSimulation(1, { splitProbability: 0.4, lossProbability: 0.1 }, async ({ node }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      const offsetsByBody = new Map<BodyId, number[]>();
+      b.handle = (_from, request) => {
+        if (request.kind === 'stage-end') return Promise.resolve({ kind: 'stage-end-reply', state: 'held' });
+        if (request.kind !== 'stage') throw new Error(request.kind);
+        expect(request.body.every((byte) => byte === request.offset % 256)).toBe(true);
+        offsetsByBody.set(request.bodyId, [...(offsetsByBody.get(request.bodyId) ?? []), request.offset]);
+        return Promise.resolve(stageReply(request.body.length));
+      };
+      const sizes = [1, 5000, CHUNK, MAX_FRAME_BODY_BYTES, 0, 70_000];
+      const calls: Promise<CallOutcome<'stage' | 'stage-end'>>[] = [];
+      for (const [offset, bytes] of sizes.entries()) {
+        for (let body = 0; body < 12; body++) calls.push(a.client.call(B, stage(body, offset, bytes), 60_000));
+      }
+      for (let body = 0; body < 12; body++)
+        calls.push(
+          a.client.call(
+            B,
+            { kind: 'stage-end', name: 'x', bodyId: bodyId(body), size: 9, sha256: '2'.repeat(64) },
+            60_000,
+          ),
+        );
+      for (const outcome of await Promise.all(calls)) expect(outcome).toMatchObject({ kind: 'reply' });
+      expect([...offsetsByBody.values()]).toEqual(Array.from({ length: 12 }, () => sizes.map((_, offset) => offset)));
+      await a.stop();
+      await b.stop();
+    });
+  });
+
+  test('uses one connection per body and at most four in total', async () => {
+    await runPeerSimulation(2, {}, async ({ node, network, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      b.handle = () => Promise.resolve(stageReply(1));
+      for (let offset = 0; offset < 40; offset++) void a.client.call(B, stage(1, offset, CHUNK), 60_000);
+      await sleep(5000);
+      expect(network.connectionCount(A)).toBe(1);
+      await Promise.all(Array.from({ length: 100 }, (_, body) => a.client.call(B, stage(body, 0), 60_000)));
+      expect(network.connectionCount(A)).toBe(4);
+      await a.stop();
+      await b.stop();
+    });
+  });
+
+  test('receives fetched chunks in pooled buffers', async () => {
+    const before = countLiveChunks();
+    await runPeerSimulation(6, {}, async ({ node }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      b.handle = () =>
+        Promise.resolve({ kind: 'body-fetch-reply', isHeld: true, size: 40 * CHUNK, body: Buffer.alloc(CHUNK, 7) });
+      for (let i = 0; i < 40; i++) {
+        const outcome = await a.client.call(B, fetchRequest(i * CHUNK, CHUNK), 60_000);
+        const body = outcome.kind === 'reply' && 'body' in outcome.reply ? outcome.reply.body : null;
+        expect([body?.length, body?.at(-1), countLiveChunks()]).toEqual([CHUNK, 7, before + 1]);
+        if (body !== null) freeBody(body);
+      }
+      await a.stop();
+      await b.stop();
+    });
+    expect(countLiveChunks()).toBe(before);
+  });
+
+  test('applies backpressure without failing calls or blocking other channels', async () => {
+    await runPeerSimulation(3, {}, async ({ node, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 4 })];
+      let isUnblocked = false;
+      let inFlight = 0;
+      let maxInFlight = 0;
+      b.handle = async (_from, request) => {
+        if (request.kind !== 'stage')
+          return request.kind === 'read' ? readReply : { kind: 'layout-reply', layout: null };
+        maxInFlight = Math.max(maxInFlight, ++inFlight);
+        while (!isUnblocked) await sleep(10);
+        inFlight--;
+        return stageReply(request.body.length);
+      };
+      const settled: CallOutcome<'stage'>[] = [];
+      // Far more than the send queue limit of the other channels.
+      const calls = Array.from({ length: 64 }, (_, offset) =>
+        a.client.call(B, stage(1, offset, CHUNK), 60_000).then((outcome) => {
+          settled.push(outcome);
+        }),
+      );
+      await sleep(1000);
+      expect(settled).toEqual([]);
+      expect(maxInFlight).toBe(4);
+      expect(a.meter.value('dht_peer_bytes_total', { direction: 'out' })).toBeLessThan(8 * CHUNK);
+      expect(await a.client.call(B, READ, 20)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(B, { kind: 'layout-fetch' }, 20)).toMatchObject({ kind: 'reply' });
+      isUnblocked = true;
+      await Promise.all(calls);
+      expect(settled.every(({ kind }) => kind === 'reply')).toBe(true);
+      expect(maxInFlight).toBe(4);
+      await a.stop();
+      await b.stop();
+    });
+  });
+
+  test('never sends a chunk that times out in the queue', async () => {
+    await runPeerSimulation(4, {}, async ({ node, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 })];
+      const started: number[] = [];
+      b.handle = async (_from, request) => {
+        if (request.kind === 'stage') started.push(request.offset);
+        await sleep(1000);
+        return stageReply(1);
+      };
+      const before = [0, 1, 2].map((offset) => a.client.call(B, stage(1, offset, MAX_FRAME_BODY_BYTES), 10_000));
+      const shortDeadlineCall = a.client.call(B, stage(1, 3, MAX_FRAME_BODY_BYTES), 300);
+      const last = a.client.call(B, stage(1, 4), 10_000);
+      expect(await shortDeadlineCall).toMatchObject({ kind: 'not-sent' });
+      for (const call of [...before, last]) expect(await call).toMatchObject({ kind: 'reply' });
+      expect(started).toEqual([0, 1, 2, 4]);
+      await a.stop();
+      await b.stop();
+    });
+  });
+
+  test('fails pending chunks when the connection breaks, then reconnects', async () => {
+    await runPeerSimulation(5, {}, async ({ node, network, sim, sleep }) => {
+      const a = await node(A, '1');
+      const b = await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 });
+      b.handle = () => new Promise(() => {});
+      const calls = Array.from({ length: 20 }, (_, offset) => a.client.call(B, stage(1, offset, CHUNK), 60_000));
+      await sleep(100);
+      network.crash(B.advertise);
+      const crashedAtMs = sim.clock.nowMs();
+      const kinds = (await Promise.all(calls)).map(({ kind }) => kind);
+      expect(sim.clock.nowMs() - crashedAtMs).toBeLessThan(100);
+      const sentCount = kinds.indexOf('not-sent');
+      expect(sentCount).toBeGreaterThan(0);
+      expect(kinds).toEqual(kinds.map((_, i) => (i < sentCount ? 'no-reply' : 'not-sent')));
+      const restarted = await node(B.advertise, '2');
+      restarted.handle = () => Promise.resolve(stageReply(7));
+      expect(await a.client.call(B, stage(1, 0), 1000)).toMatchObject({ kind: 'reply', reply: { length: 7 } });
+      await a.stop();
+      await restarted.stop();
+    });
+  });
+
+  test('is rejected from a node without a cluster', async () => {
+    await runPeerSimulation(6, {}, async ({ node }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      a.self.clusterId = null;
+      expect(await a.client.call(B, stage(1, 0), 500)).toMatchObject({
+        kind: 'reply',
+        reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
+      });
+      a.self.clusterId = CLUSTER;
+      await a.stop();
+      await b.stop();
+    });
+  });
+});
+
+describe('body fetch', () => {
+  test('spreads 1 MiB requests over the least loaded connections, with bounded server concurrency', async () => {
+    await runPeerSimulation(7, {}, async ({ node, network, sleep }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 4 })];
+      let inFlight = 0;
+      let maxInFlight = 0;
+      b.handle = async (_from, request) => {
+        if (request.kind !== 'body-fetch') throw new Error(request.kind);
+        maxInFlight = Math.max(maxInFlight, ++inFlight);
+        await sleep(1);
+        inFlight--;
+        return { kind: 'body-fetch-reply', isHeld: true, size: 1, body: Buffer.alloc(request.length, request.offset) };
+      };
+      expect(await a.client.call(B, fetchRequest(0, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(B, fetchRequest(1, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
+      // Sequential requests need only one connection.
+      expect(network.connectionCount(A)).toBe(1);
+      const outcomes = await Promise.all(
+        Array.from({ length: 48 }, (_, offset) => a.client.call(B, fetchRequest(offset, MAX_FRAME_BODY_BYTES), 60_000)),
+      );
+      outcomes.forEach((outcome, offset) => {
+        if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply')
+          throw new Error(JSON.stringify(outcome));
+        expect(outcome.reply.body?.equals(Buffer.alloc(MAX_FRAME_BODY_BYTES, offset))).toBe(true);
+      });
+      expect(network.connectionCount(A)).toBe(4);
+      expect(maxInFlight).toBeLessThanOrEqual(4 * 4);
+      await a.stop();
+      await b.stop();
+    });
+  });
+
+  test.each([0, 1, 2, 3, 4, 5])('reuses the idle connection opened for body %i', async (body) => {
+    await runPeerSimulation(10, {}, async ({ node, network }) => {
+      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      b.handle = (_from, request) =>
+        Promise.resolve(
+          request.kind === 'stage' ? stageReply(1) : { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null },
+        );
+      await a.client.call(B, stage(body, 0), 1000);
+      expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
+      expect(network.connectionCount(A)).toBe(1);
+      await a.stop();
+      await b.stop();
+    });
+  });
+
+  test('stops processing requests while the client is not reading', async () => {
+    await runPeerSimulation(9, {}, async ({ node, network, sleep }) => {
+      const b = await node(B.advertise, '2');
+      let started = 0;
+      b.handle = () => {
+        started++;
+        return Promise.resolve({
+          kind: 'body-fetch-reply',
+          isHeld: true,
+          size: 1,
+          body: Buffer.alloc(MAX_FRAME_BODY_BYTES),
+        });
+      };
+      const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
+      stream.start({ onBytes: () => {}, onDrain: () => {}, onClose: () => {} });
+      stream.write([encodeFakeHello('body')]);
+      await sleep(100);
+      stream.pause();
+      for (let i = 1; i <= 50; i++) {
+        const request = encodeMessage(fetchRequest(i, MAX_FRAME_BODY_BYTES), {
+          reqId: i,
+          epoch: 1,
+          deadlineMs: 60_000,
+        });
+        if (request.kind === 'encoded') stream.write(request.chunks);
+      }
+      await sleep(5000);
+      // Bounded by the concurrency limit plus the replies that fit in the TCP window.
+      expect(started).toBeLessThan(12);
+      stream.resume();
+      await sleep(5000);
+      expect(started).toBe(50);
+      stream.destroy();
+      await b.stop();
+    });
+  });
+
+  test('uses an open connection during dial backoff', async () => {
+    await runPeerSimulation(8, {}, async ({ node, sleep }) => {
+      const a = await node(A, '1');
+      const b = await node(B.advertise, '2', { acceptedConnectionsMax: 1 });
+      b.handle = async () => {
+        await sleep(300);
+        return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
+      };
+      expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
+      const first = a.client.call(B, fetchRequest(1, 1), 1000);
+      // This call opens a second connection, which the server rejects.
+      expect(await a.client.call(B, fetchRequest(2, 1), 1000)).toMatchObject({ kind: 'not-sent' });
+      // During the backoff, the call uses the open connection.
+      expect(await a.client.call(B, fetchRequest(3, 1), 1000)).toMatchObject({ kind: 'reply' });
+      expect(await first).toMatchObject({ kind: 'reply' });
+      await a.stop();
+      await b.stop();
+    });
+  });
+});

@@ -1,0 +1,219 @@
+import { describe, expect, test } from '@jest/globals';
+import { fc } from '../../../support/property-testing.ts';
+import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import type { BodyId } from '../../../../src/common/domain/ids.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
+import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
+import { FRAME_HEADER_BYTES, FrameDecoder, writeFrameHeader, type Frame } from '../../../../src/rpc/protocol/frame.ts';
+import { MAX_LIST_REPLY_BYTES, measureListedEntry } from '../../../../src/rpc/protocol/list-messages.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import {
+  isReplyTo,
+  MESSAGE_KINDS,
+  getMinProtocolVersion,
+  isRequest,
+  REQUEST_KINDS,
+  type ListedEntry,
+  type PeerMessage,
+} from '../../../../src/rpc/protocol/message.ts';
+import { anyEnvelope, anyMessage, messageByKind } from './arbitrary-messages.ts';
+
+const ENVELOPE = { reqId: 7, epoch: 3, deadlineMs: 250 };
+
+function encode(message: PeerMessage, envelope = ENVELOPE): Buffer {
+  const outcome = encodeMessage(message, envelope);
+  if (outcome.kind !== 'encoded') throw new Error(outcome.detail);
+  const bytes = Buffer.concat(outcome.chunks);
+  expect(bytes.length).toBe(outcome.bytes);
+  return bytes;
+}
+
+function parseFrame(bytes: Buffer): Frame {
+  const decoder = new FrameDecoder(FRAME_LIMITS);
+  decoder.push(Buffer.from(bytes));
+  const frame = decoder.next();
+  if (frame.kind !== 'frame') throw new Error(JSON.stringify(frame));
+  return frame;
+}
+
+describe('message codec', () => {
+  test.each(Object.entries(messageByKind))('round-trips %s with its envelope', (_kind, arbitrary) => {
+    fc.assert(
+      fc.property(arbitrary, anyEnvelope, (message, envelope) => {
+        const frame = parseFrame(encode(message, envelope));
+        expect({ reqId: frame.reqId, epoch: frame.epoch, deadlineMs: frame.deadlineMs }).toEqual(envelope);
+        expect(decodeMessage(frame)).toEqual({ kind: 'message', message });
+      }),
+      { numRuns: 40 },
+    );
+  });
+
+  test('assigns a unique frame type to each kind', () => {
+    const types = Object.values(messageByKind).map(
+      (arbitrary) => parseFrame(encode(fc.sample(arbitrary, { numRuns: 1, seed: 1 })[0]!)).type,
+    );
+    expect(new Set(types).size).toBe(types.length);
+  });
+
+  test('ignores head fields appended by a newer version', () => {
+    fc.assert(
+      fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
+        const { head, body, type } = parseFrame(encode(message));
+        const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head, extra]);
+        writeFrameHeader(longer, body, type, ENVELOPE);
+        expect(decodeMessage(parseFrame(Buffer.concat([longer, body])))).toEqual({ kind: 'message', message });
+      }),
+      { numRuns: 200 },
+    );
+  });
+
+  test('reports a truncated head as malformed', () => {
+    const { head, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
+    expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, head: head.subarray(0, -1), body })).toMatchObject({
+      kind: 'malformed',
+    });
+  });
+
+  test('never throws on random input', () => {
+    const types = FRAME_LIMITS.flatMap((limits, type) => (limits === undefined ? [] : [type]));
+    fc.assert(
+      fc.property(
+        fc.constantFrom(...types),
+        fc.uint8Array({ maxLength: 300 }),
+        fc.uint8Array({ maxLength: 300 }),
+        (type, head, body) => {
+          const outcome = decodeMessage({
+            kind: 'frame',
+            ...ENVELOPE,
+            type,
+            head: Buffer.from(head),
+            body: Buffer.from(body),
+          });
+          expect(['message', 'malformed']).toContain(outcome.kind);
+        },
+      ),
+      { numRuns: 3000 },
+    );
+  });
+
+  test('never throws on a message with one corrupt byte', () => {
+    fc.assert(
+      fc.property(anyMessage, fc.nat(), fc.nat({ max: 255 }), (message, offset, value) => {
+        const { head, body, type } = parseFrame(encode(message));
+        const changed = Buffer.concat([head, body]);
+        if (changed.length > 0) changed[offset % changed.length] = value;
+        const outcome = decodeMessage({
+          kind: 'frame',
+          ...ENVELOPE,
+          type,
+          head: changed.subarray(0, head.length),
+          body: changed.subarray(head.length),
+        });
+        expect(['message', 'malformed']).toContain(outcome.kind);
+      }),
+      { numRuns: 2000 },
+    );
+  });
+
+  test('distinguishes an empty body from an absent one', () => {
+    const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
+    const empty = decodeMessage(
+      parseFrame(encode({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body: Buffer.alloc(0) })),
+    );
+    expect(empty).toMatchObject({ message: { staged, body: Buffer.alloc(0) } });
+    const absent = decodeMessage(
+      parseFrame(encode({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged: null, body: null })),
+    );
+    expect(absent).toMatchObject({ message: { staged: null, body: null } });
+  });
+
+  test('rejects a message that exceeds the frame limit', () => {
+    const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
+    const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
+    expect(
+      encodeMessage({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body }, ENVELOPE).kind,
+    ).toBe('too-large');
+    expect(
+      encodeMessage(
+        { kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body: body.subarray(1) },
+        ENVELOPE,
+      ).kind,
+    ).toBe('encoded');
+  });
+
+  test('encodes a maximum-size body without copying it', () => {
+    const body = Buffer.alloc(MAX_FRAME_BODY_BYTES, 9);
+    const outcome = encodeMessage(
+      { kind: 'stage', name: 'a', bodyId: '1'.repeat(32) as BodyId, offset: 0, body },
+      ENVELOPE,
+    );
+    expect(outcome.kind === 'encoded' && outcome.chunks[1] === body).toBe(true);
+    expect(
+      encodeMessage(
+        {
+          kind: 'stage',
+          name: 'a',
+          bodyId: '1'.repeat(32) as BodyId,
+          offset: 0,
+          body: Buffer.alloc(MAX_FRAME_BODY_BYTES + 1),
+        },
+        ENVELOPE,
+      ).kind,
+    ).toBe('too-large');
+    expect(encodeMessage({ kind: 'body-fetch-reply', isHeld: true, size: 5, body }, ENVELOPE).kind).toBe('encoded');
+  });
+
+  test.each([1, 7, MAX_NAME_BYTES])(
+    'computes exactly how many listing entries with %i-byte keys fit in a frame',
+    (nameBytes) => {
+      const entry: ListedEntry = {
+        name: 'n'.repeat(nameBytes),
+        accepted: ZERO_BALLOT,
+        version: ZERO_BALLOT,
+        recordKind: 'object',
+        size: 1,
+      };
+      const entries = new Array<ListedEntry>(Math.floor(MAX_LIST_REPLY_BYTES / measureListedEntry(entry))).fill(entry);
+      const message: PeerMessage = { kind: 'list-reply', epoch: 1, entries, isLast: false };
+      expect(decodeMessage(parseFrame(encode(message)))).toEqual({ kind: 'message', message });
+      expect(encodeMessage({ ...message, entries: [...entries, entry] }, ENVELOPE).kind).toBe('too-large');
+    },
+  );
+
+  test('encodes pulledBytes only in the body-pulling state', () => {
+    const reply = (state: 'accepted' | 'body-pulling'): PeerMessage => ({
+      kind: 'accept-reply',
+      epoch: 1,
+      state,
+      pulledBytes: 77,
+      promised: ZERO_BALLOT,
+    });
+    expect(decodeMessage(parseFrame(encode(reply('body-pulling'))))).toMatchObject({ message: { pulledBytes: 77 } });
+    expect(decodeMessage(parseFrame(encode(reply('accepted'))))).toMatchObject({ message: { pulledBytes: 0 } });
+    expect(encode(reply('body-pulling')).length - encode(reply('accepted')).length).toBe(8);
+  });
+
+  test('maps an unknown error code to DHT_ERR_INTERNAL', () => {
+    const fault = { kind: 'fault', code: 'DHT_ERR_FROM_NEWER_VERSION', detail: 'd' } as unknown as PeerMessage;
+    expect(decodeMessage(parseFrame(encode(fault)))).toEqual({
+      kind: 'message',
+      message: { kind: 'fault', code: 'DHT_ERR_INTERNAL', detail: 'd' },
+    });
+  });
+
+  test('distinguishes requests from replies and matches replies to requests', () => {
+    fc.assert(
+      fc.property(anyMessage, (message) => {
+        expect(isRequest(message)).toBe((REQUEST_KINDS as readonly string[]).includes(message.kind));
+        expect(isReplyTo('read', message)).toBe(['read-reply', 'stale-epoch', 'fault'].includes(message.kind));
+      }),
+    );
+  });
+
+  test('assigns every message kind to a supported protocol version', () => {
+    const { min, max } = PROTOCOL_VERSIONS;
+    for (const kind of MESSAGE_KINDS) {
+      expect([kind, getMinProtocolVersion(kind) >= min && getMinProtocolVersion(kind) <= max]).toEqual([kind, true]);
+    }
+  });
+});

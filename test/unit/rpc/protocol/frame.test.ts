@@ -1,0 +1,221 @@
+import { describe, expect, test } from '@jest/globals';
+import { fc } from '../../../support/property-testing.ts';
+import { freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { encodeMessage, FRAME_LIMITS, decodeMessage } from '../../../../src/rpc/protocol/codec.ts';
+import {
+  FRAME_HEADER_BYTES,
+  FrameDecoder,
+  writeFrameHeader,
+  type FrameResult,
+} from '../../../../src/rpc/protocol/frame.ts';
+import type { PeerMessage } from '../../../../src/rpc/protocol/message.ts';
+import { anyMessage } from './arbitrary-messages.ts';
+
+const PING_TYPE = 0x10;
+
+function encodeAll(messages: readonly PeerMessage[]): Buffer {
+  return Buffer.concat(
+    messages.flatMap((message, i) => {
+      const outcome = encodeMessage(message, { reqId: i, epoch: 0, deadlineMs: 0 });
+      if (outcome.kind !== 'encoded') throw new Error(outcome.detail);
+      return [...outcome.chunks];
+    }),
+  );
+}
+
+/** Feeds the chunks to a new decoder and collects the decoded messages. */
+function decodeChunks(chunks: readonly Buffer[]): {
+  messages: PeerMessage[];
+  last: FrameResult;
+  decoder: FrameDecoder;
+} {
+  const decoder = new FrameDecoder(FRAME_LIMITS);
+  const messages: PeerMessage[] = [];
+  let last: FrameResult = { kind: 'need-more' };
+  for (const chunk of chunks) {
+    decoder.push(Buffer.from(chunk));
+    for (last = decoder.next(); last.kind === 'frame'; last = decoder.next()) {
+      const outcome = decodeMessage(last);
+      if (outcome.kind === 'message') messages.push(outcome.message);
+    }
+  }
+  return { messages, last, decoder };
+}
+
+function buildHeader(change: (header: Buffer) => void, type = PING_TYPE): Buffer {
+  const bytes = Buffer.alloc(FRAME_HEADER_BYTES);
+  writeFrameHeader(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, deadlineMs: 3 });
+  change(bytes);
+  return bytes;
+}
+
+describe('FrameDecoder', () => {
+  test('decodes the same messages for a split at every offset', () => {
+    const messages: PeerMessage[] = [
+      { kind: 'probe-reply', isReachable: true },
+      { kind: 'notify-reply' },
+      { kind: 'body-fetch-reply', isHeld: true, size: 100, body: Buffer.alloc(100, 7) },
+      { kind: 'read', epoch: 4, name: 'a name', wantBody: false },
+    ];
+    const bytes = encodeAll(messages);
+    for (let offset = 0; offset <= bytes.length; offset++) {
+      expect(decodeChunks([bytes.subarray(0, offset), bytes.subarray(offset)]).messages).toEqual(messages);
+    }
+    expect(decodeChunks([...bytes].map((byte) => Buffer.from([byte]))).messages).toEqual(messages);
+  });
+
+  test('decodes the same messages for arbitrary chunk sizes', () => {
+    fc.assert(
+      fc.property(
+        fc.array(anyMessage, { maxLength: 6 }),
+        fc.array(fc.nat({ max: 300 }), { maxLength: 40 }),
+        (messages, lengths) => {
+          const bytes = encodeAll(messages);
+          const chunks: Buffer[] = [];
+          let offset = 0;
+          for (const length of lengths) chunks.push(bytes.subarray(offset, (offset += length)));
+          chunks.push(bytes.subarray(offset));
+          const { messages: decoded, last, decoder } = decodeChunks(chunks);
+          expect(decoded).toEqual(messages);
+          expect(last.kind).toBe('need-more');
+          expect(decoder.bufferedBytes).toBe(0);
+        },
+      ),
+      { numRuns: 300 },
+    );
+  });
+
+  test('never throws or yields a message on random bytes', () => {
+    fc.assert(
+      fc.property(
+        fc.array(fc.uint8Array({ minLength: 1, maxLength: 200 }), { minLength: 1, maxLength: 5 }),
+        (chunks) => {
+          expect(decodeChunks(chunks.map((chunk) => Buffer.from(chunk))).messages).toEqual([]);
+        },
+      ),
+      { numRuns: 2000 },
+    );
+  });
+
+  test('detects corruption of any single byte', () => {
+    const bytes = encodeAll([{ kind: 'read', epoch: 4, name: 'a name', wantBody: false }]);
+    for (let offset = 0; offset < bytes.length; offset++) {
+      const changed = Buffer.from(bytes);
+      changed[offset] = (changed[offset] ?? 0) ^ 0x41;
+      expect(decodeChunks([changed]).messages).toEqual([]);
+    }
+  });
+
+  test.each([
+    [
+      'magic',
+      buildHeader((h) => {
+        h[0] = 0x47;
+      }),
+    ],
+    [
+      'version',
+      buildHeader((h) => {
+        h[2] = 9;
+      }),
+    ],
+    [
+      'type',
+      buildHeader((h) => {
+        h[3] = 0xee;
+      }),
+    ],
+    [
+      'number',
+      buildHeader((h) => {
+        h[8] = 0xff;
+      }),
+    ],
+    [
+      'head-length',
+      buildHeader((h) => {
+        h.writeUInt32BE(64 * 1024 + 1, 28);
+      }),
+    ],
+    [
+      'body-length',
+      buildHeader((h) => {
+        h.writeUInt32BE(1, 32);
+      }),
+    ],
+    [
+      'body-length',
+      buildHeader((h) => {
+        h.writeUInt32BE(0xffff_ffff, 32);
+      }, 0x55),
+    ],
+    [
+      'crc',
+      buildHeader((h) => {
+        h[39] = (h[39] ?? 0) ^ 1;
+      }),
+    ],
+  ])('rejects a frame with an invalid %s, and all subsequent input', (reason, bytes) => {
+    for (const chunks of [[bytes], [bytes.subarray(0, 10), bytes.subarray(10)]]) {
+      const { last, decoder } = decodeChunks([...chunks, encodeAll([{ kind: 'notify-reply' }])]);
+      expect(last).toMatchObject({ kind: 'invalid', reason });
+      expect(decoder.next()).toMatchObject({ kind: 'invalid', reason });
+      expect(decoder.bufferedBytes).toBe(0);
+    }
+  });
+
+  test('rejects an HTTP request by its magic bytes', () => {
+    expect(
+      decodeChunks([Buffer.from('GET / HTTP/1.1\r\nHost: example.org\r\nAccept: */*\r\n\r\n')]).last,
+    ).toMatchObject({
+      kind: 'invalid',
+      reason: 'magic',
+    });
+  });
+
+  test('copies a small body so that it does not retain the socket buffer', () => {
+    const chunk = Buffer.alloc(64 * 1024);
+    encodeAll([{ kind: 'body-fetch-reply', isHeld: true, size: 10, body: Buffer.alloc(10) }]).copy(chunk);
+    const decoder = new FrameDecoder(FRAME_LIMITS);
+    decoder.push(chunk);
+    const frame = decoder.next();
+    expect(frame.kind === 'frame' && frame.body.length === 10 && frame.body.buffer !== chunk.buffer).toBe(true);
+  });
+
+  test('gives a large body its own buffer, which the receiver can free', () => {
+    const reply = { kind: 'body-fetch-reply', isHeld: true, size: 60_000, body: Buffer.alloc(60_000, 7) } as const;
+    const bytes = Buffer.from(new Uint8Array(encodeAll([reply, reply])));
+    const decoder = new FrameDecoder(FRAME_LIMITS);
+    decoder.push(bytes);
+    const [first, second] = [decoder.next(), decoder.next()];
+    if (first.kind !== 'frame' || second.kind !== 'frame') throw new Error('Expected two frames.');
+    freeBody(first.body);
+    expect(first.body).toHaveLength(0);
+    expect(second.body).toEqual(reply.body);
+  });
+
+  test('never references a chunk after detaching from it', () => {
+    const step = fc.record({ bytes: fc.integer({ min: 1, max: 600 }), frames: fc.nat(3) });
+    fc.assert(
+      fc.property(fc.array(anyMessage, { maxLength: 6 }), fc.array(step, { maxLength: 30 }), (messages, steps) => {
+        let rest = encodeAll(messages);
+        const expected = decodeChunks([rest]).messages;
+        const decoder = new FrameDecoder(FRAME_LIMITS);
+        const decoded: PeerMessage[] = [];
+        for (const { bytes, frames } of [...steps, { bytes: rest.length, frames: messages.length }]) {
+          const chunk = rest.subarray(0, bytes);
+          rest = rest.subarray(bytes);
+          decoder.push(chunk);
+          for (let i = 0; i < frames; i++) {
+            const frame = decoder.next();
+            const outcome = frame.kind === 'frame' ? decodeMessage(frame) : null;
+            if (outcome?.kind === 'message') decoded.push(outcome.message);
+          }
+          decoder.detach();
+          chunk.fill(0xff);
+        }
+        expect(decoded).toEqual(expected);
+      }),
+    );
+  });
+});

@@ -1,0 +1,89 @@
+import { describe, expect, test } from '@jest/globals';
+import { fc } from '../../../support/property-testing.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
+import { FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
+import { FrameDecoder, type Frame } from '../../../../src/rpc/protocol/frame.ts';
+import {
+  decodeHello,
+  encodeHello,
+  encodeRejection,
+  negotiateHello,
+  type Hello,
+} from '../../../../src/rpc/protocol/hello.ts';
+import { anyHello } from './arbitrary-messages.ts';
+
+const CLUSTER_A = 'a'.repeat(32) as ClusterId;
+const CLUSTER_B = 'b'.repeat(32) as ClusterId;
+
+function parseFrame(bytes: Buffer): Frame {
+  const decoder = new FrameDecoder(FRAME_LIMITS);
+  decoder.push(bytes);
+  const frame = decoder.next();
+  if (frame.kind !== 'frame') throw new Error(JSON.stringify(frame));
+  return frame;
+}
+
+const hello = (change: Partial<Hello>): Hello => ({
+  versionMin: PROTOCOL_VERSIONS.min,
+  versionMax: PROTOCOL_VERSIONS.max,
+  features: 0,
+  clusterId: CLUSTER_A,
+  identity: { nodeId: '1'.repeat(32) as NodeId, name: 'a:1', advertise: 'a:1', incarnation: 1 },
+  position: { boot: 1, position: 100 },
+  epoch: 4,
+  channel: 'data',
+  ...change,
+});
+
+describe('HELLO', () => {
+  test('round-trips', () => {
+    fc.assert(
+      fc.property(anyHello, (local) => {
+        expect(decodeHello(parseFrame(encodeHello(local)))).toEqual({ kind: 'hello', hello: local });
+      }),
+    );
+  });
+
+  test('round-trips a rejection with its error code', () => {
+    const rejection = { code: 'DHT_ERR_CLUSTER_FOREIGN', detail: 'x' } as const;
+    expect(decodeHello(parseFrame(encodeRejection(rejection)))).toEqual({ kind: 'rejection', rejection });
+  });
+
+  test.each([
+    ['the same cluster', CLUSTER_A, CLUSTER_A, 'accepted'],
+    ['an unjoined node and a member', null, CLUSTER_A, 'accepted'],
+    ['a member and an unjoined node', CLUSTER_A, null, 'accepted'],
+    ['two unjoined nodes', null, null, 'accepted'],
+    ['different clusters', CLUSTER_A, CLUSTER_B, 'rejected'],
+  ])('checks cluster IDs for %s', (_title, local, remote, result) => {
+    expect(negotiateHello(hello({ clusterId: local }), hello({ clusterId: remote })).kind).toBe(result);
+  });
+
+  test.each([
+    [1, 1, 1, 1, 1],
+    [1, 3, 2, 5, 3],
+    [2, 5, 1, 3, 3],
+    [1, 1, 2, 3, null],
+    [2, 3, 1, 1, null],
+  ])('negotiates versions %i-%i and %i-%i to %p', (localMin, localMax, remoteMin, remoteMax, version) => {
+    const result = negotiateHello(
+      hello({ versionMin: localMin, versionMax: localMax }),
+      hello({ versionMin: remoteMin, versionMax: remoteMax }),
+    );
+    if (version === null)
+      expect(result).toMatchObject({ kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION' } });
+    else expect(result).toEqual({ kind: 'accepted', version });
+  });
+
+  test('rejects a release 0.1 peer and names the node to upgrade, on both sides', () => {
+    const current = hello({});
+    const outdated = hello({ versionMin: 1, versionMax: 2, identity: { ...current.identity, name: 'old:1' } });
+    const detail =
+      'old:1 supports peer protocol versions up to 2, but a:1 requires at least version 3; ' +
+      'upgrade old:1 one minor release at a time';
+    const expected = { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
+    expect(negotiateHello(current, outdated)).toEqual(expected);
+    expect(negotiateHello(outdated, current)).toEqual(expected);
+  });
+});
