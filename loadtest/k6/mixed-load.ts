@@ -1,7 +1,7 @@
 /**
- * Reads and overwrites preloaded objects, which are never deleted, so a 404 means a lost object. Each virtual user
- * tracks the newest version it has seen of each key to detect stale reads. Reads are biased toward recently used keys,
- * because a uniform choice would rarely revisit one.
+ * Reads and overwrites preloaded objects, which are never deleted, so a 404 means a lost object. Each write has a
+ * sequence number, its `generation`. Each k6 virtual user tracks the newest version it has seen of each key to detect
+ * stale reads. Reads are biased toward recently used keys, because a uniform choice would rarely repeat a key.
  */
 import { sleep } from 'k6';
 import exec from 'k6/execution';
@@ -19,23 +19,23 @@ const RETRY_TIMEOUT_MS = 60_000;
 
 /** Keys tracked per virtual user. Bounded because there may be thousands of users. */
 const MAX_TRACKED_KEYS = 500;
-/** Share of reads that target a recently used key. */
-const RECENT_READ_SHARE = 0.5;
+/** Fraction of reads that target a recently used key. */
+const RECENT_READ_FRACTION = 0.5;
 const RECENT_KEY_COUNT = 8;
-/** Share of acknowledged writes that are followed by a read by version ID, or by pruning. */
-const FOLLOW_UP_SHARE = 0.25;
+/** Fraction of acknowledged writes that are followed by verifying or deleting noncurrent versions. */
+const FOLLOW_UP_FRACTION = 0.25;
 
 export class MixedLoad {
   readonly store = new GatewayStore();
   readonly #keys: KeySpace;
-  readonly #noncurrent: 'verify' | 'prune';
+  readonly #noncurrentPolicy: 'verify' | 'prune';
   readonly #checkers = new Map<number, KeyChecker>();
   readonly #recentKeys: number[] = [];
   #random: SeededRandom | null = null;
 
   /** @param noncurrent - Whether noncurrent S3 versions accumulate and are verified, or are deleted. */
   constructor(keys: KeySpace, noncurrent: 'verify' | 'prune' = 'verify') {
-    this.#noncurrent = noncurrent;
+    this.#noncurrentPolicy = noncurrent;
     this.#keys = keys;
   }
 
@@ -73,7 +73,7 @@ export class MixedLoad {
 
   #chooseKey(isRead: boolean): number {
     const recentKey = this.#recentKeys[this.random.below(Math.max(1, this.#recentKeys.length))];
-    if (isRead && recentKey !== undefined && this.random.next() < RECENT_READ_SHARE) return recentKey;
+    if (isRead && recentKey !== undefined && this.random.next() < RECENT_READ_FRACTION) return recentKey;
     const index = this.random.below(profile.keys);
     this.#recentKeys.unshift(index);
     if (this.#recentKeys.length > RECENT_KEY_COUNT) this.#recentKeys.pop();
@@ -93,8 +93,8 @@ export class MixedLoad {
     const response = await this.store.put(checker.key, generation, body, headers);
     checker.recordWrite(generation, response);
     if (response.kind !== 'acknowledged') return false;
-    if (this.random.next() < FOLLOW_UP_SHARE) {
-      if (this.#noncurrent === 'prune') this.store.pruneNoncurrent(checker.key);
+    if (this.random.next() < FOLLOW_UP_FRACTION) {
+      if (this.#noncurrentPolicy === 'prune') this.store.pruneNoncurrent(checker.key);
       else this.store.verifyOldestVersion();
     }
     return true;

@@ -43,9 +43,9 @@ export async function createClusterTarget(release: string, namespace: string, al
 function createClusterFaults(client: KubeClient, release: string, replicas: number): Faults {
   return {
     async kill() {
-      const victim = (await client.listPods(release)).at(-1)?.name ?? '';
-      await client.deletePod(victim, 0);
-      return `${victim} was killed`;
+      const podName = (await client.listPods(release)).at(-1)?.name ?? '';
+      await client.deletePod(podName, 0);
+      return `${podName} was killed`;
     },
     async restart() {
       await client.waitUntilReady(release, replicas, READY_TIMEOUT_MS);

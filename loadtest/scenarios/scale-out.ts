@@ -1,4 +1,4 @@
-/** Constant load while the cluster scales out. The runner adds two nodes after the baseline phase. */
+/** Constant load while the cluster scales out. The runner adds two nodes at the start of the `growing` phase. */
 import { failedShare, reportRequests, reportOperations } from '../lib/thresholds.ts';
 import { compareP99, type K6Summary } from '../lib/report.ts';
 import { profile, loadScenario } from '../k6/config.ts';

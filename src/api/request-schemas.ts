@@ -77,7 +77,10 @@ export const nodeQuery = z.object({
   files: z
     .enum(['true', 'false'])
     .default('false')
-    .describe('Include files (primary replicas) and backUpFiles (other replicas). Requires the "own" role.'),
+    .describe(
+      'Include the keys that this node stores as primary replica (files) and as secondary replica (backUpFiles). ' +
+        'Requires the admin role ("own").',
+    ),
 });
 
 export const filesPageQuery = z.object({

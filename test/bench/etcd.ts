@@ -11,7 +11,7 @@ import { reservePorts, until } from '../support/real-ring.ts';
 import type { LoadTarget } from './http-load.ts';
 import { BODY, KEY_COUNT } from './small-objects.ts';
 
-const MEMBERS = 3;
+const MEMBER_COUNT = 3;
 const VALUE = BODY.toString('base64');
 
 export interface Etcd {
@@ -24,11 +24,11 @@ export interface Etcd {
 export async function startEtcd(): Promise<Etcd | null> {
   if (spawnSync('etcd', ['--version']).status !== 0) return null;
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-etcd-'));
-  const ports = await reservePorts(2 * MEMBERS);
-  const members = Array.from({ length: MEMBERS }, (_, i) => ({
+  const ports = await reservePorts(2 * MEMBER_COUNT);
+  const members = Array.from({ length: MEMBER_COUNT }, (_, i) => ({
     name: `m${i}`,
     port: ports[i] as number,
-    peerUrl: `https://127.0.0.1:${ports[MEMBERS + i] as number}`,
+    peerUrl: `https://127.0.0.1:${ports[MEMBER_COUNT + i] as number}`,
   }));
   const children = members.map(({ name, port, peerUrl }) =>
     spawn(
@@ -67,16 +67,16 @@ export async function startEtcd(): Promise<Etcd | null> {
   return { targets: members.map(({ port }) => ({ port })), pids: children.map((child) => child.pid ?? 0), stop };
 }
 
-const post = (route: string, body: object): Buffer => {
+const buildPostRequest = (route: string, body: object): Buffer => {
   const text = JSON.stringify(body);
   return Buffer.from(`POST ${route} HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${text.length}\r\n\r\n${text}`);
 };
 const encodeKey = (i: number): string => Buffer.from(`bench/${i}`).toString('base64');
 
 export const etcdPutRequest = (i: number): Buffer =>
-  post('/v3/kv/put', { key: encodeKey(i % KEY_COUNT), value: VALUE });
+  buildPostRequest('/v3/kv/put', { key: encodeKey(i % KEY_COUNT), value: VALUE });
 
 export const etcdGetRequest =
-  (written: number) =>
+  (writtenKeyCount: number) =>
   (i: number): Buffer =>
-    post('/v3/kv/range', { key: encodeKey(i % Math.min(written, KEY_COUNT)) });
+    buildPostRequest('/v3/kv/range', { key: encodeKey(i % Math.min(writtenKeyCount, KEY_COUNT)) });

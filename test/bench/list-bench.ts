@@ -29,7 +29,7 @@ const KEY_BITS = 48;
 const PAGES = 50;
 const PAGINATION_PAGES = 100;
 /** The preload waits for an fsync after this many writes. */
-const BATCH = 20_000;
+const PRELOAD_BATCH_SIZE = 20_000;
 
 interface Page {
   readonly objects: readonly { readonly name: string }[];
@@ -42,7 +42,7 @@ export async function runListBench(report: Report): Promise<void> {
   try {
     const bootstrapNode = await cluster.startNew([]);
     for (let i = 1; i < 3; i++) await cluster.startNew([bootstrapNode]);
-    await untilStable(cluster);
+    await waitUntilStable(cluster);
     const { epoch } = await bootstrapNode.ring();
     for (const node of cluster.nodes) await stopNode(node);
     for (const node of cluster.nodes) await preloadStore(path.join(cluster.directory, 'data'), node, epoch);
@@ -58,7 +58,7 @@ export async function runListBench(report: Report): Promise<void> {
       async () =>
         // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
         (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
-          (r) => r.phase === 'stable' && r.moves.arcs === 0,
+          (status) => status.phase === 'stable' && status.moves.arcs === 0,
         ),
       120_000,
       'all nodes are caught up',
@@ -75,8 +75,8 @@ export async function runListBench(report: Report): Promise<void> {
     await fetch(`${bootstrapNode.url}/bench`, { method: 'PUT' });
     await benchPages(report, cluster, 'page of 1,000 objects over S3', () => '', fetchS3Page);
     await benchPagination(report, bootstrapNode);
-    const resident = await Promise.all(cluster.nodes.map((node) => residentMiB(node.process?.pid ?? 0)));
-    report({ label: 'largest node RSS, MiB', perSecond: Math.max(...resident) });
+    const rssMiB = await Promise.all(cluster.nodes.map((node) => residentMiB(node.process?.pid ?? 0)));
+    report({ label: 'largest node RSS, MiB', perSecond: Math.max(...rssMiB) });
   } finally {
     await cluster.stop();
   }
@@ -86,11 +86,11 @@ function formatGroup(i: number): string {
   return String(i % GROUPS).padStart(4, '0');
 }
 
-async function untilStable(cluster: RealRing): Promise<void> {
+async function waitUntilStable(cluster: RealRing): Promise<void> {
   await until(
     async () =>
       (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
-        (r) => r.phase === 'stable' && r.members.length === 3,
+        (status) => status.phase === 'stable' && status.members.length === 3,
       ),
     30_000,
     'the cluster is stable',
@@ -102,7 +102,7 @@ async function stopNode(node: RealNode): Promise<void> {
   await node.exited;
 }
 
-/** Writes every key to the node's store, since each of three nodes replicates the full ring. */
+/** Writes every key to the node's store. In a three-node cluster, every node stores every key. */
 async function preloadStore(dataDirectory: string, node: RealNode, epoch: number): Promise<void> {
   const outcome = await LocalStore.open(
     {
@@ -142,8 +142,8 @@ async function preloadStore(dataDirectory: string, node: RealNode, epoch: number
       createdMs: 1_700_000_000_000,
       body: { bodyId: i.toString(16).padStart(32, '0') as BodyId, size: 0, sha256, where: 'inline', chunkCrcs: [] },
     };
-    const durable = store.accept(objectKey(name, KEY_BITS), name, version, record);
-    if (i % BATCH === 0) await durable;
+    const durableWrite = store.accept(objectKey(name, KEY_BITS), name, version, record);
+    if (i % PRELOAD_BATCH_SIZE === 0) await durableWrite;
   }
   await store.flushed();
   await store.close();
@@ -162,22 +162,22 @@ async function benchPages(
   query: (i: number) => string,
   read: (node: RealNode, query: string) => Promise<Page> = fetchPage,
 ): Promise<void> {
-  const times: number[] = [];
+  const latenciesMs: number[] = [];
   for (let i = 0; i < PAGES; i++) {
     const node = cluster.nodes[i % cluster.nodes.length] as RealNode;
     const startMs = performance.now();
     const { objects, commonPrefixes } = await read(node, query(i));
-    times.push(performance.now() - startMs);
+    latenciesMs.push(performance.now() - startMs);
     if (objects.length + commonPrefixes.length !== MAX_LIST_PAGE_SIZE)
       throw new Error(`${label}: unexpected page of ${objects.length} keys and ${commonPrefixes.length} prefixes`);
   }
-  times.sort((a, b) => a - b);
-  const p50Ms = times[PAGES >> 1] ?? NaN;
+  latenciesMs.sort((a, b) => a - b);
+  const p50Ms = latenciesMs[PAGES >> 1] ?? NaN;
   report({
     label: `listing: ${label}, pages/s`,
-    perSecond: (1000 * PAGES) / times.reduce((sum, ms) => sum + ms, 0),
+    perSecond: (1000 * PAGES) / latenciesMs.reduce((sum, ms) => sum + ms, 0),
     p50Ms,
-    p99Ms: times.at(-1) ?? NaN,
+    p99Ms: latenciesMs.at(-1) ?? NaN,
   });
 }
 

@@ -13,12 +13,12 @@ import { sumStreamedBytes, uploadObjects, findPendingWork, planObjects, pollUnti
 import type { Report } from './report.ts';
 
 const NODES = 5;
-const OUT_AFTER_SECONDS = 5;
+const AUTO_REMOVAL_DELAY_SECONDS = 5;
 const GIB = 2 ** 30;
 const SAMPLE_SIZE = 300;
 const REPAIR_TIMEOUT_MS = 3 * 3600 * 1000;
 export async function runRepairBench(report: Report, { gib }: { readonly gib: number }): Promise<void> {
-  const cluster = await RealRing.create({ isBuilt: true, flags: ['--out-after', String(OUT_AFTER_SECONDS)] });
+  const cluster = await RealRing.create({ isBuilt: true, flags: ['--out-after', String(AUTO_REMOVAL_DELAY_SECONDS)] });
   try {
     const bootstrapNode = await cluster.startNew([]);
     for (let i = 1; i < NODES; i++) await cluster.startNew([bootstrapNode]);
@@ -29,20 +29,20 @@ export async function runRepairBench(report: Report, { gib }: { readonly gib: nu
     );
 
     const objects = planObjects(gib * GIB);
-    const filledAt = performance.now();
+    const uploadStartedAt = performance.now();
     const storedBytes = await uploadObjects(cluster.nodes, objects);
     report({
       label: `repair: load ${gib} GiB, ${objects.length} objects, MB/s`,
-      perSecond: storedBytes / 1e6 / secondsSince(filledAt),
+      perSecond: storedBytes / 1e6 / secondsSince(uploadStartedAt),
     });
 
-    const victim = cluster.nodes[NODES - 1] as RealNode;
-    const survivors = cluster.nodes.filter((node) => node !== victim);
+    const failedNode = cluster.nodes[NODES - 1] as RealNode;
+    const survivors = cluster.nodes.filter((node) => node !== failedNode);
     const streamedBefore = await sumStreamedBytes(survivors);
     const killedAt = performance.now();
-    victim.kill('SIGKILL');
-    await victim.exited;
-    await rm(path.join(cluster.directory, 'data', `localhost_${victim.port}`), { recursive: true });
+    failedNode.kill('SIGKILL');
+    await failedNode.exited;
+    await rm(path.join(cluster.directory, 'data', `localhost_${failedNode.port}`), { recursive: true });
     await until(
       async () =>
         (await bootstrapNode.ring()).members.length < NODES || (await bootstrapNode.ring()).phase === 'moving',
@@ -55,7 +55,7 @@ export async function runRepairBench(report: Report, { gib }: { readonly gib: nu
     const streamingSeconds = secondsSince(startMs);
     const streamedBytes = (await sumStreamedBytes(survivors)) - streamedBefore;
     report({
-      label: `repair: seconds from kill to start of streaming (--out-after ${OUT_AFTER_SECONDS})`,
+      label: `repair: seconds from kill to start of streaming (--out-after ${AUTO_REMOVAL_DELAY_SECONDS})`,
       perSecond: detectionSeconds,
     });
     report({ label: 'repair: seconds from kill to full redundancy', perSecond: secondsSince(killedAt) });

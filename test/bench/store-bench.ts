@@ -1,6 +1,7 @@
 /**
  * Benchmarks the local store on a real disk: durable 4 KiB appends, recovery, large bodies, the name index and the key
- * index. Write results are compared with plain files using write and fdatasync.
+ * index. `stage` stores an uncommitted body; `promise` and `accept` are the two Paxos phases of a write. Write results
+ * are compared with plain files using write and fdatasync.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
@@ -176,25 +177,25 @@ async function benchStoreAppends(
 }
 
 async function benchRecovery(directory: string, report: Report): Promise<void> {
-  const registers = 100_000;
+  const keyCount = 100_000;
   const store = await openStore(directory);
-  for (let n = 0; n < registers; n++) {
+  for (let n = 0; n < keyCount; n++) {
     void store.stage(makeKey(n), makeBodyId(n), BODY.subarray(0, 256));
-    const durable = store.accept(makeKey(n), `bench/${n}`, BALLOT, makeRecord(makeBodyId(n)));
-    if (n % 1000 === 999) await durable;
+    const durableWrite = store.accept(makeKey(n), `bench/${n}`, BALLOT, makeRecord(makeBodyId(n)));
+    if (n % 1000 === 999) await durableWrite;
   }
   await store.close();
   const start = performance.now();
-  const recovered = await openStore(directory);
+  const recoveredStore = await openStore(directory);
   report({
-    label: 'recovery: registers/s (256 B bodies)',
-    perSecond: registers / ((performance.now() - start) / 1000),
+    label: 'recovery: keys/s (256 B bodies)',
+    perSecond: keyCount / ((performance.now() - start) / 1000),
   });
   const pages = measureRate(200, (n) => {
-    recovered.scanNames('bench/', { name: `bench/${10 + (n % 80)}`, isInclusive: true }, MAX_LIST_PAGE_SIZE);
+    recoveredStore.scanNames('bench/', { name: `bench/${10 + (n % 80)}`, isInclusive: true }, MAX_LIST_PAGE_SIZE);
   });
   report({ label: `listing: pages/s (${MAX_LIST_PAGE_SIZE} keys each)`, perSecond: pages });
-  await recovered.close();
+  await recoveredStore.close();
 }
 
 /** Measures sequential durable writes and reads of large bodies. Reads are served from the page cache. */
@@ -305,12 +306,12 @@ function benchIndex(report: Report): void {
     const total = after.external + after.heapUsed - before.external - before.heapUsed;
     report({ label: 'key index: heap and external bytes per key', perSecond: total / INDEX_ENTRIES });
   }
-  let found = 0;
+  let foundCount = 0;
   const lookupRate = measureRate(LOOKUP_COUNT, (n) => {
     const key = keys[(n * 7919) % INDEX_ENTRIES];
-    if (key !== undefined && index.find(key) !== null) found++;
+    if (key !== undefined && index.find(key) !== null) foundCount++;
   });
-  if (found !== LOOKUP_COUNT) throw new Error('the index lost keys');
+  if (foundCount !== LOOKUP_COUNT) throw new Error('the index lost keys');
   report({ label: `key index of ${INDEX_ENTRIES} keys: lookups/s`, perSecond: lookupRate });
 }
 

@@ -6,7 +6,7 @@ import { S3Gateway } from '../support/s3-gateway.ts';
 
 const BODY = `<Delete><Object><Key>a</Key></Object></Delete>`.padEnd(4_000_000);
 
-test('a user cannot buffer more than 32 MiB of XML bodies, and does not consume the limit of other users', async () => {
+test('each user can buffer at most 32 MiB of XML bodies, independently of other users', async () => {
   const gateway = await S3Gateway.start();
   const credential = await gateway.addUser('anna');
   await gateway.send('PUT', '/files');

@@ -134,7 +134,7 @@ const METHODS: Readonly<Record<Port, readonly string[]>> = {
 };
 const UNUSUAL_METHODS = ['OPTIONS', 'TRACE', 'CONNECT', 'PATCH', 'PROPFIND', 'QUERY', 'PRI', 'get', 'NONE', 'G\0T', ''];
 const UNUSUAL_VERSIONS = ['HTTP/1.0', 'HTTP/1.0', 'HTTP/1.0', 'HTTP/2.0', 'HTTP/0.9', 'http/1.1', 'ICE/1.0', ''];
-const TAGS = [
+const ETAGS = [
   '*',
   '"a"',
   'W/"a"',
@@ -175,9 +175,9 @@ const HEADERS: Readonly<Record<string, readonly string[]>> = {
     `bytes=-${'9'.repeat(400)}`,
     'bytes=131072-262144',
   ],
-  'If-Match': TAGS,
-  'If-None-Match': TAGS,
-  'If-Range': [...TAGS, ...DATES],
+  'If-Match': ETAGS,
+  'If-None-Match': ETAGS,
+  'If-Range': [...ETAGS, ...DATES],
   'If-Modified-Since': DATES,
   'If-Unmodified-Since': DATES,
   'Content-Type': [
@@ -271,36 +271,36 @@ export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
   const body = !hasBody
     ? ''
     : isForm
-      ? drawForm(random)
+      ? generateForm(random)
       : port === 'admin'
         ? pick(random, JSON_BODIES)
         : pick(random, ['', 'x', 'hello', 'hello', 'y'.repeat(5000), 'z'.repeat(MAX_INLINE_BODY_BYTES + 1)]);
   if (hasBody && chance(random, 0.1))
     headers.push(`Content-MD5: ${createHash('md5').update(body, 'latin1').digest('base64')}`);
-  const framed = !hasBody ? '' : frameBody(random, body, headers);
+  const framedBody = !hasBody ? '' : frameBody(random, body, headers);
   if (method === 'GET' && chance(random, 0.2)) headers.push(`Range: ${pick(random, HEADERS['Range'] ?? [])}`);
   const target = chance(random, 0.03)
     ? pick(random, ['*', 'x:80', 'http://x/v1/objects/a', 'http://', 'a', '', '/', '?', '/v1/objects#a', '/\0'])
-    : `${drawPath(random, port, isForm)}${drawQuery(random)}`;
+    : `${generatePath(random, port, isForm)}${generateQuery(random)}`;
   const lineEnd = chance(random, 0.01) ? '\n' : '\r\n';
   return Buffer.from(
     [
       `${method} ${target} ${chance(random, 0.03) ? pick(random, UNUSUAL_VERSIONS) : 'HTTP/1.1'}`,
       ...headers,
       '',
-      framed,
+      framedBody,
     ].join(lineEnd),
     'latin1',
   );
 }
 
-function drawPath(random: SimRandom, port: Port, isForm: boolean): string {
+function generatePath(random: SimRandom, port: Port, isForm: boolean): string {
   return port === 'admin' || chance(random, isForm ? 0.9 : 0.1)
     ? pick(random, PATHS[port])
     : `/v1/objects/${pick(random, chance(random, 0.2) ? UNUSUAL_NAMES : NAMES)}`;
 }
 
-function drawQuery(random: SimRandom): string {
+function generateQuery(random: SimRandom): string {
   const parts = Array.from(
     { length: chance(random, 0.8) ? 0 : 1 + random.below(3) },
     () => `${pick(random, PARAMETERS)}${pick(random, ['=', '=', '=', '', '=='])}${pick(random, VALUES)}`,
@@ -308,7 +308,7 @@ function drawQuery(random: SimRandom): string {
   return parts.length === 0 ? '' : `?${parts.join('&')}`;
 }
 
-function drawForm(random: SimRandom): string {
+function generateForm(random: SimRandom): string {
   const parts = Array.from({ length: random.below(4) }, () => `--b\r\n${pick(random, FORM_PARTS)}\r\n`);
   return `${parts.join('')}${chance(random, 0.9) ? '--b--\r\n' : ''}`;
 }

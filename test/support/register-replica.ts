@@ -34,20 +34,23 @@ export const live = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord =
   createdMs: 0,
 });
 
-/** A single-key replica that applies the production Paxos acceptor rules and is assumed to store every object body. */
+/**
+ * A single-key replica that applies the production Paxos acceptor rules and is assumed to store every object body.
+ * `watermark` is the lower bound on ballots that remains after a tombstone is purged.
+ */
 export class RegisterReplica {
   promised = ZERO_BALLOT;
   accepted: AcceptedValue | null = null;
   watermark = ZERO_BALLOT;
 
-  prepare(b: Ballot): PromiseReport {
+  prepare(proposedBallot: Ballot): PromiseReport {
     const state = {
       promised: this.promised,
       accepted: this.accepted?.ballot ?? ZERO_BALLOT,
       watermark: this.watermark,
     };
-    const isPromised = decidePrepare(state, b, ALL_RULES) === 'promise';
-    if (isPromised) this.promised = b;
+    const isPromised = decidePrepare(state, proposedBallot, ALL_RULES) === 'promise';
+    if (isPromised) this.promised = proposedBallot;
     return {
       state: isPromised ? 'promised' : 'rejected',
       promised: this.promised,
@@ -57,16 +60,16 @@ export class RegisterReplica {
     };
   }
 
-  accept(b: Ballot, record: ObjectRecord): 'accepted' | 'rejected' {
+  accept(proposedBallot: Ballot, record: ObjectRecord): 'accepted' | 'rejected' {
     const state = {
       promised: this.promised,
       accepted: this.accepted?.ballot ?? ZERO_BALLOT,
       watermark: this.watermark,
     };
-    const decision = decideAccept(state, b, true, ALL_RULES);
+    const decision = decideAccept(state, proposedBallot, true, ALL_RULES);
     if (decision === 'reject') return 'rejected';
-    this.promised = b;
-    this.accepted = { ballot: b, record };
+    this.promised = proposedBallot;
+    this.accepted = { ballot: proposedBallot, record };
     return 'accepted';
   }
 }

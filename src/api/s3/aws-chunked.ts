@@ -20,8 +20,8 @@ const CHUNK_HEADER = /^([0-9a-f]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?$/i;
 const LINE_FEED = 0x0a;
 
 export class AwsChunkedDecoder {
-  readonly #chain: ChunkChain | null;
-  /** Keyed by lowercase name. Verified once `isComplete` is true. The caller must check that none is missing. */
+  readonly #signingContext: ChunkChain | null;
+  /** Keyed by lowercase name. Verified once `isComplete` is true. The caller must check for missing trailers. */
   readonly trailers = new Map<string, string>();
   #state: 'header' | 'data' | 'data-end' | 'trailers' | 'complete' = 'header';
   #partialLine = '';
@@ -34,7 +34,7 @@ export class AwsChunkedDecoder {
 
   /** @param chain - Null if the chunks are unsigned. */
   constructor(chain: ChunkChain | null) {
-    this.#chain = chain;
+    this.#signingContext = chain;
     this.#previousSignature = chain?.signature ?? '';
   }
 
@@ -45,30 +45,30 @@ export class AwsChunkedDecoder {
   /**
    * Decodes the next bytes of the body.
    *
-   * @returns The object data in them. Large chunks are views of `bytes`; small ones are merged.
+   * @returns The decoded object data. Large chunks share memory with `bytes`; small chunks are merged.
    * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
    */
   push(bytes: Buffer): Buffer[] {
     const decoded = new ChunkQueue();
-    let at = 0;
-    while (at < bytes.length) {
+    let offset = 0;
+    while (offset < bytes.length) {
       if (this.#state === 'data') {
-        const data = bytes.subarray(at, at + this.#bytesLeft);
+        const data = bytes.subarray(offset, offset + this.#bytesLeft);
         this.#digest?.update(data);
         decoded.push(data);
-        at += data.length;
+        offset += data.length;
         this.#bytesLeft -= data.length;
         if (this.#bytesLeft === 0) this.#state = 'data-end';
         continue;
       }
-      const end = bytes.indexOf(LINE_FEED, at);
-      const line = this.#partialLine + bytes.toString('latin1', at, end < 0 ? bytes.length : end);
+      const end = bytes.indexOf(LINE_FEED, offset);
+      const line = this.#partialLine + bytes.toString('latin1', offset, end < 0 ? bytes.length : end);
       if (line.length > MAX_LINE_BYTES) throw malformedChunkError('line too long');
       if (this.#state === 'complete' && line !== '' && line !== '\r')
         throw malformedChunkError('data after the final chunk');
       this.#partialLine = end < 0 ? line : '';
       if (end < 0) break;
-      at = end + 1;
+      offset = end + 1;
       const hasCarriageReturn = line.endsWith('\r');
       this.#parseLine(hasCarriageReturn ? line.slice(0, -1) : line);
       this.#isAfterBareLineFeed = !hasCarriageReturn;
@@ -88,7 +88,8 @@ export class AwsChunkedDecoder {
     if (this.#state === 'complete') return;
     if (line !== '') return this.#parseTrailer(line);
     // minio-go ends its checksum trailer with LF CRLF, which looks like a blank line before the trailer signature.
-    const isSignaturePending = this.#chain !== null && this.trailers.size > 0 && !this.trailers.has(TRAILER_SIGNATURE);
+    const isSignaturePending =
+      this.#signingContext !== null && this.trailers.size > 0 && !this.trailers.has(TRAILER_SIGNATURE);
     if (this.#isAfterBareLineFeed && isSignaturePending) return;
     this.#verifyTrailers();
     this.#state = 'complete';
@@ -99,17 +100,17 @@ export class AwsChunkedDecoder {
     if (size === undefined) throw malformedChunkError('invalid chunk header');
     this.#bytesLeft = parseInt(size, 16);
     this.#chunkSignature = signature;
-    this.#digest = this.#chain === null ? null : createHash('sha256');
+    this.#digest = this.#signingContext === null ? null : createHash('sha256');
     if (this.#bytesLeft === 0) this.#verifyChunk();
     this.#state = this.#bytesLeft === 0 ? 'trailers' : 'data';
   }
 
   #parseTrailer(line: string): void {
-    const at = line.indexOf(':');
-    if (at < 0) throw malformedChunkError('invalid trailer');
-    const name = trimHeaderValue(line.slice(0, at)).toLowerCase();
+    const offset = line.indexOf(':');
+    if (offset < 0) throw malformedChunkError('invalid trailer');
+    const name = trimHeaderValue(line.slice(0, offset)).toLowerCase();
     if (this.trailers.has(name)) throw malformedChunkError('repeated trailer');
-    this.trailers.set(name, trimHeaderValue(line.slice(at + 1)));
+    this.trailers.set(name, trimHeaderValue(line.slice(offset + 1)));
   }
 
   #verifyChunk(): void {
@@ -126,8 +127,8 @@ export class AwsChunkedDecoder {
   }
 
   #verifySignature(algorithm: string, digests: readonly string[], signature: string): void {
-    if (this.#chain === null) return;
-    const { key, timestamp, scope } = this.#chain;
+    if (this.#signingContext === null) return;
+    const { key, timestamp, scope } = this.#signingContext;
     const text = [algorithm, timestamp, scope, this.#previousSignature, ...digests].join('\n');
     this.#previousSignature = createHmac('sha256', key).update(text).digest('hex');
     if (!constantTimeEqual(this.#previousSignature, signature))

@@ -52,7 +52,7 @@ function planNextProcess(
   const flags = [
     ['--host', newHost],
     ...(address.port === DEFAULT_SETTINGS.port ? [] : [['--port', String(address.port)]]),
-    // The default ports are already in use on this machine.
+    // This node already uses the default ports on this machine, so let the OS choose free ports.
     ...(isElsewhere
       ? []
       : [

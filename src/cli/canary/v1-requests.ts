@@ -1,9 +1,9 @@
 /**
- * The canary's /v1 requests. Each goes to a random gateway and is not retried, because a retry would hide the failure
- * being measured.
+ * Requests that the canary (a synthetic monitoring client) sends to the native /v1 API. Each request goes to a random
+ * gateway and is not retried, because a retry would hide the failure being measured.
  *
- * A write's outcome is unknown after a timeout, a broken connection or an ambiguous response. It is definitely not
- * applied if the connection was refused or the node reports `not-applied`.
+ * A write's outcome is unknown after a timeout, a broken connection or an ambiguous response. The write is definitely
+ * not applied if the connection was refused or the node reports `not-applied`.
  *
  * Responses that do not come from a node, such as a proxy's 404 or 200 page, are never treated as object state.
  */
@@ -55,7 +55,7 @@ const keyPageSchema = z.object({ objects: z.array(listPageSchema.shape.objects.e
 export class V1Requests {
   readonly #http: HttpClient;
   readonly #random: Random;
-  readonly #keys: IdempotencyKeyGenerator;
+  readonly #idempotencyKeys: IdempotencyKeyGenerator;
   readonly #options: CanaryRequestOptions;
 
   constructor(
@@ -64,7 +64,7 @@ export class V1Requests {
   ) {
     this.#http = deps.http;
     this.#random = deps.random;
-    this.#keys = new IdempotencyKeyGenerator(deps);
+    this.#idempotencyKeys = new IdempotencyKeyGenerator(deps);
     this.#options = options;
   }
 
@@ -109,18 +109,18 @@ export class V1Requests {
     body: Buffer | null,
   ): Promise<CanaryWriteResult> {
     const send = (): Promise<HttpResponse> =>
-      this.#send(method, name, { ...headers, 'idempotency-key': this.#keys.next() }, body);
+      this.#send(method, name, { ...headers, 'idempotency-key': this.#idempotencyKeys.next() }, body);
     try {
       const response = await send();
       const code = parseProblem(response.body)?.code;
-      // A node returns either of these codes if clock skew puts the idempotency key's timestamp out of range. That is
-      // not a storage failure, so resend once.
+      // Clock skew can make the idempotency key's timestamp too old (DHT_ERR_EARLIER_TRY_UNKNOWN) or too new
+      // (DHT_ERR_KEY_TIME_AHEAD). Neither is a storage failure, so resend once.
       if (code === 'DHT_ERR_EARLIER_TRY_UNKNOWN')
         return toWriteResult(method, await this.#send(method, name, headers, body));
-      const isKeyAhead = code === 'DHT_ERR_KEY_TIME_AHEAD';
+      const isTimestampInFuture = code === 'DHT_ERR_KEY_TIME_AHEAD';
       return toWriteResult(
         method,
-        isKeyAhead && this.#keys.syncClock(response.headers.get('date')) ? await send() : response,
+        isTimestampInFuture && this.#idempotencyKeys.syncClock(response.headers.get('date')) ? await send() : response,
       );
     } catch (error) {
       const isUnsent = error instanceof NoResponseError && !error.mayHaveArrived;
@@ -169,7 +169,7 @@ function toWriteResult(method: 'PUT' | 'DELETE', response: HttpResponse): Canary
   if (problem?.code === 'DHT_ERR_PRECONDITION_FAILED') return { kind: 'conflict' };
   const reason = describeResponse(response);
   if (problem?.outcome === 'not-applied') return { kind: status >= 500 ? 'unavailable' : 'error', reason };
-  // A 3xx or 4xx is a definite rejection. Any other status may hide a write that a node applied.
+  // A 3xx or 4xx is a definite rejection. With any other status, the write may have been applied.
   return { kind: status >= 300 && status < 500 && problem?.outcome !== 'unknown' ? 'error' : 'unknown', reason };
 }
 

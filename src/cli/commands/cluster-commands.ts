@@ -2,7 +2,8 @@
  * `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port.
  *
  * The field names are those of the public API: `M` is the number of bits in a ring position, `key` is a ring position,
- * `arcs` are token ranges, and `refusal` is the reason for a rejection. A layout is a numbered cluster configuration.
+ * `arcs` are token ranges, `holds` is the version that a replica stores, and `refusal` is the reason for a rejection. A
+ * layout is a numbered cluster configuration.
  */
 import type { Command } from 'commander';
 import { z } from 'zod';
@@ -16,12 +17,13 @@ import { formatBytes, formatTable, printResult } from './output.ts';
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });
 const neighborsSchema = nodeSchema.pick({ host: true, port: true, successor: true, predecessor: true });
 const removalPreviewSchema = previewSchema.omit({ command: true, bytesPerSecond: true, isPaceMeasured: true });
-// `trouble` is the API's field name for the description of a down member, and `arcs` for token ranges.
+// `trouble` describes why a member is down. `ownedShare` and `heldShare` are the fractions of the ring for which the
+// member is the primary replica and any replica.
 const memberSchema = ringSchema.shape.members.element
   .pick({ name: true, state: true, liveness: true, key: true, zone: true, trouble: true })
   .partial({ trouble: true })
   .extend({ isVoter: z.boolean(), ownedShare: z.number(), heldShare: z.number() });
-// `moves` is the API's field name for rebalance progress.
+// `moves` is the rebalance progress, and `safety` is the health summary.
 const statusSchema = ringSchema
   .pick({ epoch: true, phase: true, M: true, replicationFactor: true, arcs: true, moves: true })
   .extend({

@@ -1,11 +1,11 @@
 /**
- * Paxos acceptor for cluster layouts. The layout of epoch e + 1 is chosen by one instance of single-decree Paxos among
- * the voters of layout e. A node keeps acceptor state (its slot) only for the instance after its own layout, and clears
- * it when it adopts a newer layout.
+ * Paxos acceptor for layouts (numbered cluster configurations). The layout of epoch e + 1 is chosen by one instance of
+ * single-decree Paxos among the voters of layout e. A node keeps acceptor state (its slot) only for the instance that
+ * chooses the next layout, and clears the slot when it adopts a newer layout.
  *
- * If a request carries a newer layout, the node must durably adopt it before reading the slot. If the local layout is
- * newer, the node replies with it. The caller executes each step and must persist the slot before sending the reply.
- * Source: [PaxosSimple] "Choosing a Value"; protocol L1.
+ * If a request carries a newer layout, the node must durably adopt that layout before reading the slot. If the local
+ * layout is newer, the node returns it in the reply. The caller executes each step and must persist the slot before
+ * sending the reply. Source: [PaxosSimple] "Choosing a Value"; protocol L1.
  */
 import { assert, assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';

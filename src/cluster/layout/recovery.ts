@@ -57,8 +57,8 @@ export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): Re
 }
 
 /** Whether the nodes that are in `live` but not in `except` form a quorum for at least one token range. */
-export function hasQuorumWithout(layout: Layout, live: ReadonlySet<NodeId>, except: ReadonlySet<NodeId>): boolean {
-  const isAvailable = (nodeId: NodeId): boolean => live.has(nodeId) && !except.has(nodeId);
+export function hasQuorumWithout(layout: Layout, live: ReadonlySet<NodeId>, excluded: ReadonlySet<NodeId>): boolean {
+  const isAvailable = (nodeId: NodeId): boolean => live.has(nodeId) && !excluded.has(nodeId);
   return getAllReplicaSets(layout).some(
     (sets) => isMajority(sets.old, isAvailable) && isMajority(sets.new, isAvailable),
   );
@@ -77,8 +77,8 @@ export function buildRecoveryLayout(
   const lost = layout.members
     .filter((member) => lostIds.has(member.nodeId))
     .map((member) => ({ ...member, state: 'lost' as const }));
-  const getOldSet = (sets: ReplicaSets): { readonly old: readonly NodeId[]; readonly skipsDiscard: boolean } => {
-    // A majority of the pre-rebalance replica set holds every acknowledged write, even during a rebalance.
+  const getSourceSet = (sets: ReplicaSets): { readonly old: readonly NodeId[]; readonly skipsDiscard: boolean } => {
+    // Even during a rebalance, any majority of the previous replica set includes every acknowledged write.
     if (isMajority(sets.old, (nodeId) => !lostIds.has(nodeId))) return { old: sets.old, skipsDiscard: false };
     const remaining = sets.all.filter((nodeId) => !lostIds.has(nodeId));
     if (remaining.length > 0)
@@ -97,7 +97,7 @@ export function buildRecoveryLayout(
       skipsDiscard: true,
     };
   };
-  const ranges: LayoutRange[] = computeRecoveryRanges(layout, survivors, record.epoch, getOldSet);
+  const ranges: LayoutRange[] = computeRecoveryRanges(layout, survivors, record.epoch, getSourceSet);
   return {
     ...layout,
     epoch: record.epoch,
@@ -113,8 +113,8 @@ export function buildRecoveryLayout(
 }
 
 /** Pads `remaining` with lost members so that a majority of the result requires all of `remaining`. */
-function padWithLostMembers(remaining: readonly NodeId[], others: readonly NodeId[]): readonly NodeId[] {
-  return [...remaining, ...others.slice(0, remaining.length - 1)];
+function padWithLostMembers(remaining: readonly NodeId[], lostMembers: readonly NodeId[]): readonly NodeId[] {
+  return [...remaining, ...lostMembers.slice(0, remaining.length - 1)];
 }
 
 function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
@@ -125,8 +125,8 @@ function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
 }
 
 /**
- * @param mustComplete - True for a recovery layout. Its rebalance cannot be aborted, so the target replica set needs a
- *   majority as well.
+ * @param mustComplete - True for a recovery layout, whose rebalance cannot be aborted. The target replica set then
+ *   needs a majority as well.
  */
 function hasMajorities(sets: ReplicaSets, lostIds: ReadonlySet<NodeId>, mustComplete: boolean): boolean {
   const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);

@@ -1,6 +1,6 @@
 /**
- * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch is the version of the cluster layout. It comes first so
- * that a round from an older layout never outranks one from a newer layout, regardless of clock skew. The ballot of the
+ * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch is the version of the cluster configuration. It is
+ * compared first, so a ballot from a newer configuration is always higher, regardless of clock skew. The ballot of the
  * write that created a value is also the value's version and ETag. Re-proposing a value changes its accepted ballot but
  * not its version.
  *

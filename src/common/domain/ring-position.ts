@@ -1,7 +1,6 @@
 /**
- * A position on the hash ring: an integer in [0, 2^keyBits). Positions determine placement only. An object is
- * identified by its full name, and by its 160-bit ObjectKey in the index.
- * Source: [Chord] "The Base Chord Protocol".
+ * A position (token) on the hash ring: an integer in [0, 2^keyBits). Positions determine placement only. An object is
+ * identified by its full name, and by its 160-bit ObjectKey in the index. Source: [Chord] "The Base Chord Protocol".
  */
 import type { Brand } from './ids.ts';
 
@@ -10,7 +9,7 @@ export type Position = Brand<number, 'Position'>;
 export const MIN_KEY_BITS = 8;
 export const MAX_KEY_BITS = 48;
 
-/** Precomputed because `**` calls into the C library and these are on the request path. */
+/** Precomputed because `**` is slow and ring sizes are needed for every request. */
 const POWERS_OF_TWO = Array.from({ length: MAX_KEY_BITS + 1 }, (_, bits) => 2 ** bits);
 
 export function ringSize(keyBits: number): number {
@@ -31,8 +30,8 @@ export interface TokenRange {
 
 /** Returns the clockwise distance from `from` to `to`, or 0 if they are equal. */
 export function clockwiseDistance(from: number, to: number, keyBits: number): number {
-  const d = to - from;
-  return d >= 0 ? d : d + ringSize(keyBits);
+  const distance = to - from;
+  return distance >= 0 ? distance : distance + ringSize(keyBits);
 }
 
 /**

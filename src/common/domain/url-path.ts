@@ -11,8 +11,8 @@ export function hasDotSegment(key: string): boolean {
 }
 
 /**
- * Percent-encodes a key for a URL path. A key with dot segments becomes a single segment, which clients leave alone.
- * The keys "." and ".." have no such encoding.
+ * Percent-encodes a key for a URL path. If the key has dot segments, its slashes are encoded too, so that clients do
+ * not normalize the path. The keys "." and ".." cannot be protected this way.
  */
 export function encodeKeyPath(key: string): string {
   const encoded = encodeURIComponent(key.toWellFormed());

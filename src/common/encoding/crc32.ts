@@ -4,19 +4,19 @@
  */
 import { crc32 as zlibCrc32 } from 'node:zlib';
 
-/** Size from which the native speedup outweighs its call overhead. */
+/** For smaller inputs, the overhead of the native call outweighs its speedup. */
 const MIN_ACCELERATED_BYTES = 1024;
 
-const accelerated = await import('@node-rs/crc32').then(
-  (loaded) => loaded.crc32,
+const nativeCrc32 = await import('@node-rs/crc32').then(
+  (addon) => addon.crc32,
   () => null,
 );
 
-export const IS_CRC32_ACCELERATED = accelerated !== null;
+export const IS_CRC32_ACCELERATED = nativeCrc32 !== null;
 
 /** @param initial - The checksum of the preceding bytes. */
 export function crc32(bytes: Uint8Array, initial = 0): number {
-  return accelerated === null || bytes.length < MIN_ACCELERATED_BYTES
+  return nativeCrc32 === null || bytes.length < MIN_ACCELERATED_BYTES
     ? zlibCrc32(bytes, initial)
-    : accelerated(bytes, initial);
+    : nativeCrc32(bytes, initial);
 }

@@ -42,7 +42,10 @@ export interface UploadFanOutOptions extends UploadSenderOptions {
 }
 
 export type FanOutResult =
-  /** `holders` grows as slower replicas finish. */
+  /**
+   * `holders` lists the replicas that store the verified body (sender state 'held'). It grows as slower replicas
+   * finish.
+   */
   | { readonly kind: 'staged'; readonly body: RecordBody; readonly holders: readonly NodeId[] }
   /** Nothing was proposed, and the upload was aborted on all replicas. */
   | ({ readonly kind: 'rejected' } & WriteRejection);
@@ -61,7 +64,7 @@ interface Replica {
 export class UploadFanOut {
   readonly #sleeper: Sleeper;
   readonly #options: UploadFanOutOptions;
-  readonly #sets: ReplicaSets;
+  readonly #replicaSets: ReplicaSets;
   readonly #bodyId: BodyId;
   readonly #replicas: readonly Replica[];
   readonly #holders: NodeId[] = [];
@@ -83,7 +86,7 @@ export class UploadFanOut {
     this.#sleeper = deps.sleeper;
     this.#startedAt = deps.sleeper.clock.monotonicNow();
     this.#options = options;
-    this.#sets = sets;
+    this.#replicaSets = sets;
     this.#bodyId = bodyId;
     const onChange = (): void => {
       this.#onChange();
@@ -129,8 +132,8 @@ export class UploadFanOut {
       }
       source.free?.(buffer);
     }
-    const rest = splitter.flush();
-    if (rest !== null) push(rest);
+    const finalChunk = splitter.flush();
+    if (finalChunk !== null) push(finalChunk);
     const size = this.#readBytes;
     const sha256 = digest.digest('hex');
     const rejection = check(size, () => sha256);
@@ -161,17 +164,18 @@ export class UploadFanOut {
   }
 
   /**
-   * Waits until a quorum has window space, then briefly for lagging replicas. Returns false if no quorum is possible.
+   * Waits until a quorum is within the flow-control window, then waits briefly for lagging replicas. Returns false if
+   * no quorum is possible.
    */
   async #waitForWindow(): Promise<boolean> {
     const { windowBytes, lagBytes } = this.#options;
     const { clock } = this.#sleeper;
     for (;;) {
       if (!(await this.#waitForQuorum(({ ackedBytes }) => this.#readBytes - ackedBytes < windowBytes))) return false;
-      const laggards = this.#replicas.filter(
+      const laggingReplicas = this.#replicas.filter(
         ({ sender }) => sender.state === 'sending' && this.#readBytes - sender.ackedBytes > lagBytes,
       );
-      if (laggards.length === 0) return true;
+      if (laggingReplicas.length === 0) return true;
       const now = clock.monotonicNow();
       const graceMs = Math.min(
         BASE_GRACE_MS,
@@ -179,7 +183,7 @@ export class UploadFanOut {
       );
       const change = graceMs <= 0 ? null : await this.#sleeper.withTimeout(this.#waitForChange(), graceMs);
       this.#waitedMs += elapsedMs(now, clock.monotonicNow());
-      if (change === null) for (const { sender } of laggards) sender.drop();
+      if (change === null) for (const { sender } of laggingReplicas) sender.drop();
     }
   }
 
@@ -201,10 +205,13 @@ export class UploadFanOut {
     });
   }
 
-  /** Waits until a joint quorum of senders satisfies the predicate. Returns false if too many were dropped. */
+  /**
+   * Waits until a quorum of senders satisfies the predicate (during a rebalance, in both the old and the new replica
+   * set). Returns false if too many senders were dropped.
+   */
   async #waitForQuorum(predicate: (sender: UploadSender) => boolean): Promise<boolean> {
     for (;;) {
-      const quorum = new JointQuorum(this.#sets);
+      const quorum = new JointQuorum(this.#replicaSets);
       for (const { nodeId, sender } of this.#replicas) {
         if (sender.state === 'dropped') quorum.fail(nodeId);
         else if (predicate(sender)) quorum.add(nodeId);

@@ -36,8 +36,8 @@ export function mapBucketsToRanges(
 }
 
 /**
- * Converts a span of scaled positions to a token range, or null if it is empty. A range excludes `from`, so one that
- * starts at token 0 uses the ring's last token as `from`.
+ * Converts a span of scaled positions to a token range, or null if the span contains no token. Token ranges exclude
+ * `from`, so a span that starts at token 0 uses the ring's last token as `from`.
  */
 function toTokenRange({ first, last }: Span, keyBits: number): TokenRange | null {
   const step = 2 ** (MAX_KEY_BITS - keyBits);

@@ -1,11 +1,11 @@
 /**
- * In-memory store for hinted handoff. A hint records the key and ballot of a write that a replica missed. It holds no
- * data and never counts toward a quorum, so losing one only delays repair until the next anti-entropy pass. Hints are
- * dropped, and counted, when the store is full, after `ageMaxMs`, or when their node leaves the cluster.
+ * In-memory store for hinted handoff. A hint records the key and Paxos ballot of a write that a replica missed. It
+ * holds no data and never counts toward a quorum, so a lost hint only delays repair until the next anti-entropy pass.
+ * Hints are dropped when the store is full, after `ageMaxMs`, or when their target node leaves the cluster.
  *
- * Cost: about 250 bytes per key and node; only the newest ballot is kept. Rejected alternatives: hints with bodies (a
- * second store to keep consistent), and an on-disk hint log (an fsync per write during an outage, to save a comparison
- * that takes seconds). Source: [Dynamo07] "Hinted handoff"; protocol#hints.
+ * Cost: about 250 bytes per key and node; only the newest ballot is kept. Hints omit object data, which would be a
+ * second store to keep consistent. They are not persisted, which would cost an fsync per write during an outage and
+ * save only seconds of anti-entropy. Source: [Dynamo07] "Hinted handoff"; protocol#hints.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots } from '../../common/domain/ballot.ts';
@@ -112,15 +112,15 @@ export class HintStore {
 
   prune(isMember: (nodeId: NodeId) => boolean, now: WallMs): void {
     for (const [nodeId, hints] of this.#hints) {
-      const isGone = !isMember(nodeId);
+      const hasLeftCluster = !isMember(nodeId);
       let droppedCount = 0;
       for (const [key, { at }] of hints) {
-        if (!isGone && now - at <= this.#options.ageMaxMs) break;
+        if (!hasLeftCluster && now - at <= this.#options.ageMaxMs) break;
         hints.delete(key);
         droppedCount++;
       }
       this.#count -= droppedCount;
-      if (droppedCount > 0) this.#onDrop(isGone ? 'left' : 'expired', droppedCount);
+      if (droppedCount > 0) this.#onDrop(hasLeftCluster ? 'left' : 'expired', droppedCount);
       if (hints.size === 0) this.#hints.delete(nodeId);
     }
   }

@@ -1,6 +1,7 @@
 /**
- * Loads the full records of listed objects in batches, each from one replica and preferably from this node. Falls back
- * to a linearizable read if the record has been replaced or the replica does not support the RPC.
+ * Loads the full records of listed objects in batches, using the `describe` RPC. Each batch goes to one replica,
+ * preferably this node. Falls back to a linearizable read if a record has been replaced or the replica does not support
+ * the RPC.
  */
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -22,7 +23,7 @@ export type ReadName = (name: string, deadline: MonotonicMs) => Promise<GetOutco
 
 const READ_CONCURRENCY = 32;
 
-/** Resolves to a record or null for every entry, or to an error message if one cannot be read. */
+/** Resolves to a record or null for every entry, or to an error message if any record cannot be read. */
 export async function loadListedRecords(
   context: OperationContext,
   read: ReadName,
@@ -38,14 +39,14 @@ export async function loadListedRecords(
   );
   const remaining = entries.filter(({ name }) => !recordsByName.has(name));
   let readError = '';
-  const reader = async (): Promise<void> => {
+  const readRemaining = async (): Promise<void> => {
     for (let next = remaining.pop(); next !== undefined && readError === ''; next = remaining.pop()) {
       const outcome = await read(next.name, deadline);
       if (outcome.kind === 'unavailable') readError = `cannot read "${next.name}": ${outcome.detail}`;
       else recordsByName.set(next.name, outcome.kind === 'found' ? outcome.record : null);
     }
   };
-  await Promise.all(Array.from({ length: Math.min(READ_CONCURRENCY, remaining.length) }, reader));
+  await Promise.all(Array.from({ length: Math.min(READ_CONCURRENCY, remaining.length) }, readRemaining));
   return readError === '' ? recordsByName : readError;
 }
 

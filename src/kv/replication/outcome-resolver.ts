@@ -3,7 +3,7 @@
  * replicas and could otherwise become visible days later. The resolver runs a write-back (a Paxos round that
  * re-proposes the current value) and retries it with backoff until some value is chosen.
  *
- * Keys beyond `pendingMax` are dropped; the next read or write of the key resolves them too. Source: protocol#writes.
+ * At most `pendingMax` keys are tracked. Any other key is resolved by its next read or write. Source: protocol#writes.
  */
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 

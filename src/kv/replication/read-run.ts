@@ -1,14 +1,14 @@
 /**
  * Runs one linearizable read. It requests the record and inline body from one replica (this node if possible), and only
- * the accepted ballot from enough other replicas to form a quorum. If the ballots match, the read completes in one
- * round trip.
+ * the accepted Paxos ballot from enough other replicas to form a quorum. If the ballots match (the decision is
+ * 'settled'), the read completes in one round trip.
  *
- * If the ballots differ, or a replica fails or exceeds `readHedgeDelayMs`, the remaining replicas are queried. If they
- * still disagree after another `readHedgeDelayMs`, a write-back re-proposes the highest value in a full Paxos round.
- * Without a quorum, the read backs off and restarts.
+ * If the ballots differ ('split'), or a replica fails or exceeds `readHedgeDelayMs`, the remaining replicas are
+ * queried. If they still disagree after another `readHedgeDelayMs`, a write-back re-proposes the highest value in a
+ * full Paxos round. Without a quorum, the read backs off and restarts.
  *
- * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has it,
- * the read restarts. Source: protocol#reads, R8.
+ * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has the
+ * body, the read restarts. Source: protocol#reads, R8.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -68,7 +68,7 @@ export class ReadRun {
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
   readonly #writeBack: (done: (outcome: WriteRunResult) => void) => void;
-  readonly #done: (outcome: GetOutcome) => void;
+  readonly #onComplete: (outcome: GetOutcome) => void;
   #round: Round | null = null;
   #attempt = 0;
 
@@ -90,14 +90,14 @@ export class ReadRun {
     this.#startedAt = context.clock.monotonicNow();
     this.#deadline = deadline;
     this.#writeBack = writeBack;
-    this.#done = done;
+    this.#onComplete = done;
   }
 
   begin(): void {
     const view = this.#context.views.current();
     this.#round = null;
     if (view === null || getRemainingMs(this.#context, this.#deadline) === 0) {
-      this.#done(
+      this.#onComplete(
         view === null
           ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
           : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' },
@@ -175,8 +175,8 @@ export class ReadRun {
    * differ. Replies are held until the first record arrives.
    */
   #matchBallots(round: Round): void {
-    const compared = round.ballotReplies.splice(0);
-    for (const { id, accepted } of compared) {
+    const pendingReplies = round.ballotReplies.splice(0);
+    for (const { id, accepted } of pendingReplies) {
       if (round !== this.#round) return;
       const { highest } = round.tally;
       if (isZeroBallot(accepted)) this.#recordReply(round, id, null);
@@ -199,7 +199,7 @@ export class ReadRun {
       round.readsInFlight--;
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
       if (reply?.kind === 'stale-epoch') {
-        this.#onStale(round, id, reply, () => {
+        this.#onStaleEpoch(round, id, reply, () => {
           this.#requestRecord(round, id, wantBody);
         });
         return;
@@ -247,7 +247,7 @@ export class ReadRun {
         return;
       case 'split':
         if (round.outstanding > 0 && !round.isHedgeDelayExpired) this.#startHedgeTimer(round);
-        else this.#settleByWriteBack(round);
+        else this.#resolveByWriteBack(round);
         return;
       case 'settled':
         if (this.#needsBody(tally.highest) && round.isBodyPending && !round.isHedgeDelayExpired)
@@ -281,7 +281,7 @@ export class ReadRun {
   }
 
   /**
-   * Queries the remaining replicas after `readHedgeDelayMs`. After a second period, proceeds with the replies received.
+   * Queries the remaining replicas after `readHedgeDelayMs`. After a second delay, proceeds with the replies received.
    */
   #startHedgeTimer(round: Round): void {
     round.hedgeTimer ??= this.#context.timers.after(this.#context.options.readHedgeDelayMs, () => {
@@ -313,7 +313,7 @@ export class ReadRun {
     });
   }
 
-  #settleByWriteBack(round: Round): void {
+  #resolveByWriteBack(round: Round): void {
     this.#endRound(round);
     this.#writeBack((outcome) => {
       this.#context.repair.onReadRepair(outcome.kind === 'settled');
@@ -328,7 +328,7 @@ export class ReadRun {
     this.#endRound(round);
     if (value === null || value.record.kind === 'tombstone') {
       this.#context.retries.recordSuccess();
-      this.#done({ kind: 'absent' });
+      this.#onComplete({ kind: 'absent' });
       return;
     }
     const { record } = value;
@@ -337,7 +337,7 @@ export class ReadRun {
       return;
     }
     if (record.body.where === 'file') {
-      this.#deliverLarge(round, record, holders);
+      this.#deliverLargeBody(round, record, holders);
       return;
     }
     const bodyReply = round.bodyReply;
@@ -365,7 +365,7 @@ export class ReadRun {
   }
 
   /** Completes only if a replica still has the body. Otherwise the object was replaced, and the read restarts. */
-  #deliverLarge(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
+  #deliverLargeBody(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
     const timeoutMs = Math.max(
       1,
       Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
@@ -379,15 +379,15 @@ export class ReadRun {
 
   #completeStreamed(record: LiveRecord, open: OpenBody): void {
     this.#context.retries.recordSuccess();
-    this.#done({ kind: 'found', record, body: null, open, isStalePossible: false });
+    this.#onComplete({ kind: 'found', record, body: null, open, isStalePossible: false });
   }
 
   #completeInline(record: LiveRecord, body: Buffer): void {
     this.#context.retries.recordSuccess();
-    this.#done({ kind: 'found', record, body, open: openBytes(body), isStalePossible: false });
+    this.#onComplete({ kind: 'found', record, body, open: openBytes(body), isStalePossible: false });
   }
 
-  #onStale(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {
+  #onStaleEpoch(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {
     const { layout } = round.view;
     if (round.layoutSentTo?.includes(id) === true) {
       this.#recordReply(round, id, 'failed');

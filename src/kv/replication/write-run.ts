@@ -36,7 +36,7 @@ import {
 } from './operation-context.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
 
-/** The cluster view and accepting replicas of the final round, which are reported to the client. */
+/** The cluster view and the accepting replicas (`chosenBy`) of the final round, which are reported to the client. */
 export interface FinalRound {
   readonly view: ClusterView;
   readonly sets: ReplicaSets;
@@ -53,8 +53,8 @@ export interface WriteRequester {
 export type WriteRunResult =
   | { readonly kind: 'settled'; readonly result: WriteResult; readonly round: FinalRound }
   /**
-   * The write timed out, had no layout, lost its body, or was abandoned by the client before being proposed. If
-   * `isProposed` is true, it may still take effect.
+   * The write timed out, the node has not joined a cluster, the body was lost, or the client disconnected before the
+   * proposal. If `isProposed` is true, the write may still take effect.
    */
   | {
       readonly kind: 'aborted';
@@ -74,7 +74,9 @@ interface Round {
   readonly sets: ReplicaSets;
   readonly position: Position;
   readonly ballot: Ballot;
-  /** Replicas with which layouts were exchanged in this round. Each gets one exchange. */
+  /**
+   * Replicas with which the layout (cluster configuration) was exchanged. At most one exchange per replica and round.
+   */
   layoutSentTo: NodeId[] | null;
   /** Replicas to which the request could not be sent. */
   unsent: NodeId[] | null;
@@ -94,7 +96,7 @@ export class WriteRun {
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
   readonly #requester: WriteRequester;
-  readonly #done: (outcome: WriteRunResult) => void;
+  readonly #onComplete: (outcome: WriteRunResult) => void;
   #round: Round | null = null;
   /** Null until a replica reports the body missing. */
   #downloadProgress: DownloadProgress | null = null;
@@ -119,7 +121,7 @@ export class WriteRun {
     this.#deadline = deadline;
     this.#operation = new WriteOperation(intent, context.rules);
     this.#requester = requester;
-    this.#done = done;
+    this.#onComplete = done;
   }
 
   /** Starts a round with a ballot above `conflictingBallot`. */
@@ -129,7 +131,7 @@ export class WriteRun {
     const view = views.current();
     this.#round = null;
     if (view === null || getRemainingMs(this.#context, this.#deadline) === 0) {
-      this.#end({
+      this.#finish({
         kind: 'aborted',
         isProposed: this.#operation.hasProposed,
         reason: view === null ? 'no-layout' : 'no-quorum',
@@ -137,7 +139,7 @@ export class WriteRun {
       return;
     }
     const isFirstProposal = !this.#operation.hasProposed;
-    if (this.#endIfAbandoned(isFirstProposal)) return;
+    if (this.#abortIfAbandoned(isFirstProposal)) return;
     const { layout } = view;
     const position = getNamePosition(this.#name, layout.keyBits);
     const sets = findReplicaSets(layout, position);
@@ -178,7 +180,7 @@ export class WriteRun {
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
       if (reply?.kind === 'prepare-reply') this.#executeStep(round, this.#operation.onPrepareReply(id, reply));
       else if (reply?.kind === 'stale-epoch')
-        this.#onStale(
+        this.#onStaleEpoch(
           round,
           id,
           reply,
@@ -209,9 +211,10 @@ export class WriteRun {
       if (reply?.kind === 'accept-reply' && reply.state === 'accepted') round.ackCount++;
       if (round.isChosen) this.#recordWriteMetric(round);
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
-      const willHold = reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-pulling');
+      const willStoreValue =
+        reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-pulling');
       // A replica in a different epoch may still be retried in this round, so it gets no hint yet.
-      if (!willHold && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#hintMissedWrite(round, id);
+      if (!willStoreValue && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#hintMissedWrite(round, id);
       if (round !== this.#round) return;
       if (reply?.kind === 'accept-reply') {
         if (reply.state === 'body-pulling')
@@ -226,7 +229,7 @@ export class WriteRun {
           );
         else this.#executeStep(round, this.#operation.onAcceptReply(id, reply.state, reply.promised));
       } else if (reply?.kind === 'stale-epoch')
-        this.#onStale(
+        this.#onStaleEpoch(
           round,
           id,
           reply,
@@ -247,7 +250,7 @@ export class WriteRun {
       case 'wait':
         return;
       case 'accept': {
-        if (this.#endIfAbandoned(round.isFirstProposal)) return;
+        if (this.#abortIfAbandoned(round.isFirstProposal)) return;
         const { epoch } = round.view.layout;
         const request: AcceptRequest = {
           kind: 'accept',
@@ -276,7 +279,7 @@ export class WriteRun {
             (round.fullReplicas ?? []).map(({ id }) => id),
           )
         ) {
-          this.#end({
+          this.#finish({
             kind: 'rejected',
             rejection: buildOutOfSpaceRejection(
               findMember(round.view.layout, fullReplica.id)?.name ?? fullReplica.id,
@@ -310,7 +313,7 @@ export class WriteRun {
         this.#context.retries.recordSuccess();
         this.#recordWriteMetric(round);
         for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
-        this.#end({
+        this.#finish({
           kind: 'settled',
           result: step.result,
           round: { view, sets, position, chosenBy: this.#operation.chosenBy },
@@ -322,23 +325,26 @@ export class WriteRun {
     }
   }
 
-  /** Collects extended histories from a quorum, or from fewer replicas if the rest fail. */
+  /**
+   * Collects the key's history of applied operation IDs, which shows whether a retried write already took effect. Waits
+   * for a quorum, or for fewer replicas if the rest fail.
+   */
   #fetchHistories(round: Round): void {
     const { all } = round.sets;
     const responders = new JointQuorum(round.sets);
     const histories: (readonly OpResult[])[] = [];
-    let outstanding = all.length;
+    let pendingReplyCount = all.length;
     for (const id of all) {
       const target = { advertise: findMember(round.view.layout, id)?.advertise ?? '', nodeId: id };
       void this.#context.caller
         .call<'history'>(target, { kind: 'history', name: this.#name }, this.#getCallTimeoutMs())
         .then((outcome) => {
-          outstanding--;
+          pendingReplyCount--;
           if (outcome.kind === 'reply' && outcome.reply.kind === 'history-reply') {
             histories.push(outcome.reply.ops);
             responders.add(id);
           }
-          if (round === this.#round && (responders.isMet || outstanding === 0))
+          if (round === this.#round && (responders.isMet || pendingReplyCount === 0))
             this.#executeStep(round, this.#operation.onHistories(histories));
         });
     }
@@ -349,8 +355,9 @@ export class WriteRun {
    */
   #listHolders(record: ObjectRecord, reportedHolders: readonly NodeId[]): readonly NodeId[] {
     const { intent } = this.#operation;
-    const isOwn = intent.kind === 'put' && record.kind === 'object' && record.body.bodyId === intent.body.bodyId;
-    if (!isOwn || this.#body === null || Buffer.isBuffer(this.#body)) return reportedHolders;
+    const isBodyFromThisWrite =
+      intent.kind === 'put' && record.kind === 'object' && record.body.bodyId === intent.body.bodyId;
+    if (!isBodyFromThisWrite || this.#body === null || Buffer.isBuffer(this.#body)) return reportedHolders;
     return [...this.#body, ...reportedHolders];
   }
 
@@ -370,7 +377,7 @@ export class WriteRun {
   #onBodyMissing(round: Round, id: NodeId): void {
     this.#downloadProgress ??= new DownloadProgress(this.#context.options.bodies.progressTimeoutMs);
     this.#downloadProgress.onMissing(id);
-    this.#endIfBodyLost(round);
+    this.#abortIfBodyLost(round);
   }
 
   /** Polls a replica that is downloading the body. The replica delays each reply, so this is not a busy loop. */
@@ -379,7 +386,7 @@ export class WriteRun {
     const now = clock.monotonicNow();
     this.#downloadProgress ??= new DownloadProgress(options.bodies.progressTimeoutMs);
     const state = this.#downloadProgress.onDownloading(id, pulledBytes, now);
-    this.#endIfBodyLost(round);
+    this.#abortIfBodyLost(round);
     if (round !== this.#round) return;
     if (state === 'stalled') {
       onFailure();
@@ -393,34 +400,34 @@ export class WriteRun {
   }
 
   /** Aborts the run if its body is missing from every node that staged it and from every current replica. */
-  #endIfBodyLost(round: Round): void {
+  #abortIfBodyLost(round: Round): void {
     if (this.#isDone || this.#body === null || Buffer.isBuffer(this.#body)) return;
     if (
       this.#downloadProgress?.isMissingOnAll(this.#body) === true &&
       this.#downloadProgress.isMissingOnAll(round.sets.all)
     ) {
-      this.#end({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
+      this.#finish({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
     }
   }
 
   /**
    * Aborts if the client disconnected before any ACCEPT was sent. The client may have issued a newer write through
-   * another node, which this one must not overwrite.
+   * another node, and this write must not overwrite it.
    */
-  #endIfAbandoned(isFirstProposal: boolean): boolean {
+  #abortIfAbandoned(isFirstProposal: boolean): boolean {
     if (!isFirstProposal || this.#requester.isAwaited()) return false;
-    this.#end({ kind: 'aborted', isProposed: false, reason: 'abandoned' });
+    this.#finish({ kind: 'aborted', isProposed: false, reason: 'abandoned' });
     return true;
   }
 
-  #end(outcome: WriteRunResult): void {
+  #finish(outcome: WriteRunResult): void {
     this.#isDone = true;
     this.#round = null;
-    this.#done(outcome);
+    this.#onComplete(outcome);
   }
 
   /** Handles a `stale-epoch` reply. Calls `onNotResent` if the request will not be resent in this round. */
-  #onStale(
+  #onStaleEpoch(
     round: Round,
     id: NodeId,
     reply: StaleEpochReply,

@@ -1,6 +1,6 @@
 /**
- * A stale-while-revalidate cache for documents that every request needs. A local change invalidates its entry
- * immediately; a change made through another node is visible within `maxAgeMs`.
+ * A stale-while-revalidate cache for JSON metadata documents that every request needs, such as bucket settings. A local
+ * change invalidates its entry immediately; a change made through another node is visible within `maxAgeMs`.
  */
 import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -40,11 +40,11 @@ export class DocumentCache<T> {
   readonly #clock: Clock;
   readonly #parse: (document: Document) => T;
   readonly #options: DocumentCacheOptions;
-  /** Ages come from the clock port. The library's TTL would start a real timer. */
+  /** Entry ages use the injected clock, because the library's TTL option would start a real timer. */
   readonly #entries: LRUCache<string, Entry<T>>;
   readonly #pendingReads = new Map<string, Promise<T | null>>();
   /** The result shared by all callers that arrived while a read was in flight. */
-  readonly #joinedReads = new Map<string, Promise<T | null>>();
+  readonly #sharedReads = new Map<string, Promise<T | null>>();
   readonly #queue: (() => void)[] = [];
   #activeMisses = 0;
 
@@ -78,12 +78,12 @@ export class DocumentCache<T> {
   invalidate(name: string): void {
     this.#entries.delete(name);
     this.#pendingReads.delete(name);
-    this.#joinedReads.delete(name);
+    this.#sharedReads.delete(name);
   }
 
   #read(name: string): Promise<T | null> {
     const pending = this.#pendingReads.get(name);
-    if (pending !== undefined) return this.#join(name, pending);
+    if (pending !== undefined) return this.#awaitPendingRead(name, pending);
     const readAt = this.#clock.monotonicNow();
     const isThrottled = this.#options.maxConcurrentMisses !== undefined && !this.#entries.has(name);
     const read = (isThrottled ? this.#readThrottled(name) : this.#documents.read(name)).then(
@@ -106,17 +106,17 @@ export class DocumentCache<T> {
   }
 
   /**
-   * Waits for a read in flight. If that read finds nothing, reads again, because it may predate the document's
-   * creation.
+   * Waits for a read in flight. If that read finds no document, reads again, because the document may have been created
+   * in the meantime.
    */
-  #join(name: string, pending: Promise<T | null>): Promise<T | null> {
-    const existing = this.#joinedReads.get(name);
+  #awaitPendingRead(name: string, pending: Promise<T | null>): Promise<T | null> {
+    const existing = this.#sharedReads.get(name);
     if (existing !== undefined) return existing;
     const cleanUp = (): void => {
-      if (this.#joinedReads.get(name) === sharedRead) this.#joinedReads.delete(name);
+      if (this.#sharedReads.get(name) === sharedRead) this.#sharedReads.delete(name);
     };
     const sharedRead = pending.finally(cleanUp).then((value) => value ?? this.#read(name));
-    this.#joinedReads.set(name, sharedRead);
+    this.#sharedReads.set(name, sharedRead);
     return sharedRead;
   }
 

@@ -11,11 +11,11 @@ type Member = Pick<CapacityReply, 'totalBytes' | 'freeBytes' | 'samples'> & { re
 
 /** Returns the total object bytes of all members over time, including replicas. */
 export function sumUsageHistory(members: readonly Pick<Member, 'samples'>[]): CapacityView['history'] {
-  const steps = members.flatMap(({ samples }, member) => samples.map((sample) => ({ ...sample, member })));
-  steps.sort((a, b) => a.atMs - b.atMs);
+  const sortedSamples = members.flatMap(({ samples }, member) => samples.map((sample) => ({ ...sample, member })));
+  sortedSamples.sort((a, b) => a.atMs - b.atMs);
   const bytesByMember = new Map<number, number>();
   let sum = 0;
-  const points = steps.map(({ atMs, bodyBytes, member }) => {
+  const points = sortedSamples.map(({ atMs, bodyBytes, member }) => {
     sum += bodyBytes - (bytesByMember.get(member) ?? 0);
     bytesByMember.set(member, bodyBytes);
     return { atMs, bodyBytes: sum };

@@ -9,7 +9,7 @@ import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import type { RepairView } from './node-service.ts';
 
 export interface RepairReportInput {
-  /** Null if the node has no cluster yet. */
+  /** The cluster configuration. Null if the node has not joined a cluster yet. */
   readonly layout: Layout | null;
   readonly self: NodeId;
   readonly isUp: (nodeId: NodeId) => boolean;
@@ -23,7 +23,7 @@ export interface RepairReportInput {
     readonly countForNode: (nodeId: NodeId) => number;
   };
   readonly keys: { readonly pendingCount: number; readonly oldestMs: number | null };
-  /** Peers with which this node must still run anti-entropy after an outage. */
+  /** Number of peers with which this node must still run anti-entropy after an outage. */
   readonly peersLeft: number;
   /** Current rate limit for background transfers. */
   readonly bytesPerSecond: number;

@@ -1,6 +1,6 @@
 /**
- * Implements the Meter port with prom-client. Each node has its own registry, so tests can run several nodes in one
- * process. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
+ * Implements the Meter interface with prom-client. Each node has its own registry, so tests can run several nodes in
+ * one process. Declared label sets are initialized to zero, because `rate()` misses the first event of a new series.
  *
  * Counters and histograms accumulate in plain numbers and are copied to prom-client at scrape time, which avoids
  * validating and hashing labels on every event.

@@ -1,6 +1,6 @@
 /**
- * Resolves an output path like shell redirection does. Symlinks are followed, pipes and devices are streamed to, and
- * `/dev/stdout` and `/dev/fd/N` use the inherited descriptor at its current offset.
+ * Resolves an output path as shell redirection does. Symlinks are followed, pipes and devices are written as streams,
+ * and `/dev/stdout` and `/dev/fd/N` use the inherited descriptor at its current offset.
  */
 import { constants, write } from 'node:fs';
 import * as fs from 'node:fs/promises';

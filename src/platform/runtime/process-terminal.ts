@@ -1,6 +1,4 @@
-/**
- * Implements the Terminal port on stdout and stderr. A closed pipe (`| head`) exits silently, as in other Unix tools.
- */
+/** Implements Terminal on stdout and stderr. If stdout is a closed pipe (`| head`), the process exits silently. */
 import type { Terminal } from '../../common/ports/terminal.ts';
 import { onCommandStop } from './process-signals.ts';
 

@@ -26,13 +26,13 @@ export interface CapacityReply {
   /** Token ranges still to be received. `arcsLeft` is the public JSON field name. */
   readonly arcsLeft: number;
   readonly bytesLeft: number;
-  /** Streaming rate of the last catch-up that ran long enough to measure; 0 if there was none. */
+  /** Rate of the last inbound range transfer that ran long enough to measure; 0 if there was none. */
   readonly copyBytesPerSecond: number;
   /** Oldest first. */
   readonly samples: readonly CapacitySample[];
 }
 
-/** Maximum samples per reply. They fill less than half of a frame head. */
+/** Maximum samples per reply. This many fill less than half of the maximum frame header size. */
 export const MAX_CAPACITY_SAMPLES = 1_000;
 const SAMPLE_BYTES = 24;
 

@@ -9,7 +9,7 @@ import { reply, request } from './message-entry.ts';
 import type { StaleEpochReply } from './register-messages.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 
-/** Checks whether the receiver has exactly these tombstones, before they are purged (R13). */
+/** Checks whether the receiver has exactly these tombstones. A tombstone is purged only if all replicas do (R13). */
 export interface TombstonesRequest {
   readonly kind: 'tombstones';
   readonly epoch: Epoch;

@@ -27,47 +27,49 @@ export const PAGE_BUCKETS = 256;
 export const PAGE_COUNT = BUCKET_COUNT / PAGE_BUCKETS;
 /** Number of 32-bit words in a digest. */
 export const DIGEST_WORDS = 2;
-/** Each child stores a digest and an object count. */
-const CHILD_WORDS = DIGEST_WORDS + 1;
+/** Each tree node (bucket or page) stores a digest and an object count. */
+const TREE_NODE_WORDS = DIGEST_WORDS + 1;
 
 export class HashTree {
   readonly #pages: (Uint32Array | undefined)[] = [];
-  readonly #pageDigests = new Uint32Array(PAGE_COUNT * CHILD_WORDS);
+  readonly #pageDigests = new Uint32Array(PAGE_COUNT * TREE_NODE_WORDS);
 
   /**
-   * XORs an entry's digest into its bucket, which adds or removes it. `objects` is the change in the live object count.
+   * XORs an entry's digest into its bucket, which adds the entry if absent and removes it if present.
+   *
+   * @param objectDelta - The change in the live object count.
    */
-  toggle(bucket: number, digest: Uint32Array, objects: number): void {
-    const page = (this.#pages[bucket >>> 8] ??= new Uint32Array(PAGE_BUCKETS * CHILD_WORDS));
-    updateChild(page, bucket & 255, digest, objects);
-    updateChild(this.#pageDigests, bucket >>> 8, digest, objects);
+  toggle(bucket: number, digest: Uint32Array, objectDelta: number): void {
+    const page = (this.#pages[bucket >>> 8] ??= new Uint32Array(PAGE_BUCKETS * TREE_NODE_WORDS));
+    updateTreeNode(page, bucket & 255, digest, objectDelta);
+    updateTreeNode(this.#pageDigests, bucket >>> 8, digest, objectDelta);
   }
 
   /** Returns the number of live objects in the page. */
   countPageObjects(page: number): number {
-    return this.#pageDigests[page * CHILD_WORDS + DIGEST_WORDS] ?? 0;
+    return this.#pageDigests[page * TREE_NODE_WORDS + DIGEST_WORDS] ?? 0;
   }
 
   countBucketObjects(bucket: number): number {
-    return this.#pages[bucket >>> 8]?.[(bucket & 255) * CHILD_WORDS + DIGEST_WORDS] ?? 0;
+    return this.#pages[bucket >>> 8]?.[(bucket & 255) * TREE_NODE_WORDS + DIGEST_WORDS] ?? 0;
   }
 
   /** XORs the page's digest into digest number `index` of `target`. */
   addPage(page: number, target: Uint32Array, index: number): void {
-    addDigest(this.#pageDigests, page * CHILD_WORDS, target, index);
+    addDigest(this.#pageDigests, page * TREE_NODE_WORDS, target, index);
   }
 
   addBucket(bucket: number, target: Uint32Array, index: number): void {
     const page = this.#pages[bucket >>> 8];
-    if (page !== undefined) addDigest(page, (bucket & 255) * CHILD_WORDS, target, index);
+    if (page !== undefined) addDigest(page, (bucket & 255) * TREE_NODE_WORDS, target, index);
   }
 }
 
-function updateChild(words: Uint32Array, child: number, digest: Uint32Array, objects: number): void {
-  const index = child * CHILD_WORDS;
+function updateTreeNode(words: Uint32Array, treeNode: number, digest: Uint32Array, objectDelta: number): void {
+  const index = treeNode * TREE_NODE_WORDS;
   words[index] = (words[index] ?? 0) ^ (digest[0] ?? 0);
   words[index + 1] = (words[index + 1] ?? 0) ^ (digest[1] ?? 0);
-  words[index + DIGEST_WORDS] = (words[index + DIGEST_WORDS] ?? 0) + objects;
+  words[index + DIGEST_WORDS] = (words[index + DIGEST_WORDS] ?? 0) + objectDelta;
 }
 
 export function addDigest(from: Uint32Array, fromWord: number, target: Uint32Array, index: number): void {
@@ -82,7 +84,7 @@ export function nodeIdToWords(nodeId: NodeId): Uint32Array {
 }
 
 /** Scratch hash input: bucket, key suffix and ballot. */
-const WORDS = new Uint32Array(13);
+const HASH_INPUT = new Uint32Array(13);
 /**
  * Computes H(key, accepted ballot) into `target`. The key is `bucket` plus the 18 bytes at `offset`. `hlcHigh` and
  * `hlcLow` are the two halves of the ballot's hybrid logical clock timestamp.
@@ -97,17 +99,17 @@ export function computeEntryDigest(
   hlcLow: number,
   node: Uint32Array,
 ): void {
-  WORDS[0] = bucket;
-  for (let i = 0; i < 4; i++) WORDS[1 + i] = bytes.readUInt32BE(offset + 4 * i);
-  WORDS[5] = bytes.readUInt16BE(offset + 16);
-  WORDS[6] = epoch;
-  WORDS[7] = hlcHigh;
-  WORDS[8] = hlcLow;
-  for (let i = 0; i < 4; i++) WORDS[9 + i] = node[i] ?? 0;
+  HASH_INPUT[0] = bucket;
+  for (let i = 0; i < 4; i++) HASH_INPUT[1 + i] = bytes.readUInt32BE(offset + 4 * i);
+  HASH_INPUT[5] = bytes.readUInt16BE(offset + 16);
+  HASH_INPUT[6] = epoch;
+  HASH_INPUT[7] = hlcHigh;
+  HASH_INPUT[8] = hlcLow;
+  for (let i = 0; i < 4; i++) HASH_INPUT[9 + i] = node[i] ?? 0;
   let a = 0x9747b28c;
   let b = 0x2f0b4c47;
-  for (let i = 0; i < WORDS.length; i++) {
-    const word = WORDS[i] ?? 0;
+  for (let i = 0; i < HASH_INPUT.length; i++) {
+    const word = HASH_INPUT[i] ?? 0;
     a = mix(a, word, 0xcc9e2d51, 0x1b873593);
     b = mix(b, word, 0xab0e9789, 0x38b34ae5);
   }

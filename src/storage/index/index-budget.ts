@@ -19,7 +19,7 @@ export interface IndexMemory {
   readonly isFull: boolean;
 }
 
-/** Bytes of memory used per byte of entry pages and of name blocks. */
+/** Overhead factors: bytes of process memory per byte of the key index and of the name index. */
 const ENTRY_FACTOR = 1.1;
 const NAME_FACTOR = 1.3;
 

@@ -8,7 +8,7 @@
  * Blocks are allocated in fixed increments, so most inserts happen in place and freed buffers are reusable. Exact-size
  * blocks doubled memory use through fragmentation.
  *
- * Until `seal` is called, names are buffered and bulk-sorted, which is ten times faster than inserting them
+ * Until `finishLoading` is called, names are buffered and bulk-sorted, which is ten times faster than inserting them
  * individually. The buffer is merged whenever it grows large, to bound memory at startup.
  *
  * Cost: O(log blocks + entries per block) per insert or lookup. A sorted array of strings was rejected because it uses
@@ -40,7 +40,7 @@ const MIN_MERGE_BYTES = 32 * 1024 * 1024;
 const MERGE_DIVISOR = 2;
 /** The sort uses 32-bit offsets. */
 const MAX_PENDING_BYTES = 2 ** 31;
-/** If the pending names are at most a quarter of the index size, `seal` inserts them one by one instead of merging. */
+/** Pending names totaling at most a quarter of the index size are inserted one by one instead of being merged. */
 const INSERT_DIVISOR = 4;
 const LENGTH_BYTES = 2;
 
@@ -55,7 +55,7 @@ export interface NameIndexDeps {
   readonly isLive: (key: ObjectKey) => boolean;
 }
 
-/** Unsorted names, encoded as (length 2 | name | has key 1 | key 20 ?)* */
+/** Unsorted names. Each entry is: name length (2 bytes), name, has-key flag (1 byte), optional key (20 bytes). */
 interface PendingNames {
   arena: Buffer;
   length: number;
@@ -85,9 +85,9 @@ export class NameIndex {
     return this.#bytes;
   }
 
-  /** Adds a name. Pass `defaultKey` if the hash of the name is already available. */
-  add(name: string, key: ObjectKey, defaultKey = this.#deps.hashName(name)): void {
-    const explicitKey = defaultKey === key ? null : Buffer.from(key, 'hex');
+  /** Adds a name. The key is stored only if it differs from `nameHash`, which callers may pass to avoid rehashing. */
+  add(name: string, key: ObjectKey, nameHash = this.#deps.hashName(name)): void {
+    const explicitKey = nameHash === key ? null : Buffer.from(key, 'hex');
     if (this.#pending === null) {
       this.#insert(Buffer.from(name), explicitKey);
       return;
@@ -183,8 +183,8 @@ export class NameIndex {
   ): 'end' | 'stopped' {
     const prefixBytes = Buffer.from(prefix);
     const fromBytes = from === null ? prefixBytes : Buffer.from(from.name);
-    const isFromLater = fromBytes.compare(prefixBytes) > 0;
-    const start = isFromLater ? fromBytes : prefixBytes;
+    const isCursorAfterPrefix = fromBytes.compare(prefixBytes) > 0;
+    const start = isCursorAfterPrefix ? fromBytes : prefixBytes;
     const reader = this.#reader;
     let index = this.#findBlock(start);
     const first = this.#blocks[index];
@@ -244,16 +244,16 @@ export class NameIndex {
       this.#bytes += builder.length;
       this.#blocks.push(builder.take());
     };
-    const take = (name: Buffer, key: Buffer | null): void => {
+    const appendName = (name: Buffer, key: Buffer | null): void => {
       if (builder.isLast(name)) return;
       builder.add(name, key);
       if (builder.length >= BLOCK_FILL_BYTES) flush();
     };
     let next = 0;
     let nextName = count === 0 ? null : readPendingName(arena, starts[0] ?? 0);
-    const takeNext = (): void => {
+    const appendNextPending = (): void => {
       const key = readPendingKey(arena, starts[next] ?? 0);
-      if (nextName !== null && this.#isLive(nextName, key)) take(nextName, key);
+      if (nextName !== null && this.#isLive(nextName, key)) appendName(nextName, key);
       next++;
       nextName = next < count ? readPendingName(arena, starts[next] ?? 0) : null;
     };
@@ -261,11 +261,11 @@ export class NameIndex {
       this.#reader.open(block);
       while (this.#reader.next()) {
         const { name, key } = this.#reader;
-        while (nextName !== null && nextName.compare(name) < 0) takeNext();
-        take(name, key);
+        while (nextName !== null && nextName.compare(name) < 0) appendNextPending();
+        appendName(name, key);
       }
     }
-    while (nextName !== null) takeNext();
+    while (nextName !== null) appendNextPending();
     if (builder.length > 0) flush();
   }
 

@@ -1,9 +1,9 @@
 /**
  * Log compaction: copies a segment's live data to the end of the log so that the segment can be deleted.
  *
- * Live data is the accepted records and bodies that the index or the staged bodies reference. Promises, watermarks and
- * node state are preserved by checkpoints. A move record carries the source position and is a no-op if the register or
- * body no longer points there. It therefore cannot undo a newer promise or accept, and replay has the same effect.
+ * Live data is every record and body that the index references, plus staged (uncommitted) bodies. Other state, such as
+ * Paxos promises, is preserved by checkpoints. Each copy is written as a move record that includes the source position.
+ * The move is a no-op if the index no longer points to that position, so it cannot undo a newer write, even on replay.
  * Checking, appending and applying happen in one synchronous step.
  *
  * The index is scanned first, then each segment is read sequentially. Data is verified before it is copied. A corrupt
@@ -11,8 +11,8 @@
  *
  * Cost: one index scan and one read of each segment. Memory is one read window plus 47 bytes per live item.
  *
- * Rejected alternatives: parsing the segment batch by batch (corruption in dead data would abort it); incrementally
- * maintained liveness counters (a miscount would delete data).
+ * Rejected alternatives: parsing the segment batch by batch (corruption in dead data would abort compaction);
+ * incrementally maintained liveness counters (a miscount would delete data).
  *
  * Source: [LFS] "Segment cleaning mechanism"; [Bitcask]; protocol#log.
  */
@@ -38,7 +38,7 @@ export interface LogCompactionDeps {
   readonly throttle: (bytes: number) => Promise<void>;
   /** Returns whether compaction has fallen far behind. */
   readonly isBehind: () => boolean;
-  /** `key` is the affected register, or null if there is none or it is unknown. */
+  /** `key` is the affected object key, or null if no key is known. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
 }
 
@@ -53,8 +53,8 @@ const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Maximum items and bytes copied before yielding to the event loop. */
 const COPY_BATCH_ITEMS = 250;
 const COPY_BATCH_BYTES = 512 * 1024;
-/** Multiplier for those limits when compaction is behind. */
-const BEHIND_FACTOR = 4;
+/** Multiplier for both batch limits when compaction is behind. */
+const BACKLOG_BATCH_MULTIPLIER = 4;
 /** The index scan yields after this many hash buckets. For throttling, 16 scanned bytes count as 1 byte of I/O. */
 const SCAN_BATCH_BUCKETS = 256;
 const SCAN_COST_DIVISOR = 16;
@@ -83,10 +83,10 @@ class Compaction {
   readonly #segments: readonly Segment[];
   /** Live items by segment number and window index. */
   readonly #liveItems: ReadonlyMap<number, readonly LiveItemList[]>;
-  readonly #from: number;
-  readonly #to: number;
+  readonly #startPosition: number;
+  readonly #endPosition: number;
   #copiedBytes = 0;
-  readonly #corrupt = new Set<number>();
+  readonly #corruptSegments = new Set<number>();
   /** Items and bytes copied since the last yield. */
   #batchItems = 0;
   #batchBytes = 0;
@@ -103,8 +103,8 @@ class Compaction {
         ),
       ]),
     );
-    this.#from = Math.min(...segments.map(({ position }) => position));
-    this.#to = Math.max(...segments.map(getSegmentEnd));
+    this.#startPosition = Math.min(...segments.map(({ position }) => position));
+    this.#endPosition = Math.max(...segments.map(getSegmentEnd));
   }
 
   async findLiveItems(): Promise<void> {
@@ -138,7 +138,7 @@ class Compaction {
     }
     // The copies must be durable before they are reported.
     await this.#deps.log.commit();
-    return { copiedBytes: this.#copiedBytes, corrupt: this.#corrupt };
+    return { copiedBytes: this.#copiedBytes, corrupt: this.#corruptSegments };
   }
 
   async #copyWindow(segment: Segment, from: number, items: LiveItemList): Promise<void> {
@@ -152,14 +152,14 @@ class Compaction {
       const item = items.get(i);
       const length = item.bodyId === null ? item.bytes : BODY_PREFIX_BYTES + item.bytes;
       const inWindow = window.subarray(item.at - from, item.at - from + length);
-      const stored = inWindow.length === length ? inWindow : await catchUnreadable(log.read(item.at, length));
-      if (stored === null) {
+      const storedBytes = inWindow.length === length ? inWindow : await catchUnreadable(log.read(item.at, length));
+      if (storedBytes === null) {
         // Keep the segment: the error may be transient, and scrub detects whether live data was lost.
-        this.#corrupt.add(segment.number);
+        this.#corruptSegments.add(segment.number);
         this.#deps.onCorruption(`the log is unreadable at position ${item.at}`, item.key);
         continue;
       }
-      while (!this.#move(item, stored, segment)) await log.commit();
+      while (!this.#move(item, storedBytes, segment)) await log.commit();
       await this.#yieldIfNeeded(length);
     }
   }
@@ -169,7 +169,7 @@ class Compaction {
     const { log, throttle, isBehind } = this.#deps;
     this.#batchItems++;
     this.#batchBytes += bytes;
-    const factor = isBehind() ? BEHIND_FACTOR : 1;
+    const factor = isBehind() ? BACKLOG_BATCH_MULTIPLIER : 1;
     if (this.#batchItems < factor * COPY_BATCH_ITEMS && this.#batchBytes < factor * COPY_BATCH_BYTES) return;
     const batchBytes = this.#batchBytes;
     this.#batchItems = 0;
@@ -181,12 +181,12 @@ class Compaction {
   /**
    * Moves an item if it is still live. Returns false if the current batch is full; the caller must commit and retry.
    */
-  #move(item: LiveItem, stored: Buffer, segment: Segment): boolean {
+  #move(item: LiveItem, storedBytes: Buffer, segment: Segment): boolean {
     const { state } = this.#deps;
     const { at, key, bodyId } = item;
     if (bodyId !== null) {
       if (!state.isBodyAt(key, bodyId, at)) return true;
-      const body = verifyInlineBody(stored, item.bytes);
+      const body = verifyInlineBody(storedBytes, item.bytes);
       if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at }, body);
       state.markBodyLost(key, bodyId, at);
       this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
@@ -194,13 +194,13 @@ class Compaction {
     }
     const entry = key === null ? null : state.index.find(key);
     if (key === null || entry === null || entry.recordAt !== at) return true;
-    const loaded = parseAccepted(stored, item.bytes);
+    const loaded = parseAccepted(storedBytes, item.bytes);
     if (loaded !== null)
       return this.#append(
         { kind: 'move-record', key, name: loaded.name, ballot: entry.accepted, from: at, record: loaded.record },
         null,
       );
-    this.#corrupt.add(segment.number);
+    this.#corruptSegments.add(segment.number);
     this.#deps.onCorruption(`checksum mismatch in the record at log position ${at}`, key);
     return true;
   }
@@ -221,7 +221,7 @@ class Compaction {
 
   /** Returns whether the position is in the range being compacted. BODY_IN_FILE is a sentinel, not a position. */
   #isInRange(at: number): boolean {
-    return at > BODY_IN_FILE && at >= this.#from && at < this.#to;
+    return at > BODY_IN_FILE && at >= this.#startPosition && at < this.#endPosition;
   }
 
   #addLiveItem(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {

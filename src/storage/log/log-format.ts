@@ -28,7 +28,7 @@ export const BATCH_HEADER_BYTES = 48;
 export const RECORD_HEADER_BYTES = 10;
 export const BODY_PREFIX_BYTES = 8;
 export const SALT_BYTES = 8;
-/** Sentinel position for a body that has its own file. It lies inside the first batch header, so it is unambiguous. */
+/** Sentinel position for a body stored in a separate file. No real body can start inside the first batch header. */
 export const BODY_IN_FILE = 1;
 /** Batch size above which bodies are rejected. Allows about 500 maximum-size inline bodies to queue during an fsync. */
 export const MAX_LOG_BATCH_BYTES = 64 * 1024 * 1024;
@@ -61,7 +61,7 @@ export type SegmentHeaderOutcome =
   | { readonly kind: 'newer'; readonly version: number }
   | { readonly kind: 'invalid' };
 
-function saltedCrc(salt: Buffer, bytes: Buffer): number {
+function computeSaltedCrc(salt: Buffer, bytes: Buffer): number {
   return crc32(bytes, crc32(salt));
 }
 
@@ -76,13 +76,13 @@ export function encodeSegmentHeader(header: SegmentHeader, salt: Buffer): Buffer
   writer.u64(header.sequence);
   writer.hex(header.nodeId, 16);
   writer.u64(0);
-  writer.patchU32(SEGMENT_CRC_DATA_OFFSET - 4, saltedCrc(salt, writer.view(SEGMENT_CRC_DATA_OFFSET)));
+  writer.patchU32(SEGMENT_CRC_DATA_OFFSET - 4, computeSaltedCrc(salt, writer.view(SEGMENT_CRC_DATA_OFFSET)));
   return writer.finish();
 }
 
 export function parseSegmentHeader(bytes: Buffer, salt: Buffer): SegmentHeaderOutcome {
   if (bytes.length < SEGMENT_HEADER_BYTES || bytes.compare(SEGMENT_MAGIC, 0, 8, 0, 8) !== 0) return { kind: 'invalid' };
-  const crc = saltedCrc(salt, bytes.subarray(SEGMENT_CRC_DATA_OFFSET, SEGMENT_HEADER_BYTES));
+  const crc = computeSaltedCrc(salt, bytes.subarray(SEGMENT_CRC_DATA_OFFSET, SEGMENT_HEADER_BYTES));
   if (bytes.readUInt32BE(SEGMENT_CRC_DATA_OFFSET - 4) !== crc) return { kind: 'invalid' };
   const version = bytes.readUInt32BE(12);
   if (version > LOG_FORMAT_VERSION) return { kind: 'newer', version };
@@ -110,7 +110,7 @@ export function patchBatchHeader(writer: BinaryWriter, header: BatchHeader, salt
   writer.patchU32(44, 0);
   writer.patchU32(
     4,
-    saltedCrc(salt, writer.view(BATCH_CRC_DATA_OFFSET).subarray(0, BATCH_HEADER_BYTES - BATCH_CRC_DATA_OFFSET)),
+    computeSaltedCrc(salt, writer.view(BATCH_CRC_DATA_OFFSET).subarray(0, BATCH_HEADER_BYTES - BATCH_CRC_DATA_OFFSET)),
   );
 }
 
@@ -120,7 +120,7 @@ export function parseBatchHeader(bytes: Buffer, offset: number, salt: Buffer): B
     return null;
   if (
     bytes.readUInt32BE(offset + 4) !==
-    saltedCrc(salt, bytes.subarray(offset + BATCH_CRC_DATA_OFFSET, offset + BATCH_HEADER_BYTES))
+    computeSaltedCrc(salt, bytes.subarray(offset + BATCH_CRC_DATA_OFFSET, offset + BATCH_HEADER_BYTES))
   )
     return null;
   return {

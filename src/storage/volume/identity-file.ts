@@ -15,13 +15,13 @@ import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 
-/** Format version of the data directory. Version 2 adds the `ceiling` log record type. */
+/** Format version of the data directory. Version 2 adds the `ceiling` log record (an upper bound on Paxos promises). */
 export const IDENTITY_FORMAT_VERSION = 2;
-/** Name of the log directory, until the node takes a new ID after data loss (identity-renewal.ts). */
+/** Initial name of the log directory. It changes if the node gets a new ID after data loss (identity-renewal.ts). */
 export const INITIAL_LOG_NAME = 'log';
 const FILE_NAME = 'node.json';
 const TEMP_FILE_NAME = 'node.json.tmp';
-/** One file system block. Only a very long `rejoin` list makes the file larger. */
+/** One file system block. The identity file exceeds this only if its `rejoin` address list is very long. */
 const TEMP_FILE_BYTES = 4096;
 /** Read limit, far above any valid file size. */
 const MAX_FILE_BYTES = 64 * 1024;
@@ -102,10 +102,10 @@ export function formatIdentity(identity: Identity): string {
     ...(hasLog && { hasLog }),
     ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin }),
   });
-  return `${line}\ncrc32 ${checksum(line)}\n`;
+  return `${line}\ncrc32 ${computeChecksum(line)}\n`;
 }
 
-function checksum(line: string): string {
+function computeChecksum(line: string): string {
   return crc32(line).toString(16).padStart(8, '0');
 }
 
@@ -132,7 +132,7 @@ function parseIdentity(text: string): IdentityOutcome {
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION) return { kind: 'newer', version: format };
-  if (crcLine !== `crc32 ${checksum(line)}`) return toCorruption('checksum mismatch');
+  if (crcLine !== `crc32 ${computeChecksum(line)}`) return toCorruption('checksum mismatch');
   if (
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||

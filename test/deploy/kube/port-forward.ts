@@ -4,15 +4,15 @@ import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { PortForward, type KubeConfig } from '@kubernetes/client-node';
 
-/** The part of the client's WebSocket that is used here. Its own type needs declarations that are not installed. */
+/** The WebSocket methods used here. The type declarations of the `ws` package are not installed. */
 interface Tunnel {
   on(event: 'close', listener: () => void): void;
   terminate(): void;
 }
 
 /**
- * Listens on loopback for the life of the process and opens a new port-forward for each connection. Unlike
- * `kubectl port-forward`, it therefore survives the restart or replacement of a pod.
+ * Listens on loopback until the process exits and opens a new port-forward for each connection. Unlike `kubectl
+ * port-forward`, the listener survives the restart or replacement of a pod.
  *
  * @param choosePod - Returns the pod for the next connection, or null to reset the connection.
  * @returns The listener's HTTP origin.

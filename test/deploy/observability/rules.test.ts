@@ -27,12 +27,12 @@ const RULES_FILE = path.join(CHART, 'files/rules.yaml');
 const PROMTOOL_TESTS = path.join(import.meta.dirname, 'rules.promtool.yaml');
 const rules = (parse(readText(RULES_FILE)) as Groups).groups.flatMap((group) => group.rules);
 const alerts = rules.filter((rule) => rule.alert !== undefined);
-const names = alerts.map((rule) => rule.alert as string).sort();
+const alertNames = alerts.map((rule) => rule.alert as string).sort();
 /** Series exported by Prometheus and kube-state-metrics. */
 const EXTERNAL_SERIES = /^(up|kube_.*)$/;
 
 describe('alert rules', () => {
-  test('each has a severity, summary, description and runbook URL', () => {
+  test('every alert has a severity, summary, description and runbook URL', () => {
     for (const { alert, labels, annotations } of alerts) {
       expect(['warning', 'critical']).toContain(labels?.['severity']);
       expect(annotations?.['summary']).toMatch(/\.$/);
@@ -41,28 +41,32 @@ describe('alert rules', () => {
     }
   });
 
-  test('each has a complete runbook and a row in alerts.md', () => {
-    expect(readdirSync(path.join(ROOT, 'docs/operations/runbooks')).sort()).toEqual(names.map((name) => `${name}.md`));
+  test('every alert has a complete runbook and a row in alerts.md', () => {
+    expect(readdirSync(path.join(ROOT, 'docs/operations/runbooks')).sort()).toEqual(
+      alertNames.map((name) => `${name}.md`),
+    );
     expect(
       [...readText(path.join(ROOT, 'docs/operations/alerts.md')).matchAll(/^\| \[(\w+)\]\(runbooks\/(\w+)\.md\)/gm)]
         .map(([, name, file]) => (name === file ? String(name) : ''))
         .sort(),
-    ).toEqual(names);
-    for (const name of names) {
+    ).toEqual(alertNames);
+    for (const name of alertNames) {
       const text = readText(path.join(ROOT, `docs/operations/runbooks/${name}.md`));
       for (const section of ['Impact', 'Diagnosis', 'Mitigation', 'Escalation'])
         expect(text).toContain(`## ${section}`);
     }
   });
 
-  test('each queries only exported metrics, scoped to one job', async () => {
-    const known = await listMetricNames();
-    const recorded = rules.map((rule) => rule.record);
+  test('every rule queries only exported metrics, scoped to one job', async () => {
+    const exportedMetrics = await listMetricNames();
+    const recordedSeries = rules.map((rule) => rule.record);
     for (const { expr } of rules) {
       expect(
         extractSeriesNames(expr).filter(
           (series) =>
-            !recorded.includes(series) && !EXTERNAL_SERIES.test(series) && !known.has(toMetricName(series, known)),
+            !recordedSeries.includes(series) &&
+            !EXTERNAL_SERIES.test(series) &&
+            !exportedMetrics.has(toMetricName(series, exportedMetrics)),
         ),
       ).toEqual([]);
       const selectors = [...expr.matchAll(/(?<=[a-z0-9])\{[^}]*\}/g)].map(([selector]) => selector);
@@ -70,16 +74,16 @@ describe('alert rules', () => {
     }
   });
 
-  test('each has a promtool test', () => {
+  test('every alert has a promtool test', () => {
     const testedAlerts = new Set([...readText(PROMTOOL_TESTS).matchAll(/alertname="(\w+)"/g)].map(([, name]) => name));
-    expect(names.filter((name) => !testedAlerts.has(name))).toEqual([]);
+    expect(alertNames.filter((name) => !testedAlerts.has(name))).toEqual([]);
   });
 });
 
-const withPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
-if (withPromtool === test.skip) console.warn('Skipping alert unit tests: promtool is not on the PATH');
+const testWithPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
+if (testWithPromtool === test.skip) console.warn('Skipping alert unit tests: promtool is not on the PATH');
 
-withPromtool(
+testWithPromtool(
   'promtool unit tests pass',
   () => {
     const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', PROMTOOL_TESTS], { encoding: 'utf8' });
@@ -89,9 +93,9 @@ withPromtool(
   300_000,
 );
 
-const withHelm = HELM === null ? describe.skip : describe;
+const describeWithHelm = HELM === null ? describe.skip : describe;
 
-withHelm('PrometheusRule', () => {
+describeWithHelm('PrometheusRule', () => {
   const renderOrThrow = (args: readonly string[]): string => {
     const outcome = render('one', 'space', ['--set', 'metrics.prometheusRule.enabled=true', ...args]);
     if (outcome.kind === 'failed') throw new Error(outcome.message);
@@ -109,7 +113,7 @@ withHelm('PrometheusRule', () => {
         .map((rule) => rule.alert)
         .filter((name) => name !== undefined)
         .sort(),
-    ).toEqual(names);
+    ).toEqual(alertNames);
     expect(releaseRules.filter(({ expr }) => /job="(?!one-dht(-canary)?",namespace="space")/.test(expr))).toEqual([]);
     expect(releaseRules.find(({ alert }) => alert === 'DhtTargetDown')?.annotations?.['description']).toContain(
       '{{ $labels.instance }}',

@@ -1,6 +1,6 @@
 /**
- * Scenarios that need Kubernetes or the DHT_TEST_NODE_* hooks. Each starts on a healthy cluster. Local scenarios that
- * have no variant here and need no local-only capability also run on Kubernetes unchanged.
+ * Chaos scenarios that need Kubernetes or the DHT_TEST_NODE_* hooks (shell commands that control a machine). Each
+ * scenario starts on a healthy cluster.
  */
 import { isCommandSet, until } from '../../deploy/kube/kube-client.ts';
 import { SCENARIOS } from './catalog.ts';
@@ -18,7 +18,7 @@ export interface ClusterScenario {
   readonly replicas: number;
   /** The DHT_TEST_* hook variables that must be set. */
   readonly hooks: readonly string[];
-  readonly steps: (ring: ClusterRing, context: ScenarioContext) => Promise<void>;
+  readonly steps: (cluster: ClusterRing, context: ScenarioContext) => Promise<void>;
 }
 
 const KILLS = 10;
@@ -38,12 +38,12 @@ function createKillScenario(count: number): ClusterScenario {
     description: `kills one pod of three under load, ${count} times: detection, availability, repair`,
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       const kills: KillStats[] = [];
       for (let i = 0; i < count; i++) {
-        const ordinal = i % ring.replicas;
-        context.note(`kill ${ring.podName(ordinal)}`);
-        const stats = await measureKill(ring, context.target, ordinal, context.enforcesTiming);
+        const ordinal = i % cluster.replicas;
+        context.note(`kill ${cluster.podName(ordinal)}`);
+        const stats = await measureKill(cluster, context.target, ordinal, context.enforcesTiming);
         kills.push(stats);
         const { method, detection, restartMs, recoveryMs, availability } = stats;
         context.note(
@@ -71,22 +71,22 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'deletes one pod with grace period 0 and one with the default, and evicts the third',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe(
         'three pods deleted',
         async () => {
-          for (const [ordinal, grace] of [
+          for (const [ordinal, gracePeriodSeconds] of [
             [0, 0],
             [1, undefined],
           ] as const) {
-            context.note(`delete ${ring.podName(ordinal)}${grace === 0 ? ' with grace 0' : ''}`);
-            await ring.deletePod(ordinal, grace);
-            await ring.waitUntilReady([ordinal], HEALTHY_TIMEOUT_MS);
-            await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+            context.note(`delete ${cluster.podName(ordinal)}${gracePeriodSeconds === 0 ? ' with grace 0' : ''}`);
+            await cluster.deletePod(ordinal, gracePeriodSeconds);
+            await cluster.waitUntilReady([ordinal], HEALTHY_TIMEOUT_MS);
+            await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           }
-          context.note(`evict ${ring.podName(2)}`);
-          if (!(await ring.evict(2))) context.fail('the eviction was rejected');
-          await ring.waitUntilReady([2], HEALTHY_TIMEOUT_MS);
+          context.note(`evict ${cluster.podName(2)}`);
+          if (!(await cluster.evict(2))) context.fail('the eviction was rejected');
+          await cluster.waitUntilReady([2], HEALTHY_TIMEOUT_MS);
         },
         STRICT_LIMITS,
       );
@@ -98,12 +98,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'kubectl rollout restart under load',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe(
         'rollout restart',
         async () => {
           context.note('rollout restart');
-          await ring.rollingRestart();
+          await cluster.rollingRestart();
         },
         STRICT_LIMITS,
       );
@@ -115,14 +115,14 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'kubectl scale from three to five and back',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       for (const replicas of [5, 3]) {
         await context.observe(
           `scaling to ${replicas}`,
           async () => {
             context.note(`scale to ${replicas}`);
-            await ring.scale(replicas);
-            await ring.waitUntilHealthy(SCALE_IN_TIMEOUT_MS);
+            await cluster.scale(replicas);
+            await cluster.waitUntilHealthy(SCALE_IN_TIMEOUT_MS);
           },
           STRICT_LIMITS,
         );
@@ -135,12 +135,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'deletes one pod of four with grace period 0 while it is leaving',
     replicas: 4,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       context.note('scale to three and delete the leaving pod with grace period 0');
-      await ring.scale(3);
+      await cluster.scale(3);
       await context.sleep(2_000);
-      await ring.deletePod(3, 0);
-      context.report(`healthy after ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
+      await cluster.deletePod(3, 0);
+      context.report(`healthy after ${((await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`);
     },
   },
   {
@@ -149,17 +149,17 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'scales to zero and back to three',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       context.note('scale to zero');
-      await ring.scale(0);
+      await cluster.scale(0);
       await until(
-        async () => (await ring.client.listPods(ring.release)).length === 0,
+        async () => (await cluster.client.listPods(cluster.release)).length === 0,
         SCALE_IN_TIMEOUT_MS,
         'all pods have terminated',
       );
       context.note('scale to three');
-      await ring.scale(3);
-      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      await cluster.scale(3);
+      await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
   {
@@ -168,13 +168,13 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'scales from five to three, then back to five while two pods are leaving',
     replicas: 5,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       context.note('scale to three');
-      await ring.scale(3);
+      await cluster.scale(3);
       await context.sleep(12_000);
       context.note('scale to five');
-      await ring.scale(5);
-      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      await cluster.scale(5);
+      await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
   {
@@ -183,13 +183,13 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'deletes the first pod and its PersistentVolumeClaim',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe(
         'claim and pod deleted',
         async () => {
-          context.note(`claim and pod of ${ring.podName(0)} deleted`);
-          await ring.loseVolume(0);
-          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          context.note(`claim and pod of ${cluster.podName(0)} deleted`);
+          await cluster.loseVolume(0);
+          await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
         STRICT_LIMITS,
       );
@@ -201,13 +201,13 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'isolates one pod, then all pods, with NetworkPolicies',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
-      for (const isolated of [[2], [0, 1, 2]]) {
-        context.note(`isolate ${isolated.map((ordinal) => ring.podName(ordinal)).join(', ')}`);
-        for (const ordinal of isolated) await ring.partition(ordinal);
+    steps: async (cluster, context) => {
+      for (const isolatedOrdinals of [[2], [0, 1, 2]]) {
+        context.note(`isolate ${isolatedOrdinals.map((ordinal) => cluster.podName(ordinal)).join(', ')}`);
+        for (const ordinal of isolatedOrdinals) await cluster.partition(ordinal);
         await context.sleep(20_000);
-        await ring.healPartitions();
-        const recoveryMs = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        await cluster.healPartitions();
+        const recoveryMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         context.report(`healthy ${(recoveryMs / 1000).toFixed(1)} s after removing the policies`);
       }
     },
@@ -218,12 +218,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'disconnects and reconnects a Kubernetes node',
     replicas: 3,
     hooks: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
-    steps: async (ring, context) => {
-      context.note(`${await ring.disconnectHost(1)} is disconnected`);
+    steps: async (cluster, context) => {
+      context.note(`${await cluster.disconnectHost(1)} is disconnected`);
       await context.sleep(30_000);
-      await ring.restoreHosts();
+      await cluster.restoreHosts();
       context.report(
-        `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`,
+        `healthy ${((await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after reconnecting`,
       );
     },
   },
@@ -233,12 +233,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'powers a Kubernetes node off and on',
     replicas: 3,
     hooks: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
-    steps: async (ring, context) => {
-      context.note(`${await ring.powerOffHost(1)} is powered off`);
+    steps: async (cluster, context) => {
+      context.note(`${await cluster.powerOffHost(1)} is powered off`);
       await context.sleep(30_000);
-      await ring.restoreHosts();
+      await cluster.restoreHosts();
       context.report(
-        `healthy ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`,
+        `healthy ${((await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s after power-on`,
       );
     },
   },
@@ -248,12 +248,12 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'cordons and drains a Kubernetes node',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe(
         'drain',
         async () => {
-          context.note(`${await ring.drainHost(0)} is drained`);
-          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          context.note(`${await cluster.drainHost(0)} is drained`);
+          await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
         STRICT_LIMITS,
       );
@@ -265,28 +265,28 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     description: 'changes the configuration with a Helm upgrade, then reinstalls on the existing volumes',
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe(
         'helm upgrade',
         async () => {
           context.note('helm upgrade');
-          await ring.upgrade('logging.level=debug');
+          await cluster.upgrade('logging.level=debug');
         },
         STRICT_LIMITS,
       );
       context.note('helm uninstall');
-      await ring.uninstall();
+      await cluster.uninstall();
       context.note('helm install');
-      await ring.install();
-      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      await cluster.install();
+      await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
 ];
 
-/** Local scenarios that have no Kubernetes variant and can run unchanged. */
+/** Scenarios from the local-process suite that also run unchanged on Kubernetes. */
 const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
   ({ number, needs }) =>
-    !CLUSTER_SCENARIOS.some((specific) => specific.number === number) &&
+    !CLUSTER_SCENARIOS.some((kubernetesScenario) => kubernetesScenario.number === number) &&
     needs.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
 ).map((scenario) => ({ ...scenario, hooks: [] }));
 
@@ -297,15 +297,18 @@ const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
  * @param kills - The number of kills in `kill-pod`.
  */
 export function listClusterScenarios(minutes: number, kills = KILLS): readonly ClusterScenario[] {
-  const specific = CLUSTER_SCENARIOS.map((scenario) =>
+  const kubernetesScenarios = CLUSTER_SCENARIOS.map((scenario) =>
     scenario.name === 'kill-pod' ? createKillScenario(kills) : scenario,
   );
-  return [createWatchScenario(minutes), ...specific, ...SHARED_SCENARIOS, createRandomScenario(minutes)].sort(
-    (a, b) => a.number - b.number,
-  );
+  return [
+    createWatchScenario(minutes),
+    ...kubernetesScenarios,
+    ...SHARED_SCENARIOS,
+    createRandomScenario(minutes),
+  ].sort((a, b) => a.number - b.number);
 }
 
-/** Injects no faults, so that the oracle can check externally injected ones. */
+/** Injects no faults and only runs the consistency checks, for use with an external fault injector. */
 function createWatchScenario(minutes: number): ClusterScenario {
   return {
     number: 0,
@@ -313,7 +316,7 @@ function createWatchScenario(minutes: number): ClusterScenario {
     description: `checks the cluster for ${minutes} minutes while faults are injected externally`,
     replicas: 3,
     hooks: [],
-    steps: (_ring, context) => context.sleep(minutes * 60_000),
+    steps: (_cluster, context) => context.sleep(minutes * 60_000),
   };
 }
 
@@ -324,9 +327,9 @@ function createRandomScenario(minutes: number): ClusterScenario {
     description: `random chaos for ${minutes} minutes`,
     replicas: 3,
     hooks: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       const nemesis = new ClusterNemesis(
-        ring,
+        cluster,
         context.random,
         { minReplicas: MIN_REPLICAS, maxReplicas: MAX_REPLICAS },
         (label) => {
@@ -337,14 +340,14 @@ function createRandomScenario(minutes: number): ClusterScenario {
       await Promise.race([context.sleep(minutes * 60_000), run]);
       nemesis.end();
       await run;
-      // If two nodes were killed before they finished leaving, some token ranges have no quorum until they return.
-      const isHealthy = await ring.waitUntilHealthy(SELF_RECOVERY_TIMEOUT_MS).then(
+      // If two nodes were killed while leaving, some token ranges have no quorum until those nodes return.
+      const isHealthy = await cluster.waitUntilHealthy(SELF_RECOVERY_TIMEOUT_MS).then(
         () => true,
         () => false,
       );
       if (!isHealthy) {
         context.note(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
-        await ring.scale(MAX_REPLICAS);
+        await cluster.scale(MAX_REPLICAS);
       }
       context.report(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);
     },
@@ -368,6 +371,6 @@ function checkAvailability(
     context.reportLimitExceeded(`${label}: unavailable for ${outageMs.toFixed(0)} ms`);
 }
 
-/** The list is empty if the process restarted before any peer suspected it. */
+/** Formats detection times. `times` is empty if the process restarted before any peer suspected a failure. */
 const formatSeconds = (times: readonly number[]): string =>
   times.length === 0 ? '(not observed)' : `${times.map((ms) => (ms / 1000).toFixed(2)).join(' and ')} s`;

@@ -93,10 +93,10 @@ class LocalNode implements ChaosNode {
     return this.#pod.node.explain(key);
   }
   view(): Promise<NodeView> {
-    return this.#read('/v1/node');
+    return this.#getAdminJson('/v1/node');
   }
   ring(): Promise<RingView> {
-    return this.#read('/v1/ring');
+    return this.#getAdminJson('/v1/ring');
   }
 
   async metric(name: string, labels = ''): Promise<number | null> {
@@ -111,7 +111,7 @@ class LocalNode implements ChaosNode {
       .reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(' ') + 1)), 0);
   }
 
-  async #read<T>(route: string): Promise<T> {
+  async #getAdminJson<T>(route: string): Promise<T> {
     if (!this.#pod.node.isRunning) throw new Error(`${this.name} is not running`);
     return await this.#pod.node.admin<T>(route, { signal: AbortSignal.timeout(ADMIN_TIMEOUT_MS) });
   }
@@ -120,7 +120,7 @@ class LocalNode implements ChaosNode {
 export class LocalRing implements ChaosRing {
   readonly capabilities: ReadonlySet<Capability>;
   readonly #unsupportedReasons: ReadonlyMap<Capability, string>;
-  readonly #ring: RealRing;
+  readonly #processCluster: RealRing;
   readonly #api: MockApi;
   readonly #links: PeerLinks;
   readonly #statefulSet: LocalStatefulSet;
@@ -135,12 +135,12 @@ export class LocalRing implements ChaosRing {
   /** Protocol version overrides, by ordinal. */
   readonly #protocolMax = new Map<number, number>();
 
-  private constructor(ring: RealRing, api: MockApi, options: LocalRingOptions, volumeProblem: string | null) {
-    this.#ring = ring;
+  private constructor(cluster: RealRing, api: MockApi, options: LocalRingOptions, volumeProblem: string | null) {
+    this.#processCluster = cluster;
     this.#api = api;
     this.#options = options;
-    this.#credentials = new LocalCredentials(ring.directory, api, options.hasCertificate ?? false);
-    const all: readonly Capability[] = [
+    this.#credentials = new LocalCredentials(cluster.directory, api, options.hasCertificate ?? false);
+    const allCapabilities: readonly Capability[] = [
       'delayed-restart',
       'pause',
       'links',
@@ -161,14 +161,14 @@ export class LocalRing implements ChaosRing {
       ...(volumeProblem === null ? [] : [['full-disk', volumeProblem] as const]),
       ...(process.platform === 'linux' ? [] : [['links', 'per-node source addresses require Linux'] as const]),
     ]);
-    this.capabilities = new Set(all.filter((capability) => !this.#unsupportedReasons.has(capability)));
+    this.capabilities = new Set(allCapabilities.filter((capability) => !this.#unsupportedReasons.has(capability)));
     this.#links = new PeerLinks((address) =>
       address.startsWith(SOURCE_PREFIX) ? Number(address.slice(SOURCE_PREFIX.length)) - 1 : null,
     );
     this.#statefulSet = new LocalStatefulSet({
       isOrdered: options.isOrdered ?? false,
       graceMs: GRACE_MS,
-      add: (ordinal) => this.#add(ordinal),
+      add: (ordinal) => this.#addPodNode(ordinal),
       start: (node) => {
         this.#start(node);
       },
@@ -178,23 +178,23 @@ export class LocalRing implements ChaosRing {
 
   /** Returns without waiting for the cluster to bootstrap. */
   static async create(options: LocalRingOptions): Promise<LocalRing> {
-    const ring = await RealRing.create({
+    const cluster = await RealRing.create({
       directory: await mkdtemp(path.join(os.tmpdir(), 'dht-chaos-ring-')),
       hasSecretFile: false,
     });
-    await mkdir(path.join(ring.directory, 'data'), { recursive: true });
-    const local = new LocalRing(ring, await MockApi.start(), options, await checkVolumeSupport());
+    await mkdir(path.join(cluster.directory, 'data'), { recursive: true });
+    const driver = new LocalRing(cluster, await MockApi.start(), options, await checkVolumeSupport());
     // The seed list needs the addresses of the initial nodes before any of them starts.
-    for (let ordinal = 0; ordinal < BOOTSTRAP_NODE_COUNT; ordinal++) await local.#prepare();
-    local.#service = await LocalService.start(
+    for (let ordinal = 0; ordinal < BOOTSTRAP_NODE_COUNT; ordinal++) await driver.#allocateNode();
+    driver.#service = await LocalService.start(
       () =>
-        local.nodes
+        driver.nodes
           .filter(({ isReady }) => isReady)
-          .map(({ ordinal }) => local.#statefulSet.pod(ordinal).node.httpPort),
-      local.#credentials.scheme,
+          .map(({ ordinal }) => driver.#statefulSet.pod(ordinal).node.httpPort),
+      driver.#credentials.scheme,
     );
-    await local.scale(options.replicas);
-    return local;
+    await driver.scale(options.replicas);
+    return driver;
   }
 
   explainUnsupported(capability: Capability): string {
@@ -250,7 +250,10 @@ export class LocalRing implements ChaosRing {
   async loseVolumes(ordinals: readonly number[], downMs = 0): Promise<void> {
     await this.#statefulSet.kill(ordinals, Math.max(downMs, 1_000));
     for (const ordinal of ordinals)
-      await rm(this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node), { recursive: true, force: true });
+      await rm(this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node), {
+        recursive: true,
+        force: true,
+      });
   }
 
   pause(ordinal: number): Promise<void> {
@@ -292,27 +295,27 @@ export class LocalRing implements ChaosRing {
 
   async impersonate(ordinal: number): Promise<void> {
     await this.#statefulSet.kill([ordinal], READY_TIMEOUT_MS);
-    this.#foreignCluster = await RealRing.create({ directory: path.join(this.#ring.directory, 'foreign') });
+    this.#foreignCluster = await RealRing.create({ directory: path.join(this.#processCluster.directory, 'foreign') });
     await writeFile(path.join(this.#foreignCluster.directory, 'cluster-secret'), this.#credentials.secret);
     const node = await this.#foreignCluster.startNew([]);
     this.#links.retarget(ordinal, node.port);
   }
 
   async fillDisk(ordinal: number): Promise<void> {
-    const directory = this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node);
+    const directory = this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node);
     this.#fullVolumes.add(directory);
     await fillVolume(directory);
   }
 
   async freeDisk(ordinal: number): Promise<void> {
-    const directory = this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node);
+    const directory = this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node);
     this.#fullVolumes.delete(directory);
     await freeVolume(directory);
   }
 
   async corruptFiles(ordinal: number, kind: CorruptionKind): Promise<number> {
     await this.#statefulSet.kill([ordinal], 2_000);
-    return await corruptNodeFiles(this.#ring.getDataDirectory(this.#statefulSet.pod(ordinal).node), kind);
+    return await corruptNodeFiles(this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node), kind);
   }
 
   setApiFault(fault: ApiFault): Promise<void> {
@@ -344,7 +347,7 @@ export class LocalRing implements ChaosRing {
 
   async bootstrapNewCluster(random: () => number): Promise<ReadonlySet<string>> {
     const startDelaysMs = Array.from({ length: BOOTSTRAP_NODE_COUNT }, () => random() * 3_000);
-    const ring = await LocalRing.create({
+    const cluster = await LocalRing.create({
       ...this.#options,
       replicas: BOOTSTRAP_NODE_COUNT,
       hasOwnVolumes: false,
@@ -355,17 +358,17 @@ export class LocalRing implements ChaosRing {
     try {
       // Reset connections to emulate DNS names that do not resolve yet.
       const linkOpenings = [0, 1, 2].map(async (ordinal) => {
-        for (const other of [0, 1, 2]) if (other !== ordinal) ring.#links.set(other, ordinal, { kind: 'reset' });
+        for (const other of [0, 1, 2]) if (other !== ordinal) cluster.#links.set(other, ordinal, { kind: 'reset' });
         await sleep(random() * 3_000);
-        for (const other of [0, 1, 2]) if (other !== ordinal) ring.#links.set(other, ordinal, { kind: 'open' });
+        for (const other of [0, 1, 2]) if (other !== ordinal) cluster.#links.set(other, ordinal, { kind: 'open' });
       });
-      await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await cluster.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
       await Promise.all(linkOpenings);
-      await ring.waitUntilHealthy(READY_TIMEOUT_MS);
-      for (const node of ring.nodes) ids.add((await node.view()).clusterId ?? 'none');
+      await cluster.waitUntilHealthy(READY_TIMEOUT_MS);
+      for (const node of cluster.nodes) ids.add((await node.view()).clusterId ?? 'none');
       keepData = ids.size !== 1;
     } finally {
-      await ring.stop(keepData);
+      await cluster.stop(keepData);
     }
     return ids;
   }
@@ -412,7 +415,7 @@ export class LocalRing implements ChaosRing {
 
   async findFatalLogLines(): Promise<readonly string[]> {
     const matches = await Promise.all(
-      this.#ring.nodes.map(async ({ name, logFile }) => {
+      this.#processCluster.nodes.map(async ({ name, logFile }) => {
         const text = await readFile(logFile, 'utf8').catch(() => '');
         return text
           .split('\n')
@@ -442,33 +445,33 @@ export class LocalRing implements ChaosRing {
     await this.heal();
     await this.#statefulSet.stop();
     for (const pod of this.#statefulSet.pods) pod.isKilled = true;
-    await this.#ring.stop();
+    await this.#processCluster.stop();
     await this.#service?.stop();
     await this.#links.close();
     await this.#api.stop();
     for (const directory of this.#mountedVolumes) await unmountVolume(directory);
-    if (!keepData) await rm(this.#ring.directory, { recursive: true });
-    return this.#ring.directory;
+    if (!keepData) await rm(this.#processCluster.directory, { recursive: true });
+    return this.#processCluster.directory;
   }
 
-  /** Allocates a node and its proxy without starting it. */
-  async #prepare(): Promise<RealNode> {
-    const node = await this.#ring.add(`dht-${this.#ring.nodes.length}`);
+  /** Allocates a node and its proxy, but does not start the node. */
+  async #allocateNode(): Promise<RealNode> {
+    const node = await this.#processCluster.add(`dht-${this.#processCluster.nodes.length}`);
     await this.#credentials.prepare(node);
     const [port = 0] = await reservePorts(1);
     this.#proxyPorts[node.index] = await this.#links.listen(node.index, node.port, port);
     if (this.#options.hasOwnVolumes === true) {
-      const directory = this.#ring.getDataDirectory(node);
+      const directory = this.#processCluster.getDataDirectory(node);
       await mountVolume(directory);
       this.#mountedVolumes.push(directory);
     }
     return node;
   }
 
-  async #add(ordinal: number): Promise<RealNode> {
+  async #addPodNode(ordinal: number): Promise<RealNode> {
     const delayMs = this.#options.startDelayMs?.(ordinal) ?? 0;
     if (delayMs > 0) void this.#delayStart(ordinal, delayMs);
-    return this.#ring.nodes[ordinal] ?? (await this.#prepare());
+    return this.#processCluster.nodes[ordinal] ?? (await this.#allocateNode());
   }
 
   async #delayStart(ordinal: number, delayMs: number): Promise<void> {
@@ -480,7 +483,7 @@ export class LocalRing implements ChaosRing {
   #start(node: RealNode): void {
     const protocolMax = this.#protocolMax.get(node.index);
     const seeds = this.#proxyPorts.slice(0, BOOTSTRAP_NODE_COUNT).flatMap((port) => ['--join', `127.0.0.1:${port}`]);
-    this.#ring.start(
+    this.#processCluster.start(
       node,
       [
         '--advertise',
@@ -518,7 +521,7 @@ export class LocalRing implements ChaosRing {
   }
 
   #getControlPath(ordinal: number): string {
-    return path.join(this.#ring.directory, `control-${ordinal}.json`);
+    return path.join(this.#processCluster.directory, `control-${ordinal}.json`);
   }
 
   async #writeControl(ordinal: number, control: Control): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * Emulates a Kubernetes Service: a round-robin TCP proxy to the ready nodes. Resets the connection if none is ready.
+ * Emulates a Kubernetes Service: a round-robin TCP proxy to the ready nodes. Resets connections if no node is ready.
  */
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
@@ -10,11 +10,11 @@ export class LocalService {
   readonly #scheme: string;
   #nextIndex = 0;
 
-  private constructor(ports: () => readonly number[], scheme: string) {
+  private constructor(getReadyPorts: () => readonly number[], scheme: string) {
     this.#scheme = scheme;
     this.#server = createServer({ allowHalfOpen: true, noDelay: true }, (client) => {
-      const ready = ports();
-      const port = ready[this.#nextIndex++ % Math.max(1, ready.length)];
+      const readyPorts = getReadyPorts();
+      const port = readyPorts[this.#nextIndex++ % Math.max(1, readyPorts.length)];
       if (port === undefined) {
         client.resetAndDestroy();
         return;
@@ -38,11 +38,11 @@ export class LocalService {
   }
 
   /**
-   * @param ports - Returns the gateway ports of the ready nodes.
+   * @param getReadyPorts - Returns the gateway ports of the ready nodes.
    * @param scheme - Used only in `url`; the proxy does not terminate TLS.
    */
-  static async start(ports: () => readonly number[], scheme: 'http' | 'https'): Promise<LocalService> {
-    const service = new LocalService(ports, scheme);
+  static async start(getReadyPorts: () => readonly number[], scheme: 'http' | 'https'): Promise<LocalService> {
+    const service = new LocalService(getReadyPorts, scheme);
     service.#server.listen(0, '127.0.0.1');
     await once(service.#server, 'listening');
     return service;

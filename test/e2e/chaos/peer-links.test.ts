@@ -3,8 +3,8 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { afterEach, expect, test } from '@jest/globals';
 import { PeerLinks } from './peer-links.ts';
 
-const FROM = 0;
-const TO = 1;
+const CLIENT_NODE = 0;
+const SERVER_NODE = 1;
 let cleanups: (() => void)[] = [];
 
 afterEach(() => {
@@ -12,8 +12,8 @@ afterEach(() => {
   cleanups = [];
 });
 
-/** Starts an echo server behind a proxy. All connections count as coming from node 0. */
-async function open(): Promise<{ links: PeerLinks; dial: () => Socket; serverSockets: Socket[] }> {
+/** Starts an echo server behind a fault-injecting proxy. The proxy attributes all connections to node 0. */
+async function startProxiedServer(): Promise<{ links: PeerLinks; dial: () => Socket; serverSockets: Socket[] }> {
   const serverSockets: Socket[] = [];
   const server = createServer({ allowHalfOpen: true }, (socket) => {
     serverSockets.push(socket);
@@ -22,9 +22,9 @@ async function open(): Promise<{ links: PeerLinks; dial: () => Socket; serverSoc
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const links = new PeerLinks(() => FROM);
-  await links.listen(FROM, 1, 0);
-  const port = await links.listen(TO, (server.address() as AddressInfo).port, 0);
+  const links = new PeerLinks(() => CLIENT_NODE);
+  await links.listen(CLIENT_NODE, 1, 0);
+  const port = await links.listen(SERVER_NODE, (server.address() as AddressInfo).port, 0);
   const dial = (): Socket => {
     const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true });
     socket.on('error', () => undefined);
@@ -45,7 +45,7 @@ async function readReply(socket: Socket): Promise<string> {
 }
 
 test('a link forwards bytes in both directions', async () => {
-  const { links, dial } = await open();
+  const { links, dial } = await startProxiedServer();
   const socket = dial();
   socket.write('hello');
   expect(await readReply(socket)).toBe('hello');
@@ -61,10 +61,10 @@ const waitForClose = (socket: Socket): Promise<void> =>
   });
 
 test.each([
-  ['toward', FROM, TO],
-  ['from', TO, FROM],
-])('a link blocked %s the server buffers data and delivers it in order when reopened', async (_, from, to) => {
-  const { links, dial } = await open();
+  ['toward', CLIENT_NODE, SERVER_NODE],
+  ['from', SERVER_NODE, CLIENT_NODE],
+])('blocking traffic %s the server buffers the data and delivers it in order once unblocked', async (_, from, to) => {
+  const { links, dial } = await startProxiedServer();
   const socket = dial();
   socket.write('1');
   expect(await readReply(socket)).toBe('1');
@@ -76,7 +76,7 @@ test.each([
     return text;
   });
   socket.write('2');
-  // After three more connections, the proxy has had enough event-loop ticks to forward the byte.
+  // Open three more connections, which gives the proxy enough time to forward the byte if the link were open.
   for (let i = 2; i <= 4; i++) {
     dial().write('x');
     while (links.connections < i)
@@ -90,13 +90,13 @@ test.each([
   expect(links.isIntact).toBe(true);
 });
 
-test('a reset link closes its connections and rejects new ones', async () => {
-  const { links, dial } = await open();
+test('the reset fault closes existing connections and rejects new ones', async () => {
+  const { links, dial } = await startProxiedServer();
   const socket = dial();
   socket.write('1');
   expect(await readReply(socket)).toBe('1');
   const closed = waitForClose(socket);
-  links.set(FROM, TO, { kind: 'reset' });
+  links.set(CLIENT_NODE, SERVER_NODE, { kind: 'reset' });
   await closed;
   await waitForClose(dial());
   links.openAll();
@@ -106,7 +106,7 @@ test('a reset link closes its connections and rejects new ones', async () => {
 });
 
 test('a reset by the server propagates to the client', async () => {
-  const { dial, serverSockets } = await open();
+  const { dial, serverSockets } = await startProxiedServer();
   const socket = dial();
   socket.write('1');
   await readReply(socket);

@@ -13,10 +13,7 @@ const BODY = Buffer.alloc(4096, 'availability');
 export interface Availability {
   readonly requests: number;
   readonly failed: number;
-  /**
-   * The longest outage: the time between the last successful request before a run of failures and the first one after
-   * it.
-   */
+  /** The longest time between two successful requests that had only failed requests between them. */
   readonly longestOutageMs: number;
   /** Latency of successful requests, in milliseconds. */
   readonly median: number;
@@ -39,7 +36,7 @@ export class Probe {
   readonly #samples: Sample[] = [];
   readonly #inFlight = new Set<Promise<void>>();
   readonly #timer: ReturnType<typeof setInterval>;
-  #sent = 0;
+  #sentCount = 0;
 
   /** The mix is 80% GET and 20% PUT. */
   constructor(url: string, target: Target, perSecond: number) {
@@ -48,8 +45,8 @@ export class Probe {
     const startedAt = performance.now();
     this.#timer = setInterval(() => {
       // Catch up after a late timer, to keep the rate constant.
-      while (this.#sent < ((performance.now() - startedAt) / 1000) * perSecond) {
-        const request: Promise<void> = this.#send(this.#sent++).then(() => {
+      while (this.#sentCount < ((performance.now() - startedAt) / 1000) * perSecond) {
+        const request: Promise<void> = this.#send(this.#sentCount++).then(() => {
           this.#inFlight.delete(request);
         });
         this.#inFlight.add(request);
@@ -57,15 +54,15 @@ export class Probe {
     }, 5);
   }
 
-  /** Stores every key first, so that a 404 is a failure. */
+  /** Preloads every key, so that any 404 counts as a failure, and starts the probe. */
   static async begin(url: string, target: Target, perSecond: number): Promise<Probe> {
-    const store = (i: number): Promise<string | null> => sendOnce(buildRequest('PUT', url, target, i));
+    const putKey = (i: number): Promise<string | null> => sendOnce(buildRequest('PUT', url, target, i));
     let next = 0;
     const deadline = performance.now() + PRELOAD_TIMEOUT_MS;
     await Promise.all(
       Array.from({ length: PRELOAD_CONCURRENCY }, async () => {
         for (let i = next++; i < KEY_COUNT; i = next++) {
-          for (let failure = await store(i); failure !== null; failure = await store(i)) {
+          for (let failure = await putKey(i); failure !== null; failure = await putKey(i)) {
             if (performance.now() > deadline) throw new Error(`Cannot store probe/${i}: ${failure}`);
           }
         }
@@ -90,12 +87,12 @@ export class Probe {
 }
 
 export function computeAvailability(samples: readonly Sample[]): Availability {
-  const inOrder = [...samples].sort((a, b) => a.sentAt - b.sentAt);
+  const sortedSamples = [...samples].sort((a, b) => a.sentAt - b.sentAt);
   const reasons = new Map<string, number>();
   let longestOutageMs = 0;
   let lastSuccessAt: number | null = null;
   let hasFailed = false;
-  for (const { sentAt, failure } of inOrder) {
+  for (const { sentAt, failure } of sortedSamples) {
     if (failure !== null) {
       hasFailed = true;
       reasons.set(failure, (reasons.get(failure) ?? 0) + 1);
@@ -105,16 +102,16 @@ export function computeAvailability(samples: readonly Sample[]): Availability {
     lastSuccessAt = sentAt;
     hasFailed = false;
   }
-  const times = inOrder
+  const latenciesMs = sortedSamples
     .filter(({ failure }) => failure === null)
     .map(({ ms }) => ms)
     .sort((a, b) => a - b);
   return {
-    requests: inOrder.length,
-    failed: inOrder.length - times.length,
+    requests: sortedSamples.length,
+    failed: sortedSamples.length - latenciesMs.length,
     longestOutageMs,
-    median: quantile(times, 0.5),
-    p99: quantile(times, 0.99),
+    median: quantile(latenciesMs, 0.5),
+    p99: quantile(latenciesMs, 0.99),
     reasons,
   };
 }

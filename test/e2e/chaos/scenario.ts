@@ -47,11 +47,9 @@ export interface Scenario {
   readonly needs: readonly Capability[];
   /** Set if the scenario works with only one API. */
   readonly api?: Api;
-  /** Whether it belongs to the short set that CI runs. */
+  /** Whether the scenario belongs to the short set that CI runs. */
   readonly isShort?: boolean;
-  /**
-   * Exit codes that the scenario may cause, such as 0 for a node that completes its leave after being scaled back up.
-   */
+  /** Exit codes that the scenario may cause. For example, a decommissioned node exits with 0. */
   readonly allowedExitCodes?: readonly number[];
-  readonly steps: (ring: ChaosRing, context: ScenarioContext) => Promise<void>;
+  readonly steps: (cluster: ChaosRing, context: ScenarioContext) => Promise<void>;
 }

@@ -6,8 +6,8 @@ const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
 const BLOCKED = { kind: 'blocked' } as const;
 const FIXTURE_BYTES = 300_000;
-/** Minimum time for which the node of another cluster runs. It then keeps running until a peer has rejected it. */
-const FOREIGN_MS = 6_000;
+/** Minimum run time of the node from another cluster. The node keeps running until a peer has rejected it. */
+const FOREIGN_NODE_MIN_RUN_MS = 6_000;
 const REJECTION_TIMEOUT_MS = 60_000;
 const RETRY_TIMEOUT_MS = 60_000;
 
@@ -18,49 +18,50 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     description: 'swaps the addresses of two nodes; peers do not confuse their identities',
     replicas: 3,
     needs: ['swap-addresses'],
-    steps: async (ring, context) => {
-      const before = await listNodeIds(ring);
+    steps: async (cluster, context) => {
+      const nodeIdsBefore = await listNodeIds(cluster);
       context.note('the addresses of nodes 1 and 2 are swapped');
-      await ring.swapAddresses(1, 2);
+      await cluster.swapAddresses(1, 2);
       await context.sleep(8_000);
       context.note('addresses restored');
-      await ring.heal();
-      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-      if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
+      await cluster.heal();
+      await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      if ((await listNodeIds(cluster)) !== nodeIdsBefore) context.fail('a node ID changed');
     },
   },
   {
     number: 17,
     name: 'foreign-node',
     description:
-      "puts a node of another cluster at a member's address; it is rejected and the membership does not change",
+      "puts a node from another cluster at a member's address; peers reject that node and the membership does " +
+      'not change',
     replicas: 3,
     needs: ['foreign-node'],
     isShort: true,
-    steps: async (ring, context) => {
-      const before = await listNodeIds(ring);
-      const rejectionsBefore = await countRejectedHandshakes(ring);
+    steps: async (cluster, context) => {
+      const nodeIdsBefore = await listNodeIds(cluster);
+      const rejectionsBefore = await countRejectedHandshakes(cluster);
       context.note('node 2 is replaced by a node of another cluster');
-      await ring.impersonate(2);
-      await context.sleep(FOREIGN_MS);
-      let rejections = (await countRejectedHandshakes(ring)) - rejectionsBefore;
+      await cluster.impersonate(2);
+      await context.sleep(FOREIGN_NODE_MIN_RUN_MS);
+      let rejections = (await countRejectedHandshakes(cluster)) - rejectionsBefore;
       for (
         const deadline = performance.now() + REJECTION_TIMEOUT_MS;
         rejections <= 0 && performance.now() < deadline;
-        rejections = (await countRejectedHandshakes(ring)) - rejectionsBefore
+        rejections = (await countRejectedHandshakes(cluster)) - rejectionsBefore
       )
         await context.sleep(250);
       context.report(`${rejections} handshakes were rejected`);
       if (rejections <= 0) context.fail('no node counted a rejected handshake');
-      for (const node of ring.nodes.slice(0, 2)) {
+      for (const node of cluster.nodes.slice(0, 2)) {
         const view = await node.ring();
         if (view.members.length !== 3) context.fail(`${node.name} sees ${view.members.length} members`);
       }
       context.note('the foreign node is stopped');
-      await ring.heal();
-      await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
-      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-      if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
+      await cluster.heal();
+      await cluster.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      if ((await listNodeIds(cluster)) !== nodeIdsBefore) context.fail('a node ID changed');
     },
   },
   {
@@ -71,7 +72,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: ['links'],
     isShort: true,
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       const partitions: readonly (readonly [string, readonly (readonly [readonly number[], readonly number[]])[]])[] = [
         [
           'node 2 isolated',
@@ -93,10 +94,10 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
       ];
       for (const [kind, links] of partitions) {
         context.note(`partition: ${kind}`);
-        for (const [from, to] of links) await ring.setLinkFault(from, to, BLOCKED);
+        for (const [from, to] of links) await cluster.setLinkFault(from, to, BLOCKED);
         await context.sleep(1_000);
-        const isolated = kind === 'inbound traffic to node 1 blocked' ? 1 : 2;
-        const response = await fetch(ring.nodes[isolated]?.objectUrl('minority') ?? '', {
+        const isolatedOrdinal = kind === 'inbound traffic to node 1 blocked' ? 1 : 2;
+        const response = await fetch(cluster.nodes[isolatedOrdinal]?.objectUrl('minority') ?? '', {
           method: 'PUT',
           body: 'x',
           signal: AbortSignal.timeout(30_000),
@@ -104,9 +105,9 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
         await response.arrayBuffer();
         if (response.status < 500) context.fail(`an isolated node returned ${response.status} for a PUT`);
         await context.sleep(2_000);
-        await ring.heal();
+        await cluster.heal();
         context.note('partition healed');
-        const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        const ms = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         if (ms > 30_000) context.reportLimitExceeded(`${kind}: convergence took ${ms.toFixed(0)} ms`);
         context.report(`${kind}: converged ${(ms / 1000).toFixed(1)} s after healing`);
       }
@@ -116,32 +117,32 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     number: 19,
     name: 'pause',
     description:
-      'pauses a process for one second, then for one minute; the long pause is detected, and the node recovers ' +
-      'with its ID',
+      'pauses a process for one second, then for one minute; the long pause is detected, and the node keeps its ' +
+      'ID',
     replicas: 3,
     needs: ['pause'],
-    steps: async (ring, context) => {
-      const before = await listNodeIds(ring);
+    steps: async (cluster, context) => {
+      const nodeIdsBefore = await listNodeIds(cluster);
       for (const ms of [1_000, 60_000]) {
         await context.observe(
           `a pause of ${ms / 1000} s`,
           async () => {
             context.note(`SIGSTOP of node 1 for ${ms / 1000} s`);
-            await ring.pause(1);
+            await cluster.pause(1);
             await context.sleep(ms);
-            const liveness = (await ring.nodes[0]?.ring())?.members.find(
-              ({ name }) => name === ring.nodes[1]?.name,
+            const liveness = (await cluster.nodes[0]?.ring())?.members.find(
+              ({ name }) => name === cluster.nodes[1]?.name,
             )?.liveness;
-            context.report(`after ${ms / 1000} s its liveness is ${liveness ?? 'absent'}`);
+            context.report(`after ${ms / 1000} s, node 1 is ${liveness ?? 'absent'}`);
             if (ms > 30_000 && liveness !== 'down')
-              context.reportLimitExceeded(`after ${ms} ms its liveness is ${liveness ?? 'absent'}, expected down`);
-            await ring.resume(1);
-            await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+              context.reportLimitExceeded(`after ${ms} ms, node 1 is ${liveness ?? 'absent'}, expected down`);
+            await cluster.resume(1);
+            await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           },
           NO_LIMITS,
         );
       }
-      if ((await listNodeIds(ring)) !== before) context.fail('a node ID changed');
+      if ((await listNodeIds(cluster)) !== nodeIdsBefore) context.fail('a node ID changed');
     },
   },
   {
@@ -150,25 +151,25 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     description: "blocks one node's event loop 90% of the time; no healthy node is marked down",
     replicas: 3,
     needs: ['slow'],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe(
         'a slow node',
         async () => {
           context.note('node 2 is busy');
-          await ring.slowDown(2, 0.9);
+          await cluster.slowDown(2, 0.9);
           const deadline = performance.now() + 15_000;
           let falsePositives = 0;
           while (performance.now() < deadline) {
-            const views = await Promise.all(ring.nodes.slice(0, 2).map((node) => node.ring().catch(() => null)));
+            const views = await Promise.all(cluster.nodes.slice(0, 2).map((node) => node.ring().catch(() => null)));
             for (const view of views)
               for (const { name, liveness } of view?.members ?? [])
-                if (name !== ring.nodes[2]?.name && liveness === 'down') falsePositives += 1;
+                if (name !== cluster.nodes[2]?.name && liveness === 'down') falsePositives += 1;
             await context.sleep(250);
           }
           if (falsePositives > 0)
             context.reportLimitExceeded(`a healthy node was marked down in ${falsePositives} samples`);
-          await ring.slowDown(2, 0);
-          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          await cluster.slowDown(2, 0);
+          await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
         NO_LIMITS,
       );
@@ -177,18 +178,18 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
   {
     number: 21,
     name: 'full-disk',
-    description: "fills one node's volume; it becomes read-only, loses no data and recovers automatically",
+    description: "fills one node's volume; the node becomes read-only, loses no data and recovers automatically",
     replicas: 3,
     needs: ['full-disk'],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       context.note('the volume of node 1 is full');
-      await ring.fillDisk(1);
+      await cluster.fillDisk(1);
       await context.sleep(8_000);
-      const view = await ring.nodes[1]?.view();
+      const view = await cluster.nodes[1]?.view();
       context.report(`space level: ${view?.storage.level ?? 'unknown'}`);
       if (view?.storage.isReadOnly !== true)
         context.fail(`not read-only with a full volume (space level ${view?.storage.level ?? 'unknown'})`);
-      const response = await fetch(ring.nodes[1]?.objectUrl('full') ?? '', {
+      const response = await fetch(cluster.nodes[1]?.objectUrl('full') ?? '', {
         method: 'PUT',
         body: 'x'.repeat(1000),
         signal: AbortSignal.timeout(30_000),
@@ -196,32 +197,30 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
       await response.arrayBuffer();
       context.report(`a PUT through the node returned ${response.status}`);
       context.note('space freed');
-      await ring.freeDisk(1);
-      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      await cluster.freeDisk(1);
+      const ms = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       context.report(`healthy ${(ms / 1000).toFixed(1)} s after freeing space`);
     },
   },
   {
     number: 22,
     name: 'corrupt-files',
-    description:
-      'corrupts and deletes body files and truncates and corrupts the log of one node; all data is repaired ' +
-      'from its peers',
+    description: 'corrupts or deletes the body files and log of one node; all data is repaired from peers',
     replicas: 3,
     needs: ['corruption'],
     isShort: true,
     allowedExitCodes: [1],
-    steps: async (ring, context) => {
-      for (let i = 0; i < 4; i++) await putFixture(ring, `fixture/${i}`);
+    steps: async (cluster, context) => {
+      for (let i = 0; i < 4; i++) await putFixture(cluster, `fixture/${i}`);
       for (const kind of ['bodies', 'missing-body', 'log-tail', 'log'] as const) {
-        const fileCount = await ring.corruptFiles(2, kind);
+        const fileCount = await cluster.corruptFiles(2, kind);
         context.note(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
         if (fileCount === 0) context.fail(`${kind}: no files to corrupt`);
-        await ring.waitUntilReady([2], READY_TIMEOUT_MS);
-        const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        await cluster.waitUntilReady([2], READY_TIMEOUT_MS);
+        const ms = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         context.report(`${kind}: healthy ${(ms / 1000).toFixed(1)} s after the node was ready`);
         for (let i = 0; i < 4; i++) {
-          for (const node of ring.nodes) {
+          for (const node of cluster.nodes) {
             const { status, bytes } = await fetchWithRetry(node.objectUrl(`fixture/${i}`), 'GET');
             if (status !== 200 || !bytes.equals(createFixture(`fixture/${i}`)))
               context.fail(
@@ -241,24 +240,25 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     needs: ['clock'],
     // A node whose clock is more than 15 minutes off must reject signed requests (RequestTimeTooSkewed).
     api: 'v1',
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe('one hour of clock skew', async () => {
         context.note('node 0 is an hour ahead, node 1 an hour behind');
-        await ring.shiftClock(0, 3_600_000);
-        await ring.shiftClock(1, -3_600_000);
+        await cluster.shiftClock(0, 3_600_000);
+        await cluster.shiftClock(1, -3_600_000);
         await context.sleep(5_000);
         context.note('SIGKILL of node 0');
-        await ring.kill([0]);
-        await ring.waitUntilReady([0], READY_TIMEOUT_MS);
+        await cluster.kill([0]);
+        await cluster.waitUntilReady([0], READY_TIMEOUT_MS);
         await context.sleep(2_000);
         context.note('clocks restored');
-        await ring.shiftClock(0, 0);
-        await ring.shiftClock(1, 0);
+        await cluster.shiftClock(0, 0);
+        await cluster.shiftClock(1, 0);
         await context.sleep(3_000);
       });
-      for (const node of ring.nodes) {
-        const down = (await node.ring()).members.filter(({ liveness }) => liveness === 'down');
-        if (down.length > 0) context.fail(`${node.name} marks ${down.map(({ name }) => name).join(', ')} as down`);
+      for (const node of cluster.nodes) {
+        const downMembers = (await node.ring()).members.filter(({ liveness }) => liveness === 'down');
+        if (downMembers.length > 0)
+          context.fail(`${node.name} marks ${downMembers.map(({ name }) => name).join(', ')} as down`);
       }
     },
   },
@@ -268,40 +268,42 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     description: 'evicts each pod in turn; the disruption budget allows one eviction at a time',
     replicas: 3,
     needs: ['evict'],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe('a drain', async () => {
         let rejectedEvictions = 0;
         for (const ordinal of [0, 1, 2]) {
-          while (!(await ring.evict(ordinal))) {
+          while (!(await cluster.evict(ordinal))) {
             rejectedEvictions += 1;
             await context.sleep(250);
           }
           context.note(`node ${ordinal} is evicted`);
           await context.sleep(100);
-          if (await ring.evict((ordinal + 1) % 3)) context.fail('a second concurrent eviction was allowed');
+          if (await cluster.evict((ordinal + 1) % 3)) context.fail('a second concurrent eviction was allowed');
         }
-        await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+        await cluster.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
         context.report(`${rejectedEvictions} evictions were rejected and retried`);
       });
     },
   },
 ];
 
-async function listNodeIds(ring: ChaosRing): Promise<string> {
-  return (await Promise.all(ring.nodes.map(async (node) => `${node.name} ${(await node.view()).nodeId}`))).join(', ');
+async function listNodeIds(cluster: ChaosRing): Promise<string> {
+  return (await Promise.all(cluster.nodes.map(async (node) => `${node.name} ${(await node.view()).nodeId}`))).join(
+    ', ',
+  );
 }
 
-async function countRejectedHandshakes(ring: ChaosRing): Promise<number> {
+async function countRejectedHandshakes(cluster: ChaosRing): Promise<number> {
   const counts = await Promise.all(
-    ring.nodes.slice(0, 2).map((node) => node.metric('dht_peer_handshake_failures_total')),
+    cluster.nodes.slice(0, 2).map((node) => node.metric('dht_peer_handshake_failures_total')),
   );
   return counts.reduce<number>((sum, count) => sum + (count ?? 0), 0);
 }
 
 const createFixture = (name: string): Buffer => Buffer.alloc(FIXTURE_BYTES, `${name} `);
 
-async function putFixture(ring: ChaosRing, name: string): Promise<void> {
-  const { status } = await fetchWithRetry(`${ring.serviceUrl}/v1/objects/${name}`, 'PUT', createFixture(name));
+async function putFixture(cluster: ChaosRing, name: string): Promise<void> {
+  const { status } = await fetchWithRetry(`${cluster.serviceUrl}/v1/objects/${name}`, 'PUT', createFixture(name));
   if (status > 201) throw new Error(`PUT ${name}: ${status}`);
 }
 
@@ -318,7 +320,7 @@ async function fetchWithRetry(
       setTimeout(resolve, 250);
     })
   ) {
-    const isLast = performance.now() > deadline;
+    const isLastAttempt = performance.now() > deadline;
     try {
       const response = await fetch(url, {
         method,
@@ -326,9 +328,9 @@ async function fetchWithRetry(
         signal: AbortSignal.timeout(30_000),
       });
       const bytes = Buffer.from(await response.arrayBuffer());
-      if (response.status !== 503 || isLast) return { status: response.status, bytes };
+      if (response.status !== 503 || isLastAttempt) return { status: response.status, bytes };
     } catch (error) {
-      if (isLast) throw error;
+      if (isLastAttempt) throw error;
     }
   }
 }

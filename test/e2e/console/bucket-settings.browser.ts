@@ -31,7 +31,7 @@ describeWithBrowser('console bucket settings', () => {
   const goHome = async (): Promise<void> => {
     await page.goto('about:blank');
     await page.goto(fixture.url);
-    // The console misses hash changes until its first effects have run.
+    // The console ignores URL hash changes until its first render has completed.
     await page.getByRole('heading', { name: 'Buckets' }).waitFor();
   };
   const openSettings = async (bucket: string, section: string): Promise<Locator> => {
@@ -68,11 +68,11 @@ describeWithBrowser('console bucket settings', () => {
     await section.getByLabel('Expire current versions').fill('30');
     await section.getByLabel('incomplete multipart uploads').fill('2');
     await save(section);
-    const stored = await requestSubresource('logs', 'lifecycle');
-    expect(stored).toContain('<Key>state</Key><Value>old</Value>');
-    expect(stored).toContain('<Prefix>a&amp;b/</Prefix>');
-    expect(stored).toContain('<Expiration><Days>30</Days></Expiration>');
-    expect(stored).toContain('<DaysAfterInitiation>2</DaysAfterInitiation>');
+    const storedConfiguration = await requestSubresource('logs', 'lifecycle');
+    expect(storedConfiguration).toContain('<Key>state</Key><Value>old</Value>');
+    expect(storedConfiguration).toContain('<Prefix>a&amp;b/</Prefix>');
+    expect(storedConfiguration).toContain('<Expiration><Days>30</Days></Expiration>');
+    expect(storedConfiguration).toContain('<DaysAfterInitiation>2</DaysAfterInitiation>');
 
     section = await openSettings('logs', 'Lifecycle rules');
     expect(await section.getByLabel('Prefix').inputValue()).toBe('a&b/');
@@ -170,7 +170,7 @@ describeWithBrowser('console bucket settings', () => {
     expect([await copy.text(), copy.headers.get('x-amz-server-side-encryption')]).toEqual(['old', 'AES256']);
   });
 
-  test('sets a quota, shows usage, and rejects an upload that exceeds it', async () => {
+  test('sets a quota, shows usage, and rejects an upload that exceeds the quota', async () => {
     await goHome();
     await createBucket(page, 'small');
     await upload(page, [createTextFile('one.txt', 'x'.repeat(600_000))]);
@@ -211,16 +211,16 @@ describeWithBrowser('console bucket settings', () => {
     await createBucket(page, 'papers');
     await upload(page, [createTextFile('one.txt', '1')]);
     const key = { id: 'reader-key', secret: 'secret-of-the-reader' };
-    const call = (method: string, path: string, value: object): Promise<string> =>
+    const sendUserRequest = (method: string, path: string, value: object): Promise<string> =>
       request(`/v1/users/reader${path}`, { method, body: JSON.stringify(value) });
-    await call('PUT', '', {
+    await sendUserRequest('PUT', '', {
       grants: [
         // `rights` is the API's field name for permissions.
         { resource: 'papers/', rights: ['list', 'read'] },
         { resource: 'small/in/', rights: ['list', 'write'] },
       ],
     });
-    await call('POST', '/keys', { accessKey: key.id, secretKey: key.secret });
+    await sendUserRequest('POST', '/keys', { accessKey: key.id, secretKey: key.secret });
     const reader = await fixture.openSignedIn({}, key);
     await reader.getByRole('link', { name: 'papers' }).waitFor();
     expect(await reader.getByRole('button').allInnerTexts()).toEqual(['Sign out']);
@@ -261,9 +261,13 @@ describeWithBrowser('console bucket settings', () => {
     }
     await newRule.getByLabel('Allowed origins').fill('https://*.example.org');
     await save(section);
-    const stored = await requestSubresource('site', 'cors');
-    expect(stored).toContain('<ID>old</ID><AllowedMethod>GET</AllowedMethod><AllowedOrigin>https://a.example');
-    expect(stored).toContain('https://b.example</AllowedOrigin><AllowedHeader>x-one</AllowedHeader><MaxAgeSeconds>60');
+    const storedConfiguration = await requestSubresource('site', 'cors');
+    expect(storedConfiguration).toContain(
+      '<ID>old</ID><AllowedMethod>GET</AllowedMethod><AllowedOrigin>https://a.example',
+    );
+    expect(storedConfiguration).toContain(
+      'https://b.example</AllowedOrigin><AllowedHeader>x-one</AllowedHeader><MaxAgeSeconds>60',
+    );
     const preflight = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/site/a.txt`, {
       method: 'OPTIONS',
       headers: { origin: 'https://shop.example.org', 'access-control-request-method': 'PUT' },
@@ -368,10 +372,10 @@ describeWithBrowser('console bucket settings', () => {
       name === 'policy' ? page.getByLabel('Allow public read access') : section.getByRole('button', { name: 'Save' });
     await control.click({ trial: true });
     await requestSubresource(bucket, name, body);
-    const stored = await requestSubresource(bucket, name);
+    const storedConfiguration = await requestSubresource(bucket, name);
     await control.click();
     await page.getByText('Nothing was saved').waitFor({ timeout: 5000 });
-    expect(await requestSubresource(bucket, name)).toBe(stored);
+    expect(await requestSubresource(bucket, name)).toBe(storedConfiguration);
   });
 
   test('the lifecycle form can be saved repeatedly and preserves a prefix that contains a newline', async () => {
@@ -388,7 +392,7 @@ describeWithBrowser('console bucket settings', () => {
     expect(await requestSubresource('twice', 'lifecycle')).toMatch(/<Prefix>\n<.*<Days>40</);
   });
 
-  const openDeleted = async (bucket: string, keys: readonly string[]): Promise<void> => {
+  const openDeletedObjectsView = async (bucket: string, keys: readonly string[]): Promise<void> => {
     await request(`/${bucket}`, { method: 'PUT' });
     await setBucketVersioning(bucket, 'Enabled');
     for (const key of keys) await request(`/${bucket}/${key}`, { method: 'PUT', body: 'x' });
@@ -402,14 +406,14 @@ describeWithBrowser('console bucket settings', () => {
       const url = route.request().url();
       return url.includes('key-marker') ? route.abort() : route.continue({ url: `${url}&max-keys=4` });
     });
-    await openDeleted('partial', ['a.txt', 'b.txt', 'b.txt']);
+    await openDeletedObjectsView('partial', ['a.txt', 'b.txt', 'b.txt']);
     await page.getByRole('alert').waitFor();
     expect(await page.getByRole('button', { name: 'Select all' }).isDisabled()).toBe(true);
     expect(await page.getByRole('grid').getByRole('row').allInnerTexts()).toEqual([expect.stringContaining('a.txt')]);
   });
 
   test('permanent deletion does nothing if the object has gained versions since the page loaded', async () => {
-    await openDeleted('grown', ['a.txt']);
+    await openDeletedObjectsView('grown', ['a.txt']);
     await page.getByRole('grid').getByText('a.txt').click();
     await page.getByRole('button', { name: 'Delete permanently' }).click();
     await request('/grown/a.txt', { method: 'PUT', body: 'new' });

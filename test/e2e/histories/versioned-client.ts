@@ -1,8 +1,10 @@
 /**
- * A workload client that sends signed S3 requests to a versioned bucket, one at a time, and records each operation.
+ * A workload client that sends signed S3 requests to a versioned bucket, one at a time, and records each operation in a
+ * Jepsen-style history (`f` is the operation type).
  *
  * S3 has no idempotency key, so writes are sent once. The exception is CompleteMultipartUpload, which SDKs retry and
- * which must still create only one version. After an attempt with an unknown outcome, only a success settles it.
+ * which must still create only one version. If an attempt has an unknown outcome, the operation is recorded as unknown
+ * unless a retry succeeds.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
@@ -27,9 +29,9 @@ import {
 } from './register-client.ts';
 import { createS3Client, sendRequest, type S3Target } from './target.ts';
 
-const MULTIPART_SHARE = 0.2;
-/** Share of multipart uploads with two parts. They exceed 5 MiB, so they are kept rare. */
-const TWO_PART_SHARE = 0.04;
+const MULTIPART_FRACTION = 0.2;
+/** Fraction of multipart uploads that have two parts. Such uploads exceed 5 MiB, so they are kept rare. */
+const TWO_PART_FRACTION = 0.04;
 const MAX_COMPLETE_ATTEMPTS = 3;
 
 export class VersionedClient implements WorkloadClient {
@@ -37,25 +39,25 @@ export class VersionedClient implements WorkloadClient {
   readonly #deps: ClientDeps;
   readonly #target: S3Target;
   readonly #random: SimRandom;
-  readonly #known: KnownVersions;
-  #puts = 0;
+  readonly #knownVersions: KnownVersions;
+  #putCount = 0;
 
   constructor(name: string, deps: ClientDeps, target: S3Target, random: SimRandom, known: KnownVersions) {
     this.#name = name;
     this.#deps = deps;
     this.#target = target;
     this.#random = random;
-    this.#known = known;
+    this.#knownVersions = known;
   }
 
   async operate(key: string): Promise<void> {
-    const draw = this.#random.float();
-    const versionId = this.#drawVersionId(key);
-    if (draw < 0.35) await this.put(key, this.#drawCondition(key, true));
-    else if (draw < 0.43) await this.#delete(key, this.#drawCondition(key, false));
-    else if (draw < 0.5) await this.listVersions(key);
-    else if (draw < 0.6 && versionId !== null) await this.#deleteVersion(key, versionId);
-    else if (draw < 0.73 && versionId !== null) await this.get(key, undefined, versionId);
+    const randomValue = this.#random.float();
+    const versionId = this.#pickVersionId(key);
+    if (randomValue < 0.35) await this.put(key, this.#pickCondition(key, true));
+    else if (randomValue < 0.43) await this.#delete(key, this.#pickCondition(key, false));
+    else if (randomValue < 0.5) await this.listVersions(key);
+    else if (randomValue < 0.6 && versionId !== null) await this.#deleteVersion(key, versionId);
+    else if (randomValue < 0.73 && versionId !== null) await this.get(key, undefined, versionId);
     else await this.get(key);
   }
 
@@ -75,8 +77,8 @@ export class VersionedClient implements WorkloadClient {
     const bytes = result.kind === 'ok' ? { bytes: result.body.length } : {};
     this.#recordOk(op, key, { kind: 'value', value, ...bytes, ...toVersionField(result.versionId) });
     if (versionId !== null) return true;
-    this.#known.observe(key, result.kind === 'ok' && value !== null ? { value, etag: result.etag } : null);
-    this.#known.addVersionId(key, result.versionId);
+    this.#knownVersions.observe(key, result.kind === 'ok' && value !== null ? { value, etag: result.etag } : null);
+    this.#knownVersions.addVersionId(key, result.versionId);
     return true;
   }
 
@@ -92,11 +94,11 @@ export class VersionedClient implements WorkloadClient {
   }
 
   async put(key: string, condition: ModelCondition): Promise<void> {
-    const value = `${this.#name}.${this.#puts++}`;
-    const isMultipart = chance(this.#random, MULTIPART_SHARE);
-    const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_SHARE) ? MIN_PART_BYTES + 1 : 0;
+    const value = `${this.#name}.${this.#putCount++}`;
+    const isMultipart = chance(this.#random, MULTIPART_FRACTION);
+    const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_FRACTION) ? MIN_PART_BYTES + 1 : 0;
     const body = encodeWorkloadBody(value, firstPartBytes + drawBodySize(this.#random));
-    const headers = buildConditionHeaders(condition, this.#known.get(key));
+    const headers = buildConditionHeaders(condition, this.#knownVersions.get(key));
     const call = { f: 'put', value, condition, ...(isMultipart && { isMultipart }) } as const;
     const op = this.#deps.history.invoke(this.#name, key, call, body.length);
     const result = isMultipart
@@ -104,34 +106,37 @@ export class VersionedClient implements WorkloadClient {
       : await this.#createClient().putObject(key, body, headers);
     if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
     this.#recordOk(op, key, { kind: 'stored', ...toVersionField(result.versionId) });
-    if (result.etag !== null) this.#known.observe(key, { value, etag: result.etag });
-    this.#known.addVersionId(key, result.versionId);
+    if (result.etag !== null) this.#knownVersions.observe(key, { value, etag: result.etag });
+    this.#knownVersions.addVersionId(key, result.versionId);
   }
 
   async #upload(key: string, body: Buffer, headers: Readonly<Record<string, string>>): Promise<S3WriteResult> {
     const client = this.#createClient();
     const upload = await client.stageUpload(key, body);
     if (upload.kind !== 'ok') return upload;
-    const first = await client.completeUpload(upload, headers);
-    if (first.kind === 'conflict') await client.abortUpload(key, upload.uploadId);
-    if (first.kind !== 'unknown') return first;
+    const firstResult = await client.completeUpload(upload, headers);
+    if (firstResult.kind === 'conflict') await client.abortUpload(key, upload.uploadId);
+    if (firstResult.kind !== 'unknown') return firstResult;
     for (let attempt = 1; attempt < MAX_COMPLETE_ATTEMPTS; attempt++) {
       await sleep(between(this.#random, 5, 200));
       const result = await client.completeUpload(upload, headers);
       if (result.kind === 'ok') return result;
     }
-    return first;
+    return firstResult;
   }
 
   async #delete(key: string, condition: ModelCondition): Promise<void> {
     const op = this.#deps.history.invoke(this.#name, key, { f: 'delete', condition });
-    const result = await this.#createClient().deleteObject(key, buildConditionHeaders(condition, this.#known.get(key)));
+    const result = await this.#createClient().deleteObject(
+      key,
+      buildConditionHeaders(condition, this.#knownVersions.get(key)),
+    );
     if (result.kind !== 'ok') return this.#recordWriteFailure(op, key, result);
     // A conditional delete of a key without versions succeeds and creates no delete marker.
     if (result.versionId === null && condition.kind !== 'none')
       return this.#recordOk(op, key, { kind: 'precondition-failed' });
     this.#recordOk(op, key, { kind: 'deleted', ...toVersionField(result.versionId) });
-    this.#known.addVersionId(key, result.versionId);
+    this.#knownVersions.addVersionId(key, result.versionId);
   }
 
   async #deleteVersion(key: string, versionId: string): Promise<void> {
@@ -162,17 +167,17 @@ export class VersionedClient implements WorkloadClient {
     this.#deps.onOutcome(outcome, key);
   }
 
-  /** Prefers the newest versions: deleting the current version promotes another, which is the hard case. */
-  #drawVersionId(key: string): string | null {
-    const ids = this.#known.versionIds(key);
+  /** Prefers the newest versions, because deleting the current version must promote a noncurrent version. */
+  #pickVersionId(key: string): string | null {
+    const ids = this.#knownVersions.versionIds(key);
     return ids.length === 0 ? null : pick(this.#random, chance(this.#random, 0.6) ? ids.slice(-2) : ids);
   }
 
-  #drawCondition(key: string, isPut: boolean): ModelCondition {
-    const draw = this.#random.float();
-    const known = this.#known.get(key);
-    if (draw < 0.3 && known !== undefined) return { kind: 'tag', tag: known.value };
-    return draw < 0.4 && isPut ? { kind: 'absent' } : { kind: 'none' };
+  #pickCondition(key: string, isPut: boolean): ModelCondition {
+    const randomValue = this.#random.float();
+    const known = this.#knownVersions.get(key);
+    if (randomValue < 0.3 && known !== undefined) return { kind: 'tag', tag: known.value };
+    return randomValue < 0.4 && isPut ? { kind: 'absent' } : { kind: 'none' };
   }
 
   /** Without `endpoint`, each request goes to a random node. */

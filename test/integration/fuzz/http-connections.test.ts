@@ -72,7 +72,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-const EVENTS = '/v1/events';
+const EVENTS_PATH = '/v1/events';
 type CloseMode = 'half-close' | 'linger' | 'reset';
 
 interface Client {
@@ -87,7 +87,11 @@ function generateClient(seed: string): Client {
   const requests: Buffer[] = [];
   // Stop at an event stream request. The stream never ends, so later requests are not read, and a disconnect is
   // detected only at the next heartbeat.
-  for (let remaining = 1 + random.below(5); remaining > 0 && requests.at(-1)?.includes(EVENTS) !== true; remaining--)
+  for (
+    let remaining = 1 + random.below(5);
+    remaining > 0 && requests.at(-1)?.includes(EVENTS_PATH) !== true;
+    remaining--
+  )
     requests.push(generateFuzzedRequest(random, port));
   let bytes = Buffer.concat(requests);
   if (chance(random, 0.15)) bytes = bytes.subarray(0, random.below(bytes.length));
@@ -95,7 +99,7 @@ function generateClient(seed: string): Client {
     ? []
     : Array.from({ length: 1 + random.below(4) }, () => random.below(bytes.length + 1)).sort((a, b) => a - b);
   const chunks = [0, ...splitPoints].map((from, i) => bytes.subarray(from, splitPoints[i] ?? bytes.length));
-  const closeMode = bytes.includes(EVENTS)
+  const closeMode = bytes.includes(EVENTS_PATH)
     ? 'linger'
     : pick<CloseMode>(random, [
         'half-close',
@@ -170,7 +174,7 @@ async function sendRaw(port: Port, requests: string): Promise<string> {
 }
 
 async function expectHealthy(i: number): Promise<void> {
-  // Calls overlap, so each uses its own key.
+  // Calls to this function overlap, so each call uses a different key.
   const target = `/v1/objects/ordinary-${i}`;
   const responses = await sendRaw(
     'gateway',
@@ -193,10 +197,10 @@ async function measureCapacity(port: Port): Promise<number> {
       await Promise.race([closed, new Promise((resolve) => socket.once('data', resolve))]);
     }),
   );
-  const admitted = connections.filter(({ getReceived }) => getReceived().startsWith('HTTP/1.1 100 '));
+  const acceptedConnections = connections.filter(({ getReceived }) => getReceived().startsWith('HTTP/1.1 100 '));
   for (const { socket } of connections) socket.destroy();
   await Promise.all(connections.map(({ closed }) => closed));
-  return admitted.length;
+  return acceptedConnections.length;
 }
 
 const countSockets = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'TCPSocketWrap').length;

@@ -69,7 +69,7 @@ class TestCluster {
     );
   }
 
-  async until(description: string, condition: () => boolean): Promise<void> {
+  async waitUntil(description: string, condition: () => boolean): Promise<void> {
     if (!(await this.sim.waitUntil(condition, 40_000, 20)))
       throw new Error(`Timed out after 40 s waiting until ${description}`);
   }
@@ -79,7 +79,7 @@ class TestCluster {
     const nodes: DhtNode[] = [];
     for (const machine of machines) {
       nodes.push(await this.start(machine, nodes.length === 0 ? [] : [`localhost:${PORTS[0] ?? 0}`]));
-      await this.until('the node has joined', () =>
+      await this.waitUntil('the node has joined', () =>
         nodes.every(
           (node) =>
             node.readiness().isOk && node.ring().phase === 'stable' && node.ring().members.length === nodes.length,
@@ -103,7 +103,7 @@ class TestCluster {
     }
   }
 
-  async expectAll(node: DhtNode, body: string): Promise<void> {
+  async expectAllBodies(node: DhtNode, body: string): Promise<void> {
     for (const name of OBJECT_KEYS) {
       const outcome = await node.objects.get({ name, consistency: 'linearizable', wantBody: true });
       expect(outcome.kind === 'found' ? String(outcome.body) : outcome.kind).toBe(`${body} of ${name}`);
@@ -111,13 +111,13 @@ class TestCluster {
   }
 
   async copyDisk(from: SimDisk, to: SimDisk): Promise<void> {
-    const port = to.boot();
+    const diskHandle = to.boot();
     for (const [path, bytes] of new Map(from.snapshot())) {
-      await port.makeDirectory(path.slice(0, path.lastIndexOf('/')));
-      const file = await port.open(path, 'create');
+      await diskHandle.makeDirectory(path.slice(0, path.lastIndexOf('/')));
+      const file = await diskHandle.open(path, 'create');
       await file.write(0, [bytes]);
       await file.sync();
-      await port.syncDirectory(path.slice(0, path.lastIndexOf('/')));
+      await diskHandle.syncDirectory(path.slice(0, path.lastIndexOf('/')));
     }
   }
 }
@@ -138,7 +138,7 @@ describe('a second process with the name of an existing member', () => {
   test('replaces a partitioned member, which is rejected when the partition heals', async () => {
     await runScenario(async (cluster) => {
       const {
-        nodes: [a, b, c, zombie],
+        nodes: [a, b, c, oldNode],
       } = await cluster.bootstrap();
       await cluster.put(a, 'first');
       cluster.network.partition(
@@ -146,25 +146,25 @@ describe('a second process with the name of an existing member', () => {
         ['localhost:7400', 'localhost:7401', 'localhost:7402', 'other:7403'],
       );
       const replacement = await cluster.start(cluster.createMachine('other', 7403), ['localhost:7400']);
-      await cluster.until(
+      await cluster.waitUntil(
         'the replacement has joined',
         () =>
           replacement.readiness().isOk &&
           a.ring().phase === 'stable' &&
           listMemberIds(a).includes(replacement.view().nodeId),
       );
-      expect(listMemberIds(a)).not.toContain(zombie.view().nodeId);
+      expect(listMemberIds(a)).not.toContain(oldNode.view().nodeId);
       await cluster.put(a, 'second');
       cluster.network.healAll();
-      await cluster.until('the old process detects its replacement', () =>
-        zombie.view().stateDetail.includes('another node took over this name'),
+      await cluster.waitUntil('the old process detects its replacement', () =>
+        oldNode.view().stateDetail.includes('another node took over this name'),
       );
-      expect(zombie.readiness().isOk).toBe(false);
+      expect(oldNode.readiness().isOk).toBe(false);
       await cluster.sim.clock.sleep(5_000);
       for (const node of [a, b, c, replacement])
         expect(listMemberIds(node)).toEqual([a, b, c, replacement].map((other) => other.view().nodeId).sort());
-      for (const node of [b, replacement]) await cluster.expectAll(node, 'second');
-      await Promise.all([a, b, c, replacement, zombie].map((node) => node.stop()));
+      for (const node of [b, replacement]) await cluster.expectAllBodies(node, 'second');
+      await Promise.all([a, b, c, replacement, oldNode].map((node) => node.stop()));
     });
   });
 
@@ -175,7 +175,7 @@ describe('a second process with the name of an existing member', () => {
       } = await cluster.bootstrap();
       await cluster.put(first, 'first');
       const second = await cluster.start(cluster.createMachine('other', 7403), ['localhost:7400']);
-      await cluster.until(
+      await cluster.waitUntil(
         'only one of the two processes is ready',
         () =>
           [first, second].filter((node) => node.readiness().isOk).length === 1 &&
@@ -186,7 +186,7 @@ describe('a second process with the name of an existing member', () => {
       expect(listMemberIds(a)).toEqual([a, b, c, second].map((node) => node.view().nodeId).sort());
       expect(first.view().stateDetail).toContain('another node took over this name');
       await cluster.put(b, 'second');
-      await cluster.expectAll(second, 'second');
+      await cluster.expectAllBodies(second, 'second');
       await Promise.all([a, b, c, first, second].map((node) => node.stop()));
     });
   });
@@ -217,15 +217,15 @@ describe('a cloned disk', () => {
           void node.ended.then((end) => {
             exitReasons.push(end.kind === 'identity-lost' ? end.detail : end.kind);
           });
-        await cluster.until('one of the two processes has exited', () => exitReasons.length > 0);
+        await cluster.waitUntil('one of the two processes has exited', () => exitReasons.length > 0);
         expect(exitReasons).toHaveLength(1);
         expect(exitReasons[0]).toMatch(/another process has this node's identity|acknowledged state was lost/);
         const loser = first.readiness().isOk ? second : first;
         const winner = loser === first ? second : first;
         await loser.stop();
-        await cluster.until('the remaining process is ready', () => winner.readiness().isOk);
+        await cluster.waitUntil('the remaining process is ready', () => winner.readiness().isOk);
         await cluster.put(b, 'second');
-        await cluster.expectAll(winner, 'second');
+        await cluster.expectAllBodies(winner, 'second');
         expect(listMemberIds(a)).toHaveLength(4);
         await Promise.all([a, b, c, winner].map((node) => node.stop()));
       });

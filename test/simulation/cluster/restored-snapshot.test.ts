@@ -1,7 +1,7 @@
 /**
  * Peers detect a node whose disk was restored from an old snapshot (R16). The node serves nothing under its old ID,
- * rejoins as a new member and is repopulated. In the node API, `files` lists the objects of which a node is the
- * primary, and `backUpFiles` lists its other replicas.
+ * rejoins as a new member and is repopulated. In the node API, `files` lists the objects for which the node is the
+ * primary replica, and `backUpFiles` lists those for which it is a secondary replica.
  */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -56,7 +56,7 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
           tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
         },
       );
-    const until = async (description: string, condition: () => boolean): Promise<void> => {
+    const waitUntil = async (description: string, condition: () => boolean): Promise<void> => {
       if (!(await sim.waitUntil(condition, 20_000, 20)))
         throw new Error(`Timed out after 20 s waiting until ${description}`);
     };
@@ -76,7 +76,7 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
     const a = await start(NODE_NAMES[0], []);
     const b = await start(NODE_NAMES[1], [NODE_NAMES[0]]);
     const c = await start(NODE_NAMES[2], [NODE_NAMES[0]]);
-    await until('all three nodes have joined', () =>
+    await waitUntil('all three nodes have joined', () =>
       [a, b, c].every((node) => node.ring().members.length === 3 && node.ring().phase === 'stable'),
     );
     await put(a, 0, 6);
@@ -87,30 +87,30 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
 
     // Advance the node's state past the snapshot, then roll its disk back.
     const restartedNode = await start(NODE_NAMES[2], [NODE_NAMES[0]]);
-    await until('the node is ready after a restart', () => restartedNode.readiness().isOk);
+    await waitUntil('the node is ready after a restart', () => restartedNode.readiness().isOk);
     expect(restartedNode.view().nodeId).toBe(oldNodeId);
     await put(restartedNode, 6, 12);
     await sim.clock.sleep(2_000);
     await restartedNode.stop();
     disk.wipe();
-    const port = disk.boot();
+    const diskHandle = disk.boot();
     for (const [path, bytes] of snapshot) {
-      await port.makeDirectory(path.slice(0, path.lastIndexOf('/')));
-      const file = await port.open(path, 'create');
+      await diskHandle.makeDirectory(path.slice(0, path.lastIndexOf('/')));
+      const file = await diskHandle.open(path, 'create');
       await file.write(0, [bytes]);
       await file.sync();
-      await port.syncDirectory(path.slice(0, path.lastIndexOf('/')));
+      await diskHandle.syncDirectory(path.slice(0, path.lastIndexOf('/')));
     }
 
     const restoredNode = await start(NODE_NAMES[2], [NODE_NAMES[0]]);
-    const end = await restoredNode.ended;
-    expect(end.kind).toBe('identity-lost');
+    const exitReason = await restoredNode.ended;
+    expect(exitReason.kind).toBe('identity-lost');
     expect(restoredNode.readiness().isOk).toBe(false);
     await restoredNode.stop();
 
-    // Even without seed nodes, it must not bootstrap a separate cluster.
+    // Even without seed addresses, the node must not bootstrap a separate cluster.
     const rejoinedNode = await start(NODE_NAMES[2], []);
-    await until(
+    await waitUntil(
       'the node has rejoined',
       () =>
         rejoinedNode.readiness().isOk &&
@@ -119,12 +119,12 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
     );
     expect(rejoinedNode.view().nodeId).not.toBe(oldNodeId);
     expect(rejoinedNode.view().clusterId).toBe(a.view().clusterId);
-    const isComplete = async (): Promise<boolean> => {
+    const hasAllObjects = async (): Promise<boolean> => {
       const { files, backUpFiles } = await rejoinedNode.files(null, 100);
       return OBJECT_KEYS.every((name) => files.includes(name) || backUpFiles.includes(name));
     };
-    for (let i = 0; i < 100 && !(await isComplete()); i++) await sim.clock.sleep(100);
-    expect(await isComplete()).toBe(true);
+    for (let i = 0; i < 100 && !(await hasAllObjects()); i++) await sim.clock.sleep(100);
+    expect(await hasAllObjects()).toBe(true);
     await Promise.all([a, b, rejoinedNode].map((node) => node.stop()));
   });
   expect(result.violations).toEqual([]);

@@ -23,6 +23,7 @@ const HIDDEN_KINDS: ReadonlySet<string> = new Set([
   'layout-fetch',
   'layout-announce',
   'layout-reply',
+  // Reports that a node has finished streaming its new token ranges.
   'caught',
   'caught-reply',
 ]);
@@ -53,7 +54,7 @@ interface Row {
 export class MessageChart {
   readonly #rowsMax: number;
   readonly #rows: Row[] = [];
-  #omitted = 0;
+  #omittedRowCount = 0;
   #hasEnded = false;
 
   constructor(rowsMax: number) {
@@ -75,16 +76,16 @@ export class MessageChart {
   toText(): string {
     const nodes = [...new Set(this.#rows.flatMap(({ from, to }) => [from, to].filter((name) => name !== null)))].sort();
     const pad = ' '.repeat(11);
-    const head = `${pad}${nodes.map((name) => name.padEnd(COLUMN_WIDTH)).join('')}`;
-    const omitted = this.#omitted === 0 ? [] : [`${pad}(${this.#omitted} earlier rows omitted)`];
-    return [...omitted, head, ...this.#rows.map((row) => formatRow(row, nodes))].join('\n');
+    const header = `${pad}${nodes.map((name) => name.padEnd(COLUMN_WIDTH)).join('')}`;
+    const omitted = this.#omittedRowCount === 0 ? [] : [`${pad}(${this.#omittedRowCount} earlier rows omitted)`];
+    return [...omitted, header, ...this.#rows.map((row) => formatRow(row, nodes))].join('\n');
   }
 
   #add(row: Row): void {
     this.#rows.push(row);
     if (this.#rows.length <= this.#rowsMax) return;
     this.#rows.shift();
-    this.#omitted++;
+    this.#omittedRowCount++;
   }
 }
 
@@ -98,8 +99,8 @@ function formatRow({ atMs, from, to, text }: Row, nodes: readonly string[]): str
   const cells = nodes.map((_, i) => {
     if (i < low || i >= high) return '|'.padEnd(COLUMN_WIDTH);
     const mark = i === low ? (a < b ? '|' : '|<') : '+';
-    const isHead = i === high - 1 && a < b;
-    return mark.padEnd(COLUMN_WIDTH - (isHead ? 1 : 0), '-') + (isHead ? '>' : '');
+    const hasArrowhead = i === high - 1 && a < b;
+    return mark.padEnd(COLUMN_WIDTH - (hasArrowhead ? 1 : 0), '-') + (hasArrowhead ? '>' : '');
   });
   return `${time}${cells.join('')}${text}`;
 }
@@ -125,8 +126,8 @@ function formatFrame(bytes: Buffer): string | null {
 function formatFields(value: object): string {
   return Object.entries(value)
     .filter(([field]) => !HIDDEN_FIELDS.has(field))
-    .map(([field, inner]) => {
-      const text = formatValue(inner);
+    .map(([field, fieldValue]) => {
+      const text = formatValue(fieldValue);
       return text === '' ? '' : ` ${field}=${text}`;
     })
     .join('');
@@ -151,7 +152,7 @@ const isBallot = (value: object): value is Ballot => 'hlc' in value && 'epoch' i
 /** Formats a ballot as epoch, milliseconds since the start of the run, logical counter and node. */
 function formatShortBallot({ epoch, hlc, nodeId }: Ballot): string {
   if (hlc === 0) return '0';
-  // Layout Paxos ballots hold a round number in the hybrid logical clock field (`hlc`).
+  // Ballots for cluster configuration changes store a round number, not a timestamp, in `hlc`.
   if (hlc < WALL_START_MS) return `${epoch}#${hlc}@${nodeId.slice(0, ID_CHARS)}`;
   const ms = Math.floor(hlc / HLC_STEPS_PER_MS) - WALL_START_MS;
   return `${epoch}+${ms}.${hlc % HLC_STEPS_PER_MS}@${nodeId.slice(0, ID_CHARS)}`;

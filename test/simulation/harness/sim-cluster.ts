@@ -1,6 +1,6 @@
 /**
- * A simulated cluster on one event queue. Every 100 virtual milliseconds, each node's layout and registers are checked,
- * and nodes that have left are stopped.
+ * A simulated cluster on one event queue. Every 100 virtual milliseconds, it checks the invariants of each node's
+ * layout (cluster configuration) and per-key Paxos state, and stops nodes that have left the cluster.
  */
 import { hash } from 'node:crypto';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
@@ -20,8 +20,8 @@ import { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 import type { Gateway } from './workload.ts';
 
-const WATCH_INTERVAL_MS = 100;
-/** Connection limit per peer, counting both directions and replayed connections (I21). */
+const CHECK_INTERVAL_MS = 100;
+/** Connection limit per peer (invariant I21). Counts inbound, outbound and replayed connections. */
 const CONNECTIONS_PER_NODE = 30;
 
 export interface SimClusterDeps {
@@ -36,11 +36,11 @@ export interface SimClusterOptions {
 
 export class SimCluster {
   readonly layouts: LayoutChecker;
-  readonly #registers: RegisterChecker;
+  readonly #registerChecker: RegisterChecker;
   readonly #deps: SimClusterDeps;
   readonly #options: SimClusterOptions;
   readonly #nodes: SimNode[] = [];
-  #watch: Timer | null = null;
+  #checkTimer: Timer | null = null;
   /** Each node's last sample, used to skip checks when nothing has changed. */
   readonly #lastSamples = new Map<
     SimNode,
@@ -51,7 +51,7 @@ export class SimCluster {
     this.#deps = deps;
     this.#options = options;
     this.layouts = new LayoutChecker((violation) => deps.sim.fail(violation));
-    this.#registers = new RegisterChecker((violation) => deps.sim.fail(violation));
+    this.#registerChecker = new RegisterChecker((violation) => deps.sim.fail(violation));
     this.#scheduleCheck();
   }
 
@@ -109,23 +109,23 @@ export class SimCluster {
   /** Returns why the cluster is not quiescent, or null if it is. */
   describeInstability(): string | null {
     const nodes = this.nodes();
-    const down = nodes.find((node) => node.program() === null || node.isPaused());
-    if (down !== undefined) return `${down.name} is not up`;
+    const downNode = nodes.find((node) => node.program() === null || node.isPaused());
+    if (downNode !== undefined) return `${downNode.name} is not up`;
     const programs = this.programs();
-    const first = programs[0]?.layout() ?? null;
-    if (first === null) return 'no layout';
+    const firstLayout = programs[0]?.layout() ?? null;
+    if (firstLayout === null) return 'no layout';
     for (const program of programs) {
       const { nodeId, state } = program.status();
       const layout = program.layout();
       if (state !== 'serving') return `${formatAddress(program)} is ${state}: ${program.service.view().stateDetail}`;
-      if (layout?.epoch !== first.epoch)
-        return `${formatAddress(program)} is in epoch ${layout?.epoch ?? 0}, another in ${first.epoch}`;
+      if (layout?.epoch !== firstLayout.epoch)
+        return `${formatAddress(program)} is in epoch ${layout?.epoch ?? 0}, another in ${firstLayout.epoch}`;
       if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
       if (!layout.members.some((member) => member.nodeId === nodeId))
         return `${formatAddress(program)} is not a member`;
     }
-    if (first.members.length !== nodes.length)
-      return `the layout has ${first.members.length} members, ${nodes.length} nodes are up`;
+    if (firstLayout.members.length !== nodes.length)
+      return `the layout has ${firstLayout.members.length} members, ${nodes.length} nodes are up`;
     return null;
   }
 
@@ -137,12 +137,12 @@ export class SimCluster {
   }
 
   stopWatching(): void {
-    this.#watch?.cancel();
-    this.#watch = null;
+    this.#checkTimer?.cancel();
+    this.#checkTimer = null;
   }
 
   #scheduleCheck(): void {
-    this.#watch = this.#deps.sim.clock.after(WATCH_INTERVAL_MS, () => {
+    this.#checkTimer = this.#deps.sim.clock.after(CHECK_INTERVAL_MS, () => {
       this.#scheduleCheck();
       for (const node of this.#nodes) this.#checkNode(node);
     });
@@ -153,16 +153,19 @@ export class SimCluster {
     if (program === null) return;
     const layout = program.layout();
     const { nodeId, state } = program.status();
-    const changes = program.changes();
-    const before = this.#lastSamples.get(node);
+    const changeCount = program.changes();
+    const lastSample = this.#lastSamples.get(node);
     const isChanged =
-      before === undefined || before.program !== program || before.layout !== layout || before.changes !== changes;
-    // After a snapshot restore, the node's state is expected to be stale until it detects the rollback.
+      lastSample === undefined ||
+      lastSample.program !== program ||
+      lastSample.layout !== layout ||
+      lastSample.changes !== changeCount;
+    // A node restored from a snapshot has stale state until it detects the rollback, so skip the checks.
     if (isChanged && layout !== null && !node.isRolledBack()) {
-      this.#lastSamples.set(node, { program, layout, changes });
+      this.#lastSamples.set(node, { program, layout, changes: changeCount });
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
       if (isNew) for (const violation of checkReplicaSets(layout)) this.#deps.sim.fail(violation);
-      this.#registers.observe(node.name, nodeId as NodeId, layout, program.store);
+      this.#registerChecker.observe(node.name, nodeId as NodeId, layout, program.store);
     }
     const connections = this.#deps.network.connectionCount(node.name);
     const maxConnections = CONNECTIONS_PER_NODE * (this.#nodes.length + 1);

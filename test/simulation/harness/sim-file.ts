@@ -1,9 +1,9 @@
 /**
  * One file on the simulated disk: its visible content and its unsynced changes.
  *
- * Each change keeps the bytes it overwrote, and a sync discards the undo data that it covers. A crash undoes all
- * unsynced changes, then reapplies a random subset, whole or torn at 512-byte sectors, because POSIX does not order
- * writes within a file.
+ * Each change stores the bytes that it overwrote, until a sync makes the change durable. A crash undoes all unsynced
+ * changes, then reapplies a random subset, whole or torn at 512-byte sectors, because POSIX does not order writes
+ * within a file.
  *
  * A failed sync marks its pages clean: they stay readable, later syncs skip them, and a power failure loses them unless
  * they are written again. Source: [ALICE] "Persistence properties"; [S3ShardStore] "Checking crash consistency";
@@ -30,13 +30,13 @@ export class SimFile {
   #content = Buffer.alloc(0);
   #size = 0;
   #unsynced: Change[] = [];
-  /** Total changes so far. A sync covers those made before it started. */
+  /** Total changes so far. A sync covers only the changes made before the sync started. */
   #changeCount = 0;
 
   /** Creates a file whose content is fully durable. */
   static of(content: Buffer): SimFile {
     const file = new SimFile();
-    file.#put(0, content);
+    file.#writeContent(0, content);
     return file;
   }
 
@@ -62,7 +62,7 @@ export class SimFile {
   write(position: number, bytes: Buffer): void {
     const sizeBefore = this.#size;
     const before = this.read(position, bytes.length);
-    this.#put(position, bytes);
+    this.#writeContent(position, bytes);
     this.#markDirty(position, position + bytes.length);
     this.#unsynced.push({
       kind: 'write',
@@ -101,10 +101,10 @@ export class SimFile {
 
   /** Simulates a power failure. */
   crash(random: Random): void {
-    const lost = this.#unsynced;
+    const unsyncedChanges = this.#unsynced;
     this.#unsynced = [];
-    for (const change of lost.toReversed()) this.#undo(change);
-    for (const change of lost) if (!change.isSyncFailed) this.#redoRandomly(change, random);
+    for (const change of unsyncedChanges.toReversed()) this.#undo(change);
+    for (const change of unsyncedChanges) if (!change.isSyncFailed) this.#redoRandomly(change, random);
   }
 
   flipBit(position: number, bit: number): void {
@@ -128,7 +128,7 @@ export class SimFile {
 
   #undo(change: Change): void {
     const position = change.kind === 'write' ? change.position : change.length;
-    if (change.before.length > 0) this.#put(position, change.before);
+    if (change.before.length > 0) this.#writeContent(position, change.before);
     this.#resize(change.sizeBefore);
   }
 
@@ -140,7 +140,7 @@ export class SimFile {
     } else if (outcome === 1) {
       this.#redoTorn(change.position, change.bytes, random);
     } else {
-      this.#put(change.position, change.bytes);
+      this.#writeContent(change.position, change.bytes);
     }
   }
 
@@ -152,12 +152,12 @@ export class SimFile {
     for (let from = position; from < end;) {
       const to = Math.min(end, (Math.floor(from / SECTOR_BYTES) + 1) * SECTOR_BYTES);
       const isKept = keepsPrefix ? to <= tearOffset : random.below(2) === 0;
-      if (isKept) this.#put(from, bytes.subarray(from - position, to - position));
+      if (isKept) this.#writeContent(from, bytes.subarray(from - position, to - position));
       from = to;
     }
   }
 
-  #put(position: number, bytes: Buffer): void {
+  #writeContent(position: number, bytes: Buffer): void {
     if (position + bytes.length > this.#size) this.#resize(position + bytes.length);
     bytes.copy(this.#content, position);
   }

@@ -1,6 +1,6 @@
 /**
- * Records a run as readable lines and as a digest of every event time and line. Two runs of the same seed must produce
- * the same digest, even in different processes; a mismatch indicates nondeterminism.
+ * Records a simulation run as readable lines and as a digest of every event time and line. Two runs of the same seed
+ * must produce the same digest, even in different processes; a mismatch indicates nondeterminism.
  *
  * Lines beyond the limit are hashed but not stored.
  */
@@ -24,8 +24,8 @@ export class Transcript {
   #batchBytes = 0;
   readonly #lines: string[] = [];
   #watcher: ((atMs: number, source: string, text: string) => void) | null = null;
-  #omitted = 0;
-  #events = 0;
+  #omittedLineCount = 0;
+  #eventCount = 0;
 
   constructor(options: TranscriptOptions) {
     this.#linesMax = options.linesMax;
@@ -36,7 +36,7 @@ export class Transcript {
     if (this.#batchBytes + TIME_BYTES > BATCH_BYTES) this.#flush();
     this.#view.setFloat64(this.#batchBytes, atMs, true);
     this.#batchBytes += TIME_BYTES;
-    this.#events++;
+    this.#eventCount++;
   }
 
   /** Calls the watcher for every new line. */
@@ -46,20 +46,20 @@ export class Transcript {
 
   line(atMs: number, source: string, text: string): void {
     this.#watcher?.(atMs, source, text);
-    this.#add(`${source}\t${text}\n`);
+    this.#hashLine(`${source}\t${text}\n`);
     if (this.#lines.length < this.#linesMax)
       this.#lines.push(`${(atMs / 1000).toFixed(3).padStart(9)}  ${source.padEnd(10)}  ${text}`);
-    else this.#omitted++;
+    else this.#omittedLineCount++;
   }
 
   events(): number {
-    return this.#events;
+    return this.#eventCount;
   }
 
   lines(): readonly string[] {
-    return this.#omitted === 0 || this.#linesMax === 0
+    return this.#omittedLineCount === 0 || this.#linesMax === 0
       ? this.#lines
-      : [...this.#lines, `... ${this.#omitted} more lines`];
+      : [...this.#lines, `... ${this.#omittedLineCount} more lines`];
   }
 
   /** Returns the hex digest so far, without ending the transcript. */
@@ -68,7 +68,7 @@ export class Transcript {
     return this.#hash.copy().digest('hex');
   }
 
-  #add(line: string): void {
+  #hashLine(line: string): void {
     if (this.#batchBytes + MAX_UTF8_BYTES_PER_CHAR * line.length > BATCH_BYTES) this.#flush();
     if (MAX_UTF8_BYTES_PER_CHAR * line.length > BATCH_BYTES) this.#hash.update(line);
     else this.#batchBytes += this.#batch.write(line, this.#batchBytes);

@@ -1,4 +1,7 @@
-/** Replicas must fail to converge when the anti-entropy ballot rule (R12) is disabled. */
+/**
+ * Anti-entropy must repair a replica that has promised a higher Paxos ballot, by proposing above that promise (rule
+ * R12). With the rule disabled, the replicas must fail to converge.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { equalBallots, HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
@@ -7,7 +10,7 @@ import { objectKey } from '../../../src/common/domain/hasher.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
 
 /** Far ahead of every clock in the run. */
-const AHEAD_MS = 3_600_000;
+const FUTURE_OFFSET_MS = 3_600_000;
 
 /** One replica promises a ballot an hour in the future, so it rejects writes that the others accept. */
 async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
@@ -19,11 +22,11 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
     await scenario.sleep(100);
     const key = objectKey('file', KEY_BITS);
     const { store } = scenario.program(third);
-    const before = must(store.head(key), 'the record');
+    const initialSummary = must(store.head(key), 'the record');
     await store.promise(
       key,
       'file',
-      { ...before.accepted, hlc: before.accepted.hlc + AHEAD_MS * HLC_STEPS_PER_MS },
+      { ...initialSummary.accepted, hlc: initialSummary.accepted.hlc + FUTURE_OFFSET_MS * HLC_STEPS_PER_MS },
       null,
     );
     expect(await scenario.put(first, 'file', 'after')).toBe('stored');

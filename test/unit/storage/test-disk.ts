@@ -45,18 +45,18 @@ export function testClock(): TestClock {
     },
     advance: (ms) => {
       now += ms;
-      const ready = timers.filter(({ at }) => at <= now).sort((a, b) => a.at - b.at);
+      const dueTimers = timers.filter(({ at }) => at <= now).sort((a, b) => a.at - b.at);
       timers = timers.filter(({ at }) => at > now);
-      for (const { fn } of ready) fn();
+      for (const { fn } of dueTimers) fn();
     },
   };
 }
 
 export function testSimDisk(seed: string, onOperation?: (operation: SimDiskOperation, count: number) => void): SimDisk {
-  const none = { minMs: 0, maxMs: 0 };
+  const zeroLatency = { minMs: 0, maxMs: 0 };
   return new SimDisk(
     { clock: testClock(), random: testRandom(seed), ...(onOperation === undefined ? {} : { onOperation }) },
-    { capacityBytes: 2 ** 30, syncLatency: none, otherLatency: none },
+    { capacityBytes: 2 ** 30, syncLatency: zeroLatency, otherLatency: zeroLatency },
   );
 }
 

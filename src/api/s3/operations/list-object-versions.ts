@@ -21,7 +21,7 @@ export async function listObjectVersions(request: S3Request, _authz: Authorizati
     throw new S3Error('InvalidArgument', 'Invalid version id specified');
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
   const options = { bucket: bucket.name, prefix, delimiter, limit, after };
-  // Holds one page each of current and noncurrent versions in memory.
+  // Reserve memory for two pages: one of current versions and one of noncurrent versions.
   const page = await request.exchange.runListing(2 * limit, () =>
     listVersions({ list: (listRequest) => listWithoutUserMeta(store.registers, listRequest) }, options),
   );

@@ -1,6 +1,6 @@
 /**
- * Checks that each epoch has one layout, that a node's epoch never regresses even across restarts (I1), and that only
- * one cluster is bootstrapped (I2). Nodes are sampled periodically during the run.
+ * Checks that each epoch has exactly one layout (cluster configuration), that a node's epoch never decreases, even
+ * across restarts (invariant I1), and that only one cluster is bootstrapped (I2). Nodes are sampled periodically.
  */
 import type { Epoch } from '../../../../src/common/domain/ids.ts';
 
@@ -19,10 +19,11 @@ export class LayoutChecker {
    * @returns True if this is the first observation of the epoch.
    */
   observe(nodeId: string, clusterId: string, epoch: Epoch, fingerprint: () => string): boolean {
-    const before = this.#epochByNode.get(nodeId) ?? 0;
-    if (epoch === before) return false;
+    const previousEpoch = this.#epochByNode.get(nodeId) ?? 0;
+    if (epoch === previousEpoch) return false;
     this.#epochByNode.set(nodeId, epoch);
-    if (epoch < before) this.#report(`node ${nodeId.slice(0, 8)} regressed from epoch ${before} to ${epoch}`);
+    if (epoch < previousEpoch)
+      this.#report(`node ${nodeId.slice(0, 8)} regressed from epoch ${previousEpoch} to ${epoch}`);
     if (!this.#clusterIds.has(clusterId)) {
       this.#clusterIds.add(clusterId);
       if (this.#clusterIds.size > 1)

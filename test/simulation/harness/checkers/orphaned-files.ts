@@ -1,6 +1,6 @@
 /**
- * Checks that no object data is orphaned on disk (I20). After uncommitted uploads have expired, `staging/` must be
- * empty and a record must reference every file in `bodies/`.
+ * Checks that no object data is orphaned on disk (invariant I20). After uncommitted uploads have expired, `staging/`
+ * must be empty and every file in `bodies/` must be referenced by an object record.
  */
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';

@@ -1,10 +1,11 @@
 /**
- * Model checks how a node discards stale data when it skips layouts. For each token range, a layout stores `since`, the
- * epoch from which each node has continuously replicated that range. In this model, the cluster goes through a sequence
- * of layouts, and each node may adopt or skip any of them.
+ * Model checks how a node discards stale data when it skips layouts (numbered cluster configurations). For each token
+ * range, a layout has a `since` field: the epoch from which each node has continuously replicated that range. In this
+ * model, the cluster goes through a sequence of layouts, and each node may adopt or skip any of them.
  *
- * A node that adopts a layout must discard a range if and only if it did not replicate the range in some layout in
- * between (L10). Discarding less would let stale state vote, and discarding more would lose acknowledged data.
+ * A node that adopts a layout must discard a range if and only if some skipped layout did not assign that range to the
+ * node (protocol rule L10). Discarding less would let stale data count toward a quorum, and discarding more would lose
+ * acknowledged data.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -21,7 +22,8 @@ import type { StateSpace } from './search.ts';
 export interface SinceScope {
   readonly name: string;
   /**
-   * How `since` is computed. `moving` is correct and uses the epoch in which the rebalance began. The rest are bugs.
+   * How `since` is computed. `moving` (the epoch in which the rebalance began) is correct; the others are injected
+   * bugs.
    */
   readonly since: 'moving' | 'per-range' | 'stable' | 'ignored';
   readonly nodes: number;
@@ -32,7 +34,7 @@ export interface SinceScope {
 }
 
 /** The layouts so far, and the index of each node's current layout (-1 for none). */
-interface SinceState {
+interface LayoutSkipState {
   readonly history: readonly number[];
   readonly adopted: readonly number[];
 }
@@ -49,45 +51,49 @@ export class SinceSpace implements StateSpace {
   constructor(scope: SinceScope) {
     this.#scope = scope;
     this.#nodes = Array.from({ length: scope.nodes }, (_, i) => replicaId(i));
-    const first = this.#layouts.id(createScopeLayout(scope.members, scope.replicas));
-    this.initial = pack({ history: [first], adopted: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)) });
+    const initialLayoutId = this.#layouts.id(createScopeLayout(scope.members, scope.replicas));
+    this.initial = pack({
+      history: [initialLayoutId],
+      adopted: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)),
+    });
   }
 
   successors(packed: string, visit: (next: string, action: () => string) => void): void {
-    const { history, adopted } = this.#unpack(packed);
-    for (let node = 0; node < adopted.length; node++) {
-      for (let at = (adopted[node] as number) + 1; at < history.length; at++) {
+    const { history, adopted: adoptedIndexes } = this.#unpack(packed);
+    for (let node = 0; node < adoptedIndexes.length; node++) {
+      for (let layoutIndex = (adoptedIndexes[node] as number) + 1; layoutIndex < history.length; layoutIndex++) {
         visit(
-          pack({ history, adopted: adopted.with(node, at) }),
-          () => `${this.#formatNode(node)} adopts layout ${at + 1}`,
+          pack({ history, adopted: adoptedIndexes.with(node, layoutIndex) }),
+          () => `${this.#formatNode(node)} adopts layout ${layoutIndex + 1}`,
         );
       }
     }
     if (history.length >= this.#scope.epochMax) return;
-    for (const next of this.#findNextLayouts(history, adopted))
+    for (const next of this.#findNextLayouts(history, adoptedIndexes))
       visit(
-        pack({ history: [...history, next], adopted }),
-        () => `${formatLayoutLabel(this.#layouts.value(next))} is decided: ${formatSince(this.#layouts.value(next))}`,
+        pack({ history: [...history, next], adopted: adoptedIndexes }),
+        () =>
+          `${formatLayoutLabel(this.#layouts.value(next))} is decided: ${formatStartEpochs(this.#layouts.value(next))}`,
       );
   }
 
-  /** Returns every possible next layout. The proposer may know the current epoch of any subset of the nodes. */
-  #findNextLayouts(history: readonly number[], adopted: readonly number[]): readonly number[] {
-    const key = `${history.at(-1)} ${adopted.join(' ')}`;
+  /** Returns every possible next layout. Any subset of the nodes may have reported their epoch to the proposer. */
+  #findNextLayouts(history: readonly number[], adoptedIndexes: readonly number[]): readonly number[] {
+    const key = `${history.at(-1)} ${adoptedIndexes.join(' ')}`;
     const cached = this.#nextLayoutCache.get(key);
     if (cached !== undefined) return cached;
     const current = this.#layouts.value(must(history.at(-1), 'a layout'));
     const layoutIds = new Set<number>();
-    for (let reportedMask = 0; reportedMask < 1 << adopted.length; reportedMask++) {
-      const seen = new Map(
+    for (let reportedMask = 0; reportedMask < 1 << adoptedIndexes.length; reportedMask++) {
+      const reportedEpochs = new Map(
         this.#nodes.map((id, i): [NodeId, Epoch] => [
           id,
-          (reportedMask & (1 << i)) === 0 ? 0 : (adopted[i] as number) + 1,
+          (reportedMask & (1 << i)) === 0 ? 0 : (adoptedIndexes[i] as number) + 1,
         ]),
       );
       for (const change of this.#listChanges()) {
-        const next = planScopeLayout({ nodes: this.#nodes }, current, change, seen);
-        if (next !== null) layoutIds.add(this.#layouts.id(this.#applySinceVariant(current, next, seen)));
+        const next = planScopeLayout({ nodes: this.#nodes }, current, change, reportedEpochs);
+        if (next !== null) layoutIds.add(this.#layouts.id(this.#applyStartEpochVariant(current, next, reportedEpochs)));
       }
     }
     const next = [...layoutIds];
@@ -104,14 +110,14 @@ export class SinceSpace implements StateSpace {
     ];
   }
 
-  #applySinceVariant(current: Layout, next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
+  #applyStartEpochVariant(current: Layout, next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
     switch (this.#scope.since) {
       case 'moving':
         return next;
       case 'per-range':
-        return sincePerRange(next, seen);
+        return injectSharedStartEpoch(next, reportedEpochs);
       case 'stable':
-        return sinceFromStable(current, next, seen);
+        return injectLateStartEpoch(current, next, reportedEpochs);
       case 'ignored':
         return { ...next, ranges: next.ranges.map((range) => ({ ...range, since: new Map<NodeId, Epoch>() })) };
     }
@@ -119,9 +125,9 @@ export class SinceSpace implements StateSpace {
 
   /** Checks every adoption possible in this state. */
   violation(packed: string): string | null {
-    const { history, adopted } = this.#unpack(packed);
-    for (let node = 0; node < adopted.length; node++) {
-      const from = adopted[node] as number;
+    const { history, adopted: adoptedIndexes } = this.#unpack(packed);
+    for (let node = 0; node < adoptedIndexes.length; node++) {
+      const from = adoptedIndexes[node] as number;
       for (let to = Math.max(from, 0) + 1; from >= 0 && to < history.length; to++) {
         const violation = this.#checkAdoption(history.slice(from, to + 1), node);
         if (violation !== null) return violation;
@@ -156,7 +162,7 @@ export class SinceSpace implements StateSpace {
     return packed;
   }
 
-  #unpack(packed: string): SinceState {
+  #unpack(packed: string): LayoutSkipState {
     const count = this.#scope.nodes;
     const codes = Array.from({ length: packed.length }, (_, i) => packed.charCodeAt(i));
     return { adopted: codes.slice(0, count).map((code) => code - 1), history: codes.slice(count) };
@@ -167,15 +173,15 @@ export class SinceSpace implements StateSpace {
   }
 }
 
-function pack({ history, adopted }: SinceState): string {
-  return String.fromCharCode(...adopted.map((at) => at + 1), ...history);
+function pack({ history, adopted: adoptedIndexes }: LayoutSkipState): string {
+  return String.fromCharCode(...adoptedIndexes.map((layoutIndex) => layoutIndex + 1), ...history);
 }
 
 function isReplica(layout: Layout, position: Position, self: NodeId): boolean {
   return findReplicaSets(layout, position).all.includes(self);
 }
 
-function formatSince(layout: Layout): string {
+function formatStartEpochs(layout: Layout): string {
   return layout.ranges
     .map(
       (range) =>
@@ -184,19 +190,19 @@ function formatSince(layout: Layout): string {
     .join(' ');
 }
 
-/** Injected bug that sets `since` to the epoch in which a rebalance ends, instead of the one in which it begins. */
-function sinceFromStable(current: Layout, next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
-  const isMove = next.phase === 'moving';
+/** Injected bug: sets `since` to the epoch in which a rebalance ends rather than begins. */
+function injectLateStartEpoch(current: Layout, next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
+  const isRebalancing = next.phase === 'moving';
   const ends = [...new Set([...current.ranges, ...next.ranges].map((range) => range.end))].sort((a, b) => a - b);
   const ranges = ends.map((end): LayoutRange => {
     const before = findReplicaSets(current, end);
     const after = findReplicaSets(next, end);
     const since = new Map<NodeId, Epoch>();
-    for (const nodeId of isMove ? before.old : after.old) {
-      const first = before.old.includes(nodeId)
+    for (const nodeId of isRebalancing ? before.old : after.old) {
+      const startEpoch = before.old.includes(nodeId)
         ? (current.ranges.find((range) => range.end === before.end)?.since.get(nodeId) ?? 0)
         : next.epoch;
-      if (first > (seen.get(nodeId) ?? 0)) since.set(nodeId, first);
+      if (startEpoch > (reportedEpochs.get(nodeId) ?? 0)) since.set(nodeId, startEpoch);
     }
     return { end, old: after.old, new: after.new, since };
   });
@@ -204,12 +210,12 @@ function sinceFromStable(current: Layout, next: Layout, seen: ReadonlyMap<NodeId
 }
 
 /** Injected bug: uses one `since` for all replicas of a token range. */
-function sincePerRange(next: Layout, seen: ReadonlyMap<NodeId, Epoch>): Layout {
+function injectSharedStartEpoch(next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
   const ranges = next.ranges.map((range): LayoutRange => {
     const members = [...new Set([...range.old, ...range.new])];
     const minSince = Math.min(...members.map((nodeId) => range.since.get(nodeId) ?? 0));
     const since = new Map<NodeId, Epoch>();
-    for (const nodeId of members) if (minSince > (seen.get(nodeId) ?? 0)) since.set(nodeId, minSince);
+    for (const nodeId of members) if (minSince > (reportedEpochs.get(nodeId) ?? 0)) since.set(nodeId, minSince);
     return { ...range, since };
   });
   return { ...next, ranges };

@@ -1,6 +1,9 @@
 /**
  * In-memory node store. The log is an array of records applied to the production StoreState. A change is visible
  * immediately and durable after the next sync. A crash keeps the synced records and a random prefix of the rest.
+ *
+ * Each key is a Paxos register. The promise ceiling is a durable upper bound on promised ballots, so promises below it
+ * need no sync. A watermark is the lower bound on ballots that remains after tombstones are purged.
  */
 import { hash } from 'node:crypto';
 import { must } from '../../../../src/common/domain/assert.ts';
@@ -47,9 +50,9 @@ export class MemoryLog {
     this.nodeId = nodeId;
   }
 
-  /** @param kept - Returns how many of the unsynced records survive. */
-  crash(kept: (unsynced: number) => number): void {
-    this.durable += kept(this.records.length - this.durable);
+  /** @param chooseSurvivorCount - Returns how many of the unsynced records survive. */
+  crash(chooseSurvivorCount: (unsynced: number) => number): void {
+    this.durable += chooseSurvivorCount(this.records.length - this.durable);
     this.records.length = this.durable;
   }
 }
@@ -68,12 +71,12 @@ export class MemoryStore implements RepairStore {
   readonly #state: StoreState;
   #waiters: { readonly end: number; readonly resolve: () => void }[] = [];
   #isSyncing = false;
-  readonly #ceiling: PromiseCeiling;
+  readonly #promiseCeiling: PromiseCeiling;
   /**
-   * Log length after the last change to each key. A reply about the key waits until that much of the log is durable.
+   * Log length after the last change to each key. Replies for the key wait until the log is durable up to that length.
    */
-  readonly #changedAt = new Map<ObjectKey, number>();
-  #allChangedAt = 0;
+  readonly #lastChangeByKey = new Map<ObjectKey, number>();
+  #lastGlobalChange = 0;
   readonly incarnation: number;
   readonly recoveredPosition: number;
 
@@ -86,12 +89,10 @@ export class MemoryStore implements RepairStore {
       this.#apply(i);
     });
     this.#state.names.seal();
-    this.#ceiling = new PromiseCeiling(this.#state.node, log.nodeId);
+    this.#promiseCeiling = new PromiseCeiling(this.#state.node, log.nodeId);
     this.incarnation = ++log.boots;
     this.recoveredPosition = log.durable;
   }
-
-  // ------------------------------------------------------------------------------------------------------- the log
 
   #apply(index: number): void {
     const { record, body } = must(this.#log.records[index], 'a record');
@@ -106,10 +107,10 @@ export class MemoryStore implements RepairStore {
     return end;
   }
 
-  #change(record: LogRecord, body: Buffer | null = null): Promise<void> {
+  #appendAndSync(record: LogRecord, body: Buffer | null = null): Promise<void> {
     const end = this.#append(record, body);
-    if ('key' in record && record.key !== null) this.#changedAt.set(record.key, end);
-    else this.#allChangedAt = end;
+    if ('key' in record && record.key !== null) this.#lastChangeByKey.set(record.key, end);
+    else this.#lastGlobalChange = end;
     return this.flushed();
   }
 
@@ -124,13 +125,13 @@ export class MemoryStore implements RepairStore {
   }
 
   #sync(): void {
-    const ceiling = this.#ceiling.next(this.#clock.wallNow());
+    const ceiling = this.#promiseCeiling.next(this.#clock.wallNow());
     if (ceiling !== null) this.#append({ kind: 'ceiling', ballot: ceiling }, null);
     const end = this.#log.records.length;
     this.#isSyncing = true;
     this.#clock.after(this.#options.syncMs(), () => {
       this.#log.durable = end;
-      this.#ceiling.onDurable();
+      this.#promiseCeiling.onDurable();
       const waiters = this.#waiters;
       this.#waiters = waiters.filter((waiter) => waiter.end > end);
       if (this.#waiters.length > 0) this.#sync();
@@ -144,14 +145,12 @@ export class MemoryStore implements RepairStore {
   }
 
   isKeyDurable(key: ObjectKey): boolean {
-    return Math.max(this.#changedAt.get(key) ?? 0, this.#allChangedAt) <= this.#log.durable;
+    return Math.max(this.#lastChangeByKey.get(key) ?? 0, this.#lastGlobalChange) <= this.#log.durable;
   }
 
   whenDurable(key: ObjectKey): Promise<void> {
     return this.isKeyDurable(key) ? Promise.resolve() : this.flushed();
   }
-
-  // ----------------------------------------------------------------------------------------------------- registers
 
   head(key: ObjectKey): RegisterSummary | null {
     return this.#state.head(key);
@@ -169,9 +168,9 @@ export class MemoryStore implements RepairStore {
     return this.#state.node.floor;
   }
 
-  load(_key: ObjectKey, head: RegisterSummary): Promise<LoadedRecord | null> {
-    if (head.kind === 'none') return Promise.resolve(null);
-    const entry = this.#log.records[(head.recordAt as RecordLocation).position - FIRST_POSITION];
+  load(_key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
+    if (summary.kind === 'none') return Promise.resolve(null);
+    const entry = this.#log.records[(summary.recordAt as RecordLocation).position - FIRST_POSITION];
     return Promise.resolve(entry?.record.kind === 'accept' ? entry.record : null);
   }
 
@@ -182,18 +181,18 @@ export class MemoryStore implements RepairStore {
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
   ): Promise<void> {
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
-    if (!this.#ceiling.covers(ballot)) return this.#change(record, staged?.bytes);
+    if (!this.#promiseCeiling.covers(ballot)) return this.#appendAndSync(record, staged?.bytes);
     this.#append(record, staged?.bytes ?? null);
     return this.whenDurable(key);
   }
 
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
-    const bodyAt = record.kind === 'object' ? this.#bodyAt(key, record.body.bodyId) : 0;
-    return this.#change({ kind: 'accept', key, name, ballot, bodyAt, record });
+    const bodyAt = record.kind === 'object' ? this.#findBodyPosition(key, record.body.bodyId) : 0;
+    return this.#appendAndSync({ kind: 'accept', key, name, ballot, bodyAt, record });
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
-    return this.#change({ kind: 'stage', key, bodyId }, bytes);
+    return this.#appendAndSync({ kind: 'stage', key, bodyId }, bytes);
   }
 
   /** Opens a writer for a missing body. All bodies in this store are inline. */
@@ -215,12 +214,12 @@ export class MemoryStore implements RepairStore {
     });
   }
 
-  #bodyAt(key: ObjectKey, bodyId: BodyId): number {
+  #findBodyPosition(key: ObjectKey, bodyId: BodyId): number {
     return this.#state.locateBody(key, bodyId, this.#clock.monotonicNow())?.at ?? 0;
   }
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#bodyAt(key, bodyId) !== 0;
+    return this.#findBodyPosition(key, bodyId) !== 0;
   }
 
   readBody(
@@ -229,7 +228,7 @@ export class MemoryStore implements RepairStore {
     offset: number,
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
-    const bytes = this.#log.records[this.#bodyAt(key, bodyId) - FIRST_POSITION]?.body ?? null;
+    const bytes = this.#log.records[this.#findBodyPosition(key, bodyId) - FIRST_POSITION]?.body ?? null;
     return Promise.resolve(
       bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length },
     );
@@ -252,17 +251,17 @@ export class MemoryStore implements RepairStore {
   }
 
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void> {
-    return this.#change({ kind: 'watermark', range, watermark });
+    return this.#appendAndSync({ kind: 'watermark', range, watermark });
   }
 
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
     const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
-    return keys.length === 0 ? Promise.resolve() : this.#change({ kind: 'release', keys });
+    return keys.length === 0 ? Promise.resolve() : this.#appendAndSync({ kind: 'release', keys });
   }
 
   async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
     const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
-    if (purged.length > 0) await this.#change({ kind: 'purge', entries: purged });
+    if (purged.length > 0) await this.#appendAndSync({ kind: 'purge', entries: purged });
     return purged.length;
   }
 
@@ -278,8 +277,6 @@ export class MemoryStore implements RepairStore {
     const { registers, objects, tombstones, bodyBytes } = this.#state.index;
     return { registers, objects, tombstones, bodyBytes, logBytes: this.#log.records.length };
   }
-
-  // ---------------------------------------------------------------------------------------------------- node state
 
   get nodeId(): NodeId {
     return this.#log.nodeId;
@@ -314,30 +311,30 @@ export class MemoryStore implements RepairStore {
   }
 
   adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void> {
-    return this.#change({ kind: 'adopt-layout', layout, discards });
+    return this.#appendAndSync({ kind: 'adopt-layout', layout, discards });
   }
 
   saveSlot(slot: LayoutSlot): Promise<void> {
-    return this.#change({ kind: 'slot', slot });
+    return this.#appendAndSync({ kind: 'slot', slot });
   }
 
   saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
-    return this.#change({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] });
+    return this.#appendAndSync({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] });
   }
 
   savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void> {
-    return this.#change({ kind: 'promised-bootstrap', bootstrapNode });
+    return this.#appendAndSync({ kind: 'promised-bootstrap', bootstrapNode });
   }
 
   abandonLayout(clusterId: ClusterId): Promise<void> {
-    return this.#change({ kind: 'abandon-layout', clusterId });
+    return this.#appendAndSync({ kind: 'abandon-layout', clusterId });
   }
 
   recordPeerPosition(peer: NodeId, boot: number, position: number): void {
-    void this.#change({ kind: 'peer-position', peer, boot, position });
+    void this.#appendAndSync({ kind: 'peer-position', peer, boot, position });
   }
 
-  // ---------------------------------------------------------------------------------------- stubs for a healthy disk
+  // Stubs that report a healthy disk.
 
   checkCapacity(_key: ObjectKey): DhtError | null {
     return null;

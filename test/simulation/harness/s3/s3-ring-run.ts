@@ -42,8 +42,11 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
     getVersions: () => PROTOCOL_VERSIONS,
     rules,
   });
-  const times = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
-  const cluster = new SimCluster({ sim, network, startProgram }, { disk: { capacityBytes: 2 ** 30, ...times } });
+  const diskLatencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
+  const cluster = new SimCluster(
+    { sim, network, startProgram },
+    { disk: { capacityBytes: 2 ** 30, ...diskLatencies } },
+  );
   const stores = new Map<Promise<void>, ObjectModel>();
   const getStore = ({ name, objects, exited }: Gateway): ObjectModel => {
     const existing = stores.get(exited);

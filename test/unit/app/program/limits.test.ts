@@ -12,7 +12,7 @@ function getLimits(args: readonly string[]): ConnectionLimits {
 }
 
 test("by default, the worst-case memory of TLS handshakes is below half of the Helm chart's 1 GiB limit", () => {
-  // Measured: the resident memory of a connection that has sent all but the end of a 128 KiB ClientHello.
+  // Measured memory use of a connection that stalls just before the end of a 128 KiB ClientHello.
   const handshakeKiB = 250;
   const { gateway, console, handshakes } = getLimits(TLS);
   expect((gateway + console + handshakes) * handshakeKiB).toBeLessThanOrEqual(512 * 1024);

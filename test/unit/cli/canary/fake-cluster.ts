@@ -28,7 +28,7 @@ export class FakeCanaryCluster implements HttpClient {
   interceptRead: (name: string, stored: FakeStoredObject | null) => FakeStoredObject | null = (_name, stored) => stored;
   readonly #clock: SimClock;
   readonly #random: Random;
-  #writes = 0;
+  #writeCount = 0;
 
   constructor(clock: SimClock, random: Random) {
     this.#clock = clock;
@@ -44,7 +44,7 @@ export class FakeCanaryCluster implements HttpClient {
       case 0:
         throw new NoResponseError('no response from http://x (connect ECONNREFUSED)', false);
       case 1:
-        return problemResponse(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied' });
+        return buildErrorResponse(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied' });
       case 2:
         await this.#clock.sleep(request.idleTimeoutMs);
         throw new NoResponseError('no response from http://x (Headers Timeout Error)', true);
@@ -69,7 +69,7 @@ export class FakeCanaryCluster implements HttpClient {
     const target = new URL(request.url);
     const name = decodeURIComponent(target.pathname.slice('/v1/objects/'.length));
     if (name === '')
-      return response(
+      return buildResponse(
         200,
         {},
         Buffer.from(
@@ -84,21 +84,22 @@ export class FakeCanaryCluster implements HttpClient {
       );
     const stored = this.objects.get(name) ?? null;
     if (method === 'GET') {
-      const visible = this.interceptRead(name, stored);
-      return visible === null
-        ? problemResponse(404, { code: 'DHT_ERR_NOT_FOUND' })
-        : response(200, { etag: visible.etag, 'x-dht-version': visible.etag }, visible.body);
+      const returnedObject = this.interceptRead(name, stored);
+      return returnedObject === null
+        ? buildErrorResponse(404, { code: 'DHT_ERR_NOT_FOUND' })
+        : buildResponse(200, { etag: returnedObject.etag, 'x-dht-version': returnedObject.etag }, returnedObject.body);
     }
-    const mayApply =
+    const isPreconditionMet =
       (headers['if-match'] === undefined || headers['if-match'] === stored?.etag) &&
       (headers['if-none-match'] === undefined || stored === null);
-    if (!mayApply) return problemResponse(412, { code: 'DHT_ERR_PRECONDITION_FAILED', outcome: 'not-applied' });
-    const etag = `"${(this.#writes += 1)}"`;
+    if (!isPreconditionMet)
+      return buildErrorResponse(412, { code: 'DHT_ERR_PRECONDITION_FAILED', outcome: 'not-applied' });
+    const etag = `"${(this.#writeCount += 1)}"`;
     if (this.shouldPersist(name, request)) {
       if (method === 'DELETE') this.objects.delete(name);
       else this.objects.set(name, { body: Buffer.from(request.body ?? []), etag });
     }
-    return response(
+    return buildResponse(
       method === 'DELETE' ? 204 : 200,
       method === 'DELETE' ? {} : { etag, 'x-dht-version': etag },
       Buffer.alloc(0),
@@ -106,10 +107,10 @@ export class FakeCanaryCluster implements HttpClient {
   }
 }
 
-function response(status: number, headers: Readonly<Record<string, string>>, body: Buffer): HttpResponse {
+function buildResponse(status: number, headers: Readonly<Record<string, string>>, body: Buffer): HttpResponse {
   return { status, headers: new Map(Object.entries(headers)), body };
 }
 
-function problemResponse(status: number, value: unknown): HttpResponse {
-  return response(status, {}, Buffer.from(JSON.stringify(value)));
+function buildErrorResponse(status: number, value: unknown): HttpResponse {
+  return buildResponse(status, {}, Buffer.from(JSON.stringify(value)));
 }

@@ -3,48 +3,54 @@ import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderDeps } from '..
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 
-const CHUNK = 64 * 1024;
-const SIZE = 3 * CHUNK;
+const CHUNK_BYTES = 64 * 1024;
+const BODY_BYTES = 3 * CHUNK_BYTES;
 
 test.each([
-  ['frees the undelivered chunks of a file', true, [CHUNK, 0, 0]],
-  ['keeps chunks that a cache may share', false, [CHUNK, CHUNK, CHUNK]],
-])('canceling a read %s', async (_name, isInFile, lengths) => {
+  ['frees the undelivered chunks of a file', true, [CHUNK_BYTES, 0, 0]],
+  ['keeps chunks that a cache may share', false, [CHUNK_BYTES, CHUNK_BYTES, CHUNK_BYTES]],
+])('canceling a read %s', async (_name, isInFile, expectedLengths) => {
   const chunks: Buffer[] = [];
   const replies: (() => void)[] = [];
   const call = () =>
     new Promise((resolve) => {
-      const body = Buffer.alloc(CHUNK);
+      const body = Buffer.alloc(CHUNK_BYTES);
       chunks.push(body);
-      const reply = { kind: 'body-fetch-reply', isHeld: true, size: SIZE, body };
+      const reply = { kind: 'body-fetch-reply', isHeld: true, size: BODY_BYTES, body };
       replies.push(() => resolve({ kind: 'reply', reply }));
     });
   const deps = {
     caller: { call },
     sleeper: { clock: { monotonicNow: () => 0 } },
-    readAheadBudget: new ReadAheadBudget(SIZE),
+    readAheadBudget: new ReadAheadBudget(BODY_BYTES),
   };
   const reader = new RemoteBodyReader(
     deps as unknown as RemoteBodyReaderDeps,
-    { chunkBytes: CHUNK, fetchBytes: CHUNK, readAheadWindowBytes: SIZE, callTimeoutMs: 1000, progressTimeoutMs: 1000 },
+    {
+      chunkBytes: CHUNK_BYTES,
+      fetchBytes: CHUNK_BYTES,
+      readAheadWindowBytes: BODY_BYTES,
+      callTimeoutMs: 1000,
+      progressTimeoutMs: 1000,
+    },
     {
       name: 'key',
       bodyId: 'body' as BodyId,
-      size: SIZE,
-      range: { offset: 0, length: SIZE },
+      size: BODY_BYTES,
+      range: { offset: 0, length: BODY_BYTES },
       isInFile,
       holders: () => [{ nodeId: null } as PeerTarget],
     },
   );
   // The first chunk is delivered, the second is buffered and the third is in flight.
-  const first = reader.next();
+  const firstRead = reader.next();
   replies[0]?.();
   replies[1]?.();
-  await first;
+  await firstRead;
 
   reader.cancel();
   replies[2]?.();
   await new Promise(setImmediate);
 
-  expect(chunks.map((chunk) => chunk.length)).toEqual(lengths);
+  expect(chunks.map((chunk) => chunk.length)).toEqual(expectedLengths);
 });

@@ -17,9 +17,9 @@ test('any node decrypts a secret, but only with the same context and intact ciph
   expect(await createKeyring(store, OLD_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
   const corruptionError = { code: 'DHT_ERR_DATA_DAMAGED' };
   await expect(createKeyring(store, OLD_KEY).decrypt(ciphertext, 'key b')).rejects.toMatchObject(corruptionError);
-  const changed = Buffer.from(ciphertext, 'base64');
-  changed[changed.length - 1] = (changed.at(-1) ?? 0) ^ 1;
-  for (const invalid of [changed.toString('base64'), '', 'AAAA'])
+  const tamperedCiphertext = Buffer.from(ciphertext, 'base64');
+  tamperedCiphertext[tamperedCiphertext.length - 1] = (tamperedCiphertext.at(-1) ?? 0) ^ 1;
+  for (const invalid of [tamperedCiphertext.toString('base64'), '', 'AAAA'])
     await expect(createKeyring(store, OLD_KEY).decrypt(invalid, 'key a')).rejects.toMatchObject(corruptionError);
 });
 
@@ -30,7 +30,7 @@ test('decryption fails with a different or missing cluster secret', async () => 
     await expect(keyring.decrypt(ciphertext, 'key a')).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
 });
 
-test('a missing cluster secret names the flag to set and maps to S3 NotImplemented', async () => {
+test('the error for a missing cluster secret names the flag to set and maps to S3 NotImplemented', async () => {
   const failure = await createKeyring(new MemoryObjects())
     .encrypt('hello', 'photos/a')
     .catch((error: unknown) => error);

@@ -12,14 +12,14 @@ afterEach(() => {
   rmSync(root, { recursive: true });
 });
 
-test('creates missing directories and returns the topmost one', async () => {
+test('creates missing directories and returns the topmost directory created', async () => {
   expect(await makeDirectory(`${root}/a/b/c`)).toBe(`${root}/a`);
   expect(statSync(`${root}/a/b/c`).isDirectory()).toBe(true);
   expect(await makeDirectory(`${root}/a/b/c`)).toBeNull();
   expect(await Promise.all([1, 2, 3].map(() => makeDirectory(`${root}/d/e`)))).toHaveLength(3);
 });
 
-test('rejects a path that is, or passes through, a non-directory', async () => {
+test('rejects a path with a component that is not a directory', async () => {
   writeFileSync(`${root}/file`, '');
   symlinkSync('nowhere', `${root}/link`);
   await expect(makeDirectory(`${root}/file`)).rejects.toMatchObject({ code: 'EEXIST' });
@@ -27,7 +27,7 @@ test('rejects a path that is, or passes through, a non-directory', async () => {
   await expect(makeDirectory(`${root}/file/a`)).rejects.toMatchObject({ code: 'ENOTDIR' });
 });
 
-const onLinux = process.platform === 'linux' ? test : test.skip;
-onLinux('terminates in /proc, where mkdir returns ENOENT', async () => {
+const testOnLinux = process.platform === 'linux' ? test : test.skip;
+testOnLinux('does not loop forever in /proc, where mkdir returns ENOENT', async () => {
   await expect(makeDirectory('/proc/x/y')).rejects.toThrow('/proc/x: cannot create a directory in /proc');
 });

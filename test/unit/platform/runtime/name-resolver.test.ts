@@ -3,36 +3,36 @@ import { countLookups, NameResolver, type LookupResult } from '../../../../src/p
 import { NodeNetwork } from '../../../../src/platform/runtime/node-network.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 
-function createCountingResolver(): { readonly resolver: NameResolver; readonly counts: () => readonly number[] } {
+function createCountingResolver(): { readonly resolver: NameResolver; readonly getCounts: () => readonly number[] } {
   const meter = new RecordingMeter();
   const resolver = new NameResolver(countLookups(meter));
   return {
     resolver,
-    counts: () =>
+    getCounts: () =>
       ['ok', 'nxdomain', 'timeout', 'error'].map((result) => meter.value('dht_peer_dns_lookups_total', { result })),
   };
 }
 
 test('IP addresses and localhost need no lookup', async () => {
-  const { resolver, counts } = createCountingResolver();
+  const { resolver, getCounts } = createCountingResolver();
   expect(await resolver.resolve('127.0.0.1')).toBe('127.0.0.1');
   expect(await resolver.resolve('::1')).toBe('::1');
   expect(await resolver.resolve('localhost')).toBe('127.0.0.1');
-  expect(counts()).toEqual([0, 0, 0, 0]);
+  expect(getCounts()).toEqual([0, 0, 0, 0]);
 });
 
 test('counts each failed lookup once and does not cache failures', async () => {
-  const { resolver, counts } = createCountingResolver();
+  const { resolver, getCounts } = createCountingResolver();
   for (const attempts of [1, 2]) {
     await expect(resolver.resolve('no-such-name.invalid')).rejects.toThrow();
-    const [ok, ...failed] = counts();
+    const [ok, ...failureCounts] = getCounts();
     expect(ok).toBe(0);
     // The failure type depends on whether a DNS server is reachable.
-    expect(failed.reduce((sum, count) => sum + count)).toBe(attempts);
+    expect(failureCounts.reduce((sum, count) => sum + count)).toBe(attempts);
   }
 });
 
-test('NodeNetwork reports the lookups made by dial', async () => {
+test('NodeNetwork.dial reports its DNS lookups', async () => {
   const results: LookupResult[] = [];
   const network = new NodeNetwork({
     secret: null,
