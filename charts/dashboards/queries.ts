@@ -24,15 +24,14 @@ export function selector(series: string, matchers = ''): string {
 export const onlyNodes = (expr: string): string => `(${expr} and on (job, instance) ${selector('dht_ring_epoch')})`;
 
 /**
- * Selects a canary series of the selected clusters. The canary has its own job, so that per-node aggregates exclude it,
- * and the instance variable does not apply.
+ * Selects a series of the durability canary, a separate process with its own Prometheus job. The instance variable does
+ * not apply to the canary.
  */
 export const canarySelector = (series: string, matchers = ''): string =>
   `${series}{namespace=~"$namespace",job=~"($job)(-canary)?"${matchers === '' ? '' : `,${matchers}`}}`;
 
 /**
- * Counts nodes that are up, in jobs that contain dht nodes. Matches by job because `up` is the only series of a down
- * node.
+ * Builds a query that counts the running nodes. It selects by job, because a down node has no series other than `up`.
  */
 export const nodesUp = (): string =>
   `(sum by (job) (${selector('up')}) and on (job) group by (job) (${selector('dht_ring_epoch')}))`;
@@ -49,8 +48,8 @@ export const increaseOverRange = (series: string, matchers = ''): string =>
   `increase(${selector(series, matchers)}[$__range])`;
 
 /** Histogram quantile grouped by the `by` labels. Pass `series` without the `_bucket` suffix. */
-export function quantile(q: number, series: string, by: readonly string[] = [], matchers = ''): string {
-  return `histogram_quantile(${q}, sum by (${['le', ...by].join(', ')}) (${rate(`${series}_bucket`, matchers)}))`;
+export function quantile(phi: number, series: string, by: readonly string[] = [], matchers = ''): string {
+  return `histogram_quantile(${phi}, sum by (${['le', ...by].join(', ')}) (${rate(`${series}_bucket`, matchers)}))`;
 }
 
 /** Histogram buckets in the form that a heatmap requires. */

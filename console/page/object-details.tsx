@@ -42,9 +42,9 @@ export function ObjectDetails({
   onChange,
 }: DetailsProps): JSX.Element {
   const { key } = entry;
-  const mayWrite = allowedActions.includes('s3:PutObject');
+  const canWrite = allowedActions.includes('s3:PutObject');
   const path = toObjectUrl(bucket, key);
-  const head = useRequest(async () => (await apiFetch(path, { method: 'HEAD' })).headers, [path]);
+  const headResponse = useRequest(async () => (await apiFetch(path, { method: 'HEAD' })).headers, [path]);
   const rename = async (fields: FormData): Promise<void> => {
     const name = getFormValue(fields, 'name');
     const newKey = key.slice(0, key.length - getBaseName(key).length) + name;
@@ -57,18 +57,20 @@ export function ObjectDetails({
   };
   return (
     <Dialog title={getBaseName(key)} onClose={onClose} side>
-      <ErrorMessage text={head.error} />
-      {head.value !== null && <Preview path={path} entry={entry} type={head.value.get('content-type') ?? ''} />}
+      <ErrorMessage text={headResponse.error} />
+      {headResponse.value !== null && (
+        <Preview path={path} entry={entry} type={headResponse.value.get('content-type') ?? ''} />
+      )}
       <div class="actions">
         <a class="button primary" href={path} download={getBaseName(key)}>
           Download
         </a>
       </div>
       <Share bucket={bucket} objectKey={key} />
-      {head.value !== null && <Properties entry={entry} headers={head.value} />}
+      {headResponse.value !== null && <Properties entry={entry} headers={headResponse.value} />}
       <Tags bucket={bucket} objectKey={key} mayEdit={allowedActions.includes('s3:PutObjectTagging')} />
-      {hasVersions && <Versions bucket={bucket} objectKey={key} mayWrite={mayWrite} onChange={onChange} />}
-      {mayWrite && allowedActions.includes('s3:DeleteObject') && (
+      {hasVersions && <Versions bucket={bucket} objectKey={key} mayWrite={canWrite} onChange={onChange} />}
+      {canWrite && allowedActions.includes('s3:DeleteObject') && (
         <details>
           <summary>Rename</summary>
           <ActionForm action={rename} label="Rename">
@@ -212,7 +214,7 @@ function Tags({
   const { value, error, reload } = useRequest(() => getTags(bucket, objectKey), [bucket, objectKey]);
   const tags = value ?? [];
   const save = async (next: readonly Tag[]): Promise<void> => {
-    // PutObjectTagging replaces all tags, including any that this page has not loaded.
+    // PutObjectTagging replaces all tags, so check that no other client has changed them since they were loaded.
     if (JSON.stringify(await getTags(bucket, objectKey)) !== JSON.stringify(value)) {
       reload();
       throw new Error('Nothing was saved: the tags have changed since they were loaded. Try again.');
@@ -263,7 +265,7 @@ function Tags({
 function Versions({
   bucket,
   objectKey,
-  mayWrite,
+  mayWrite: canWrite,
   onChange,
 }: {
   readonly bucket: string;
@@ -293,7 +295,7 @@ function Versions({
           Download
         </a>
       )}
-      {!isDeleteMarker && !isLatest && mayWrite && (
+      {!isDeleteMarker && !isLatest && canWrite && (
         <button type="button" onClick={() => runAction(restoreVersion(bucket, objectKey, id), 'Version restored.')}>
           Restore
         </button>

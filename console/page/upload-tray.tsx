@@ -5,7 +5,7 @@ import { formatBytes, formatCount, getBaseName } from './formats.ts';
 import type { Upload, UploadQueue } from './uploads.ts';
 import { Icon } from './widgets.tsx';
 
-/** Further uploads are summarized as a count. */
+/** Maximum number of uploads listed. The rest are shown as a count. */
 const MAX_ROWS = 50;
 const SORT_ORDER = { sending: 0, conflict: 1, failed: 1, paused: 2, waiting: 3, done: 4 } as const;
 

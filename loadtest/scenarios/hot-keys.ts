@@ -7,8 +7,8 @@ import { MixedLoad } from '../k6/mixed-load.ts';
 import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('hot-keys');
-const load = new MixedLoad(keys);
-let ranks: ZipfRanks | null = null;
+const workload = new MixedLoad(keys);
+let zipfSampler: ZipfRanks | null = null;
 /** Lets queues drain between the two phases. */
 const DRAIN_SECONDS = 5;
 
@@ -30,12 +30,12 @@ export const options = buildOptions(
 export const setup = (): SetupData => prepare(keys, settings.keys);
 
 export async function uniformRequest(): Promise<void> {
-  await load.request(load.random.below(settings.keys));
+  await workload.request(workload.random.below(settings.keys));
 }
 
 export async function zipfRequest(): Promise<void> {
-  ranks ??= new ZipfRanks(settings.keys, settings.exponent);
-  await load.request(ranks.draw(load.random));
+  zipfSampler ??= new ZipfRanks(settings.keys, settings.exponent);
+  await workload.request(zipfSampler.draw(workload.random));
 }
 
 export { observe } from '../k6/observer.ts';

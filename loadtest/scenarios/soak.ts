@@ -5,8 +5,8 @@ import { MixedLoad } from '../k6/mixed-load.ts';
 import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('soak');
-// Accumulating versions would look like a memory leak.
-const load = new MixedLoad(keys, 'prune');
+// Delete noncurrent versions, because their growing index would be mistaken for a memory leak.
+const workload = new MixedLoad(keys, 'prune');
 
 const nodeThresholds: Thresholds =
   adminUrls.length === 0
@@ -28,7 +28,7 @@ export const options = buildOptions(
 export const setup = (): SetupData => prepare(keys, profile.keys);
 
 export async function request(): Promise<void> {
-  await load.request();
+  await workload.request();
 }
 
 export { observe } from '../k6/observer.ts';

@@ -8,7 +8,7 @@ import {
   upload,
 } from '../../test/e2e/console/console-fixture.ts';
 
-const DOCS = path.resolve(import.meta.dirname, '../../docs/guides');
+const GUIDES_DIR = path.resolve(import.meta.dirname, '../../docs/guides');
 const VIEWPORT = { width: 1100, height: 640 };
 const SAMPLE_TEXT = 'Quarterly report\nRevenue: 1,200\nExpenses: 800\n';
 
@@ -30,7 +30,7 @@ try {
   );
   await page.getByRole('grid').getByText('report.txt').click();
   await page.locator('pre').waitFor();
-  await page.screenshot({ path: path.join(DOCS, 'console-files.png') });
+  await page.screenshot({ path: path.join(GUIDES_DIR, 'console-files.png') });
   await page.keyboard.press('Escape');
 
   await page.getByRole('link', { name: 'Cluster' }).click();
@@ -38,7 +38,7 @@ try {
   const failedNode = fixture.ring.nodes[2];
   failedNode?.kill('SIGKILL');
   await page.getByText('down for').waitFor();
-  await page.screenshot({ path: path.join(DOCS, 'console-ring.png') });
+  await page.screenshot({ path: path.join(GUIDES_DIR, 'console-ring.png') });
 } finally {
   await fixture.stop();
 }

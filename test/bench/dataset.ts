@@ -29,12 +29,12 @@ export function planObjects(bytes: number): BenchObject[] {
 /** Uploads the objects concurrently and returns the total bytes written. */
 export async function uploadObjects(nodes: readonly RealNode[], objects: readonly BenchObject[]): Promise<number> {
   const chunk = randomBytes(MIB);
-  let next = 0;
+  let nextIndex = 0;
   let storedBytes = 0;
   await Promise.all(
     Array.from({ length: UPLOAD_CONCURRENCY }, async (_, worker) => {
       const client = await BulkClient.open(nodes[worker % nodes.length]?.httpPort ?? 0);
-      for (let i = next++; i < objects.length; i = next++) {
+      for (let i = nextIndex++; i < objects.length; i = nextIndex++) {
         const { name, size } = objects[i] as BenchObject;
         const chunks = size <= MIB ? [chunk.subarray(0, size)] : Array.from({ length: size / MIB }, () => chunk);
         const { status } = await client.put(`/v1/objects/${name}`, chunks);
@@ -47,23 +47,23 @@ export async function uploadObjects(nodes: readonly RealNode[], objects: readonl
   return storedBytes;
 }
 
-/** Returns why the cluster is not yet stable and fully replicated with `members` nodes, or null if it is. */
-export async function findPendingWork(nodes: readonly RealNode[], members: number): Promise<string | null> {
-  const rings = await Promise.all(nodes.map((node) => node.ring()));
+/** Returns why the cluster is not yet stable and fully replicated with `memberCount` nodes, or null if it is. */
+export async function findPendingWork(nodes: readonly RealNode[], memberCount: number): Promise<string | null> {
+  const statuses = await Promise.all(nodes.map((node) => node.ring()));
   const views = await Promise.all(nodes.map((node) => node.view()));
-  const ring = rings.find(
-    // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
+  const pendingStatus = statuses.find(
+    // In the status API, `moves.arcs` counts the token ranges being rebalanced, and `safety` is the health summary.
     (status) =>
-      status.phase !== 'stable' || status.members.length !== members || !status.isSafe || status.moves.arcs > 0,
+      status.phase !== 'stable' || status.members.length !== memberCount || !status.isSafe || status.moves.arcs > 0,
   );
-  if (ring !== undefined) return ring.safety;
+  if (pendingStatus !== undefined) return pendingStatus.safety;
   return views.find(({ state, progress }) => state !== 'serving' || progress !== null)?.stateDetail ?? null;
 }
 
 export async function pollUntil(condition: () => Promise<boolean>, timeoutMs: number): Promise<void> {
-  const endAt = performance.now() + timeoutMs;
+  const deadline = performance.now() + timeoutMs;
   while (!(await condition())) {
-    if (performance.now() > endAt) throw new Error('Timed out waiting for full replication');
+    if (performance.now() > deadline) throw new Error('Timed out waiting for full replication');
     await new Promise((resolve) => {
       setTimeout(resolve, POLL_MS);
     });

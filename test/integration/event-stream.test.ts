@@ -88,10 +88,10 @@ describe('event stream', () => {
   });
 });
 
-test('a client that half-closes before its request is served does not leak a stream slot', async () => {
+test('a client that half-closes its connection early does not count against the client limit', async () => {
   const socket = net.connect(fixture.adminPort, '127.0.0.1');
-  const head = 'HTTP/1.1\r\nHost: localhost\r\n\r\n';
-  socket.end(`GET /livez ${head}GET /v1/events ${head}`);
+  const requestSuffix = 'HTTP/1.1\r\nHost: localhost\r\n\r\n';
+  socket.end(`GET /livez ${requestSuffix}GET /v1/events ${requestSuffix}`);
   await new Promise((resolve) => socket.resume().on('close', resolve));
   const streams = await Promise.all(Array.from({ length: 32 }, () => fixture.fetchAdmin('/v1/events')));
   expect(streams.filter(({ ok }) => ok)).toHaveLength(32);

@@ -8,8 +8,8 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 
 /** Runs common HTTP clients, unmodified, against a single-node cluster in a child process. */
 const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
-const SMALL = Buffer.from('small body\n');
-const LARGE = randomBytes(6 * 1024 * 1024 + 11);
+const SMALL_BODY = Buffer.from('small body\n');
+const LARGE_BODY = randomBytes(6 * 1024 * 1024 + 11);
 
 let directory: string;
 let node: ChildProcess;
@@ -29,8 +29,8 @@ const describeClient = (isAvailable: boolean, name: string, run: () => void): vo
 
 beforeAll(async () => {
   directory = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'dht-clients-')));
-  fs.writeFileSync(path.join(directory, 'small'), SMALL);
-  fs.writeFileSync(path.join(directory, 'large'), LARGE);
+  fs.writeFileSync(path.join(directory, 'small'), SMALL_BODY);
+  fs.writeFileSync(path.join(directory, 'large'), LARGE_BODY);
   const environment = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_') && name !== 'NODE_OPTIONS'),
   );
@@ -95,8 +95,8 @@ describeClient(HAS_CURL, 'curl', () => {
 
   test('uploads from a file and from a pipe with -T, and downloads', async () => {
     for (const [file, bytes] of [
-      ['small', SMALL],
-      ['large', LARGE],
+      ['small', SMALL_BODY],
+      ['large', LARGE_BODY],
     ] as const) {
       expect(JSON.parse(await curl('-T', file, objectUrl(`curl/${file}`)))).toMatchObject({
         name: `curl/${file}`,
@@ -106,7 +106,7 @@ describeClient(HAS_CURL, 'curl', () => {
       expect(fs.readFileSync(path.join(directory, 'downloaded')).equals(bytes)).toBe(true);
     }
     await run('sh', '-c', `curl -sS -f -T - ${objectUrl('curl/piped')} < large`);
-    expect((await download('curl/piped')).equals(LARGE)).toBe(true);
+    expect((await download('curl/piped')).equals(LARGE_BODY)).toBe(true);
   });
 
   test('waits for 100 Continue before sending the body', async () => {
@@ -122,15 +122,15 @@ describeClient(HAS_CURL, 'curl', () => {
   test('supports range requests, resumed downloads and conditional GET', async () => {
     await curl('-T', 'large', objectUrl('curl/range'));
     await curl('-r', '1000-4999999', objectUrl('curl/range'), '-o', 'part');
-    expect(fs.readFileSync(path.join(directory, 'part')).equals(LARGE.subarray(1000, 5_000_000))).toBe(true);
-    fs.writeFileSync(path.join(directory, 'resumed'), LARGE.subarray(0, 3_333_333));
+    expect(fs.readFileSync(path.join(directory, 'part')).equals(LARGE_BODY.subarray(1000, 5_000_000))).toBe(true);
+    fs.writeFileSync(path.join(directory, 'resumed'), LARGE_BODY.subarray(0, 3_333_333));
     await curl('-C', '-', objectUrl('curl/range'), '-o', 'resumed');
-    expect(fs.readFileSync(path.join(directory, 'resumed')).equals(LARGE)).toBe(true);
+    expect(fs.readFileSync(path.join(directory, 'resumed')).equals(LARGE_BODY)).toBe(true);
     await curl(objectUrl('curl/range'), '--etag-save', 'etag', '-o', 'whole');
     expect(await curl(objectUrl('curl/range'), '--etag-compare', 'etag', '-o', 'again', '-w', '%{http_code}')).toBe(
       '304',
     );
-    expect(await curl('-I', objectUrl('curl/range'))).toContain(`content-length: ${LARGE.length}`);
+    expect(await curl('-I', objectUrl('curl/range'))).toContain(`content-length: ${LARGE_BODY.length}`);
   });
 
   test('uploads a form with -F and lists the objects', async () => {
@@ -146,17 +146,17 @@ describeClient(HAS_CURL, 'curl', () => {
       ),
     ) as { name: string; size?: number; code?: string }[];
     expect(results.map(({ name, size, code }) => [name, size ?? code])).toEqual([
-      ['form/small', SMALL.length],
+      ['form/small', SMALL_BODY.length],
       [null, 'DHT_ERR_NAME_EMPTY'],
-      ['form/big file', LARGE.length],
+      ['form/big file', LARGE_BODY.length],
     ]);
-    expect((await download('form/big%20file')).equals(LARGE)).toBe(true);
+    expect((await download('form/big%20file')).equals(LARGE_BODY)).toBe(true);
     const page = JSON.parse(await curl(`${origin}/v1/objects?prefix=form/`)) as {
       objects: { name: string; size: number }[];
     };
     expect(page.objects.map(({ name, size }) => [name, size])).toEqual([
-      ['form/big file', LARGE.length],
-      ['form/small', SMALL.length],
+      ['form/big file', LARGE_BODY.length],
+      ['form/small', SMALL_BODY.length],
     ]);
   });
 
@@ -169,10 +169,10 @@ describeClient(HAS_CURL, 'curl', () => {
 
 describeClient(HAS_WGET, 'wget', () => {
   test('resumes a download with -c', async () => {
-    await fetch(objectUrl('wget'), { method: 'PUT', body: LARGE });
-    fs.writeFileSync(path.join(directory, 'wget-output'), LARGE.subarray(0, 1_234_567));
+    await fetch(objectUrl('wget'), { method: 'PUT', body: LARGE_BODY });
+    fs.writeFileSync(path.join(directory, 'wget-output'), LARGE_BODY.subarray(0, 1_234_567));
     await run('wget', '-q', '-c', objectUrl('wget'), '-O', 'wget-output');
-    expect(fs.readFileSync(path.join(directory, 'wget-output')).equals(LARGE)).toBe(true);
+    expect(fs.readFileSync(path.join(directory, 'wget-output')).equals(LARGE_BODY)).toBe(true);
   });
 });
 
@@ -223,8 +223,8 @@ assert response.status_code == 400 and response.json()['code'] == 'DHT_ERR_NAME_
 describe('fetch', () => {
   test('uploads buffers, streams and a form, and downloads them', async () => {
     for (const [name, bytes] of [
-      ['small', SMALL],
-      ['large', LARGE],
+      ['small', SMALL_BODY],
+      ['large', LARGE_BODY],
     ] as const) {
       expect((await fetch(objectUrl(`fetch/${name}`), { method: 'PUT', body: bytes })).status).toBe(201);
       expect((await download(`fetch/${name}`)).equals(bytes)).toBe(true);
@@ -236,18 +236,18 @@ describe('fetch', () => {
       expect((await download(`fetch/${name}`)).equals(bytes)).toBe(true);
     }
     const form = new FormData();
-    form.append('file', new Blob([new Uint8Array(LARGE)], { type: 'image/png' }), 'picture.png');
+    form.append('file', new Blob([new Uint8Array(LARGE_BODY)], { type: 'image/png' }), 'picture.png');
     expect((await fetch(`${origin}/v1/objects`, { method: 'POST', body: form })).status).toBe(200);
     const picture = await fetch(objectUrl('picture.png'));
     expect(picture.headers.get('content-type')).toBe('image/png');
-    expect(Buffer.from(await picture.arrayBuffer()).equals(LARGE)).toBe(true);
+    expect(Buffer.from(await picture.arrayBuffer()).equals(LARGE_BODY)).toBe(true);
   });
 
   test('an aborted upload leaves the previous version intact', async () => {
-    await fetch(objectUrl('fetch/aborted'), { method: 'PUT', body: SMALL });
+    await fetch(objectUrl('fetch/aborted'), { method: 'PUT', body: SMALL_BODY });
     const abort = new AbortController();
     async function* partialBody(): AsyncGenerator<Buffer> {
-      yield LARGE.subarray(0, 1_000_000);
+      yield LARGE_BODY.subarray(0, 1_000_000);
       await new Promise((resolve) => setImmediate(resolve));
       abort.abort();
     }
@@ -259,7 +259,7 @@ describe('fetch', () => {
         signal: abort.signal,
       } as unknown as RequestInit),
     ).rejects.toThrow();
-    expect((await download('fetch/aborted')).equals(SMALL)).toBe(true);
+    expect((await download('fetch/aborted')).equals(SMALL_BODY)).toBe(true);
   });
 });
 
@@ -285,7 +285,7 @@ describe('node:http', () => {
   afterAll(() => agent.destroy());
 
   test('uploads and downloads several objects over one keep-alive connection', async () => {
-    for (const [index, bytes] of [SMALL, LARGE, Buffer.alloc(0), LARGE, SMALL].entries()) {
+    for (const [index, bytes] of [SMALL_BODY, LARGE_BODY, Buffer.alloc(0), LARGE_BODY, SMALL_BODY].entries()) {
       expect(
         (await request('PUT', `http/${index}`, { 'content-length': bytes.length }, (req) => req.end(bytes))).status,
       ).toBe(201);
@@ -300,13 +300,13 @@ describe('node:http', () => {
     const response = await request(
       'PUT',
       'http/expect',
-      { 'content-length': LARGE.length, expect: '100-continue' },
+      { 'content-length': LARGE_BODY.length, expect: '100-continue' },
       (req) => {
-        req.on('continue', () => req.end(LARGE));
+        req.on('continue', () => req.end(LARGE_BODY));
         req.flushHeaders();
       },
     );
     expect(response.status).toBe(201);
-    expect((await download('http/expect')).equals(LARGE)).toBe(true);
+    expect((await download('http/expect')).equals(LARGE_BODY)).toBe(true);
   });
 });

@@ -1,6 +1,6 @@
 /**
- * Health checks for real clusters. A cluster is healthy if all nodes are serving, agree on the cluster ID and a stable
- * epoch, and report full replication.
+ * Health checks for clusters of real processes. A cluster is healthy if all nodes are serving, agree on the cluster ID
+ * and layout epoch, and report full replication with no rebalance running.
  */
 import type { NodeView, RingView } from '../../src/node/status/node-service.ts';
 import { until } from './real-ring.ts';
@@ -17,24 +17,26 @@ export async function findClusterProblem(
   memberCount: number,
 ): Promise<string | null> {
   try {
-    const rings = await Promise.all(nodes.map((node) => node.ring()));
-    for (const [i, ring] of rings.entries()) {
+    const statuses = await Promise.all(nodes.map((node) => node.ring()));
+    for (const [i, status] of statuses.entries()) {
       const name = nodes[i]?.name ?? '';
-      if (ring.phase !== 'stable' || ring.members.length !== memberCount)
-        return `${name} reports ${ring.members.length} members in phase ${ring.phase}`;
-      // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
-      if (!ring.isSafe || ring.moves.arcs > 0 || ring.epoch !== rings[0]?.epoch)
-        return `${name} is in epoch ${ring.epoch} and reports: ${ring.safety}`;
-      if (ring.clusterId !== rings[0].clusterId)
+      if (status.phase !== 'stable' || status.members.length !== memberCount)
+        return `${name} reports ${status.members.length} members in phase ${status.phase}`;
+      // In the status API, `moves.arcs` counts the token ranges being rebalanced, and `safety` is the health summary.
+      if (!status.isSafe || status.moves.arcs > 0 || status.epoch !== statuses[0]?.epoch)
+        return `${name} is in epoch ${status.epoch} and reports: ${status.safety}`;
+      if (status.clusterId !== statuses[0].clusterId)
         return (
-          `${name} is in cluster ${String(ring.clusterId)}, but ${nodes[0]?.name ?? ''} is in ` +
-          `${String(rings[0].clusterId)}`
+          `${name} is in cluster ${String(status.clusterId)}, but ${nodes[0]?.name ?? ''} is in ` +
+          `${String(statuses[0].clusterId)}`
         );
     }
-    const busy = (await Promise.all(nodes.map((node) => node.view()))).find(
+    const busyNode = (await Promise.all(nodes.map((node) => node.view()))).find(
       ({ state, progress }) => state !== 'serving' || progress !== null,
     );
-    return busy === undefined ? null : `${busy.host}:${busy.port} is ${busy.state}: ${busy.stateDetail}`;
+    return busyNode === undefined
+      ? null
+      : `${busyNode.host}:${busyNode.port} is ${busyNode.state}: ${busyNode.stateDetail}`;
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
   }

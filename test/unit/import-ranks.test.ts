@@ -1,8 +1,9 @@
 /**
- * Enforces one-way imports in `src`.
+ * Enforces the layering of `src`.
  *
- * A module is a directory listed in `MAY_IMPORT`. It may import only the listed modules, all of a lower rank. Each
- * third-party package and Node's I/O are confined to a few modules, so that the simulator depends on none of them.
+ * Each module (a directory listed in `MODULES`) has a rank, which is its layer number. A module may import only the
+ * lower-ranked modules that `MAY_IMPORT` lists for it. Third-party packages and Node's I/O modules are confined to a
+ * few modules, so that the simulator depends on none of them.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
@@ -66,7 +67,7 @@ const RANKS: readonly (readonly Module[])[] = [
 const upToRank = (rank: number): readonly Module[] => RANKS.slice(0, rank + 1).flat();
 
 const COMMON = ['domain', 'encoding', 'ports', 'pacing'] as const;
-const BELOW_BODIES = [...COMMON, 'protocol', 'ring', 'layout', 'register', 'storage', 'peer'] as const;
+const KV_DEPENDENCIES = [...COMMON, 'protocol', 'ring', 'layout', 'register', 'storage', 'peer'] as const;
 
 const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   domain: [],
@@ -82,10 +83,10 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   membership: ['domain', 'ports', 'protocol', 'liveness', 'layout', 'ring'],
   storage: ['domain', 'encoding', 'ports'],
   peer: ['domain', 'encoding', 'ports', 'protocol'],
-  bodies: BELOW_BODIES,
+  bodies: KV_DEPENDENCIES,
   driver: ['domain', 'ports', 'protocol', 'ring', 'membership', 'storage', 'peer'],
-  replication: [...BELOW_BODIES, 'bodies'],
-  repair: [...BELOW_BODIES, 'bodies'],
+  replication: [...KV_DEPENDENCIES, 'bodies'],
+  repair: [...KV_DEPENDENCIES, 'bodies'],
   status: ['domain', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
   documents: ['domain', 'ports'],
   objects: [...COMMON, 'access', 'register', 'documents'],
@@ -142,7 +143,7 @@ const PURE_MODULES: ReadonlySet<string> = new Set(
 /** Required by express. eslint.config.js allows only type imports from node:http. */
 const API_MODULES: ReadonlySet<string> = new Set(['node:http', 'node:stream', 'node:stream/promises']);
 
-/** Imports of the simulator's command-line entry points, and the test support code that it may use. */
+/** Extra imports allowed in the simulator: Node I/O in its command-line entry points, and two test support files. */
 const SIMULATOR_EXCEPTIONS = [
   /\/swarm-main\.ts node:child_process$/,
   /\/main\.ts node:fs$/,
@@ -244,10 +245,10 @@ describe('import ranks', () => {
 
   test('every module is ranked and may import only lower ranks', () => {
     const findRank = (name: string): number => RANKS.findIndex((names) => names.includes(name as Module));
-    const upward = Object.entries(MAY_IMPORT).flatMap(([from, allowed]) =>
+    const upwardImports = Object.entries(MAY_IMPORT).flatMap(([from, allowed]) =>
       allowed.filter((to) => findRank(to) >= findRank(from)).map((to) => `${from} -> ${to}`),
     );
-    expect(upward).toEqual([]);
+    expect(upwardImports).toEqual([]);
     expect(RANKS.flat().sort()).toEqual(Object.keys(MODULES).sort());
   });
 });

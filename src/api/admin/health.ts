@@ -28,9 +28,9 @@ export function createHealthChecks({
 }: HealthDeps): HealthChecks {
   const withDelayReason = (state: string): string =>
     startupDelayReason() === null ? state : `${state}: ${startupDelayReason() ?? ''}`;
-  const createNodeCheck = (read: (node: NodeService) => HealthView, isOkWhileWaiting: boolean) => (): HealthView => {
+  const createNodeCheck = (check: (node: NodeService) => HealthView, isOkWhileWaiting: boolean) => (): HealthView => {
     const service = node();
-    if (service !== null) return read(service);
+    if (service !== null) return check(service);
     const reason = waitReason();
     return reason === null
       ? { isOk: false, reason: withDelayReason('the node is starting') }
@@ -48,7 +48,7 @@ export function createHealthChecks({
     ],
     // Passes while waiting for other nodes, because a restart would not help.
     ['/startupz', createNodeCheck((service) => service.startup(), true)],
-    // Coalesced because it examines every token range.
+    // Concurrent requests share one result, because this check examines every token range.
     [
       '/healthz/cluster',
       coalesce(

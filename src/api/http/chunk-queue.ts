@@ -1,5 +1,5 @@
 const SMALL_CHUNK_BYTES = 4096;
-/** A Buffer object costs about 200 bytes, however short it is. */
+/** Limits per-object overhead: each Buffer costs about 200 bytes regardless of its length. */
 const MAX_SMALL_CHUNKS = 64;
 
 /**
@@ -13,7 +13,7 @@ function concatUnpooled(chunks: readonly Buffer[]): Buffer {
   return result;
 }
 
-/** Copies `bytes` if it is a small view of a larger allocation, which holding it would otherwise keep alive. */
+/** Copies `bytes` if it is a small view of a larger allocation, so that the allocation can be garbage collected. */
 export function compactBuffer(bytes: Buffer): Buffer {
   return 2 * bytes.length < bytes.buffer.byteLength ? concatUnpooled([bytes]) : bytes;
 }
@@ -23,42 +23,42 @@ export function compactBuffer(bytes: Buffer): Buffer {
  * one-byte chunks would cost a Buffer, a promise and a hash call per byte. Large chunks pass through without a copy.
  */
 export class ChunkQueue {
-  readonly #ready: Buffer[] = [];
-  #small: Buffer[] = [];
+  readonly #readyChunks: Buffer[] = [];
+  #smallChunks: Buffer[] = [];
   #smallBytes = 0;
 
   push(chunk: Buffer): void {
     if (chunk.length >= SMALL_CHUNK_BYTES) {
       this.flush();
-      this.#ready.push(chunk);
+      this.#readyChunks.push(chunk);
       return;
     }
-    this.#small.push(chunk);
+    this.#smallChunks.push(chunk);
     this.#smallBytes += chunk.length;
     if (this.#smallBytes >= SMALL_CHUNK_BYTES) this.flush();
-    else if (this.#small.length >= MAX_SMALL_CHUNKS) this.#small = [concatUnpooled(this.#small)];
+    else if (this.#smallChunks.length >= MAX_SMALL_CHUNKS) this.#smallChunks = [concatUnpooled(this.#smallChunks)];
   }
 
   /** Whether `shift` would return undefined. Up to 4 KiB of small chunks may still be buffered for merging. */
   get isEmpty(): boolean {
-    return this.#ready.length === 0;
+    return this.#readyChunks.length === 0;
   }
 
   shift(): Buffer | undefined {
-    return this.#ready.shift();
+    return this.#readyChunks.shift();
   }
 
   /** Makes the bytes that are waiting to be merged available to `shift`. */
   flush(): void {
-    const [first] = this.#small;
+    const [first] = this.#smallChunks;
     if (first === undefined) return;
-    this.#ready.push(this.#small.length === 1 ? first : concatUnpooled(this.#small));
-    this.#small = [];
+    this.#readyChunks.push(this.#smallChunks.length === 1 ? first : concatUnpooled(this.#smallChunks));
+    this.#smallChunks = [];
     this.#smallBytes = 0;
   }
 
   drain(): Buffer[] {
     this.flush();
-    return this.#ready.splice(0);
+    return this.#readyChunks.splice(0);
   }
 }

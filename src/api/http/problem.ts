@@ -9,7 +9,7 @@ import { BROWSER_HEADERS } from './browser-headers.ts';
 
 export const PROBLEM_TYPE = 'application/problem+json';
 
-/** Long enough to detect a failed peer, and shorter than typical client timeouts. */
+/** Long enough for the cluster to detect a failed node, and shorter than typical client timeouts. */
 const RETRY_AFTER_SECONDS = 1;
 
 export type FailedWriteOutcome = 'not-applied' | 'unknown';
@@ -22,9 +22,9 @@ export interface Problem {
   readonly outcome?: FailedWriteOutcome;
   /** Present after a failed precondition. Null if the object does not exist. */
   readonly currentEtag?: string | null;
-  /** The result of each part of a form upload that failed. */
+  /** For a failed multipart/form-data upload, the result of each form part. */
   readonly parts?: readonly unknown[];
-  /** Overrides the status in the catalog if HTTP has a more specific one. */
+  /** Overrides the HTTP status that the error catalog assigns to `code`. */
   readonly status?: number;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Maps S3 operations to the actions and condition values that they require. access/decision.ts evaluates each action.
+ * Maps S3 operations to their IAM actions and condition key values. access/decision.ts evaluates each action.
  * Source: [S3] "Required permissions for Amazon S3 API operations".
  */
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -16,13 +16,17 @@ import { createS3ConditionValues, type S3Request } from './s3-request.ts';
 import { encodeTagQuery, TAGS_HEADER } from './tag-document.ts';
 
 /** Condition keys that describe the new object. For a multipart upload, CreateMultipartUpload sets them. */
-const NEW_OBJECT_KEYS = /^s3:(?:RequestObjectTag|object-lock-|x-amz-(?:acl|grant-|server-side-|storage-|website-))/;
+const NEW_OBJECT_CONDITION_KEYS =
+  /^s3:(?:RequestObjectTag|object-lock-|x-amz-(?:acl|grant-|server-side-|storage-|website-))/;
 /** The headers that supply those keys. The SSE-C key is not among them and must never be stored. */
 const NEW_OBJECT_HEADERS =
   /^x-amz-(?:tagging$|object-lock-|acl$|grant-|storage-|website-|server-side-encryption(?!-customer-key))/;
 
-/** Condition keys whose values come from the body or the copy source. The handler authorizes again with them. */
-const DEFERRED_KEYS: ReadonlyMap<string, RegExp> = new Map([
+/**
+ * Condition keys whose values are unknown until the request body or copy source has been read. The handler then repeats
+ * the authorization with those values.
+ */
+const DEFERRED_CONDITION_KEYS: ReadonlyMap<string, RegExp> = new Map([
   ['CopyObject', /^s3:RequestObjectTag/],
   ['PutObjectTagging', /^s3:RequestObjectTag/],
   ['PutObjectRetention', /^s3:object-lock-/],
@@ -60,11 +64,12 @@ export async function authorizeOperation(
 }
 
 async function resolveConditionOptions(request: S3Request, operation: string): Promise<Partial<AccessQuery>> {
-  if (!UPLOAD_OPERATIONS.includes(operation)) return deferKeys(request, DEFERRED_KEYS.get(operation));
+  if (!UPLOAD_OPERATIONS.includes(operation))
+    return deferConditionKeys(request, DEFERRED_CONDITION_KEYS.get(operation));
   const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
   // The upload does not exist, so nothing will be written. The handler returns NoSuchUpload, or the earlier result if
   // this is a retried completion.
-  if (upload === null) return deferKeys(request, NEW_OBJECT_KEYS);
+  if (upload === null) return deferConditionKeys(request, NEW_OBJECT_CONDITION_KEYS);
   return buildUploadConditionOptions(request, upload);
 }
 
@@ -72,19 +77,22 @@ async function resolveConditionOptions(request: S3Request, operation: string): P
 function buildUploadConditionOptions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<AccessQuery> {
   if (conditionHeaders === undefined) return {};
   const createRequest = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
-  const createdValues = createS3ConditionValues(createRequest, () => begunMs);
-  return { conditionValues: (key) => (NEW_OBJECT_KEYS.test(key) ? createdValues(key) : request.conditionValues(key)) };
+  const initiationValues = createS3ConditionValues(createRequest, () => begunMs);
+  return {
+    conditionValues: (key) =>
+      NEW_OBJECT_CONDITION_KEYS.test(key) ? initiationValues(key) : request.conditionValues(key),
+  };
 }
 
-function deferKeys(request: S3Request, keys: RegExp | undefined): Partial<AccessQuery> {
+function deferConditionKeys(request: S3Request, keys: RegExp | undefined): Partial<AccessQuery> {
   if (keys === undefined) return {};
   const conditionValues: ConditionValues = (key) => (keys.test(key) ? undefined : request.conditionValues(key));
   return { conditionValues, isProvisional: true };
 }
 
 /**
- * Returns the CreateMultipartUpload headers that are stored to evaluate policy conditions for the upload's later
- * requests.
+ * Returns the CreateMultipartUpload headers to store with the upload. Policy conditions on UploadPart and
+ * CompleteMultipartUpload are evaluated against these headers.
  */
 export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<string, string>> {
   const names = Object.keys(headers).filter((name) => NEW_OBJECT_HEADERS.test(name));
@@ -100,12 +108,13 @@ export function pickConditionHeaders({ headers }: S3Request): Readonly<Record<st
  * @throws S3Error AccessDenied, or an error for an invalid ACL.
  */
 export async function authorizeNewObject(
-  original: S3Request,
+  originalRequest: S3Request,
   putAuthz: Authorization,
   bucket: Bucket,
   copiedTags: Tags | null,
 ): Promise<Attributes> {
-  const request = copiedTags === null ? original : original.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
+  const request =
+    copiedTags === null ? originalRequest : originalRequest.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
   const { key } = putAuthz;
   const authz = copiedTags === null ? putAuthz : await request.authorize('s3:PutObject', bucket, key);
   const authorize = (
@@ -148,8 +157,9 @@ export async function authorizeCompletion(request: S3Request, bucket: Bucket, up
 }
 
 /**
- * The bucket owner owns objects written under a per-user grant, as an AWS account owns those of its IAM users. A writer
- * authorized by the bucket's ACL or policy is treated as another account and owns the objects that it writes.
+ * Returns the owner of a new object. If the writer was authorized by its own user permissions, the bucket owner owns
+ * the object, as with IAM users of one AWS account. If the writer was authorized by the bucket's ACL or policy, the
+ * writer owns the object, as with cross-account access.
  */
 function resolveNewObjectOwner(request: S3Request, { source }: Authorization, { owner, ownership }: Bucket): string {
   if (ownership === 'BucketOwnerEnforced') return owner;

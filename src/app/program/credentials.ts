@@ -1,4 +1,7 @@
-/** Loads a node's cluster secret, root key, gateway tokens and TLS certificate, and reloads the last two on change. */
+/**
+ * Loads a node's cluster secret, root key, gateway tokens and TLS certificate. The tokens and certificate are reloaded
+ * when their files change.
+ */
 import type { NodeSettings } from '../config/settings.ts';
 import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -48,6 +51,7 @@ export function createSettingFiles(
  * Loads the cluster secret from the first available source: the environment, a file, the Kubernetes Secret, or the data
  * directory.
  *
+ * @param installation - Access to the Kubernetes Secret. Null outside Kubernetes.
  * @returns Null if the node runs without a secret.
  */
 export async function loadClusterSecret(
@@ -133,11 +137,11 @@ export async function watchInstallationTokens(
   await watchTokensFile(settings, { ...deps, files: { read } }, tokens);
 }
 
-/** Returns the initial TLS certificate, or null for plain HTTP. Renewed certificates are passed to `renew`. */
+/** Returns the initial TLS certificate, or null for plain HTTP. Renewed certificates are passed to `onRenewal`. */
 export async function watchGatewayTls(
   { tlsCertFile, tlsKeyFile }: NodeSettings,
   deps: FileReloaderDeps,
-  renew: (identity: TlsIdentity) => void,
+  onRenewal: (identity: TlsIdentity) => void,
 ): Promise<TlsIdentity | null> {
   if (tlsCertFile === null || tlsKeyFile === null) return null;
   let initial: TlsIdentity | null = null;
@@ -148,7 +152,7 @@ export async function watchGatewayTls(
     apply: ([cert, key]) => {
       const identity = { cert: cert ?? Buffer.alloc(0), key: key ?? Buffer.alloc(0) };
       if (initial === null) initial = identity;
-      else renew(identity);
+      else onRenewal(identity);
     },
   });
   return initial;

@@ -75,22 +75,24 @@ const RUN_ID_BYTES = 8;
 const WRITE_PERCENT = 40;
 /** Share of writes to an existing object that are deletes. */
 const DELETE_PERCENT = 20;
-/** An S3 object is not written again until it has been audited, which bounds its versions. */
+/** After this many writes, an object's S3 versions must be audited before the next write. This bounds their number. */
 const WRITES_PER_AUDIT = 3;
 /** Every Nth version of an S3 object is a multipart upload. */
 const MULTIPART_INTERVAL = 4;
-/** Every Nth version of the first object has two parts. Only that object is affected, because a part takes 5 MiB. */
+/**
+ * Every Nth version of the first object has two parts. Other objects never do, to avoid the 5 MiB minimum part size.
+ */
 const TWO_PART_INTERVAL = 2 * MULTIPART_INTERVAL;
 const GC_INTERVAL_MS = 300_000;
 
-/** One canary object. Its key changes with `generation`. */
+/** The state of one canary object. `generation` is the suffix of its key, which `#rotateKey` increments. */
 interface Slot {
   readonly index: number;
   generation: number;
   expectation: Expectation;
   history: VersionHistory;
   writesSinceAudit: number;
-  /** ETag of the confirmed version, or null if the object is absent. */
+  /** ETag of the last acknowledged or observed version, or null if the object is absent. */
   etag: string | null;
   /** If false, the object must be read before it is written again. */
   isFresh: boolean;
@@ -106,15 +108,15 @@ interface Slot {
 export class Canary {
   readonly #deps: CanaryDeps;
   readonly #options: CanaryOptions;
-  readonly #requests: V1Requests;
+  readonly #v1Requests: V1Requests;
   readonly #metrics: CanaryMetrics;
   readonly #stateStore: CanaryStateStore;
   readonly #runId: string;
   readonly #startedAt: number;
-  readonly #ended = Promise.withResolvers<'stopped' | 'superseded'>();
+  readonly #completion = Promise.withResolvers<'stopped' | 'superseded'>();
   /** Null if the canary uses the /v1 API. */
   #s3: { readonly requests: S3Requests; readonly auditor: VersionAuditor } | null = null;
-  /** The state loaded at startup. The slots of the API that is not in use are saved unchanged. */
+  /** The state loaded at startup. It has slots for both APIs; those of the unused API are saved back unchanged. */
   #initialState: CanaryState | null = null;
   #nextGcAtMs = 0;
   #seed: string;
@@ -130,8 +132,8 @@ export class Canary {
     this.#seed = options.seed;
     this.#runId = deps.random.hex(RUN_ID_BYTES);
     this.#startedAt = deps.clock.wallNow() / 1000;
-    this.#requests = new V1Requests({ ...deps, random: deps.random.fork('gateway') }, options);
-    this.#stateStore = new CanaryStateStore(this.#requests, getStateKey(options.prefix), this.#runId, () =>
+    this.#v1Requests = new V1Requests({ ...deps, random: deps.random.fork('gateway') }, options);
+    this.#stateStore = new CanaryStateStore(this.#v1Requests, getStateKey(options.prefix), this.#runId, () =>
       this.#snapshotState(),
     );
     this.#metrics = new CanaryMetrics(deps.meter, () => ({
@@ -149,7 +151,7 @@ export class Canary {
 
   /** Resolves when the canary has stopped and its requests have finished, or when another canary has taken over. */
   get ended(): Promise<'stopped' | 'superseded'> {
-    return this.#ended.promise;
+    return this.#completion.promise;
   }
 
   get findings(): Findings {
@@ -189,7 +191,8 @@ export class Canary {
       readAtMs: -1,
       notBeforeMs: 0,
     }));
-    // This save fences any earlier canary that is still running: its next save fails, so it cannot write.
+    // Saves are conditional, so this one makes the next save of any older canary process fail, which stops that
+    // process.
     if ((await this.#stateStore.save()) !== 'ok') return this.#scheduleReload('cannot save the canary state');
     for (const [finding, total] of Object.entries(this.#findings) as [keyof Findings, number][])
       this.#metrics.recordFinding(finding, total);
@@ -239,23 +242,23 @@ export class Canary {
       return;
     }
     if (this.#s3 !== null && this.#deps.clock.monotonicNow() >= this.#nextGcAtMs)
-      this.#track(this.#collectGarbage(this.#s3.auditor));
+      this.#trackInFlight(this.#collectGarbage(this.#s3.auditor));
     const step = this.#chooseNextStep();
     if (step === null) return;
     const { kind, slot } = step;
     slot.isBusy = true;
-    this.#track(
+    this.#trackInFlight(
       (kind === 'read' ? this.#read(slot) : this.#writeOrAudit(slot)).then(() => {
         slot.isBusy = false;
       }),
     );
   }
 
-  #track(work: Promise<void>): void {
+  #trackInFlight(work: Promise<void>): void {
     this.#inFlight += 1;
     void work.then(() => {
       this.#inFlight -= 1;
-      if (this.#isStopping && this.#inFlight === 0) this.#ended.resolve('stopped');
+      if (this.#isStopping && this.#inFlight === 0) this.#completion.resolve('stopped');
     });
   }
 
@@ -299,7 +302,7 @@ export class Canary {
     const name = this.#getKey(slot);
     const response = await this.#measure(
       'get',
-      () => (this.#s3?.requests ?? this.#requests).read(name),
+      () => (this.#s3?.requests ?? this.#v1Requests).read(name),
       ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
     );
     const now = clock.monotonicNow();
@@ -354,7 +357,7 @@ export class Canary {
     const response = isDelete
       ? await this.#measure(
           'delete',
-          () => (this.#s3?.requests ?? this.#requests).remove(name, condition),
+          () => (this.#s3?.requests ?? this.#v1Requests).remove(name, condition),
           toWriteLabel,
         )
       : await this.#measure('put', () => this.#put(slot, write.result, condition), toWriteLabel);
@@ -386,7 +389,7 @@ export class Canary {
       choosePayloadSize(name, this.#options.sizeMax) + (hasTwoParts ? MIN_PART_BYTES : 0),
     );
     return this.#s3 === null
-      ? this.#requests.put(name.object, body, formatContentDigest(body), condition)
+      ? this.#v1Requests.put(name.object, body, formatContentDigest(body), condition)
       : this.#s3.requests.put(name.object, body, condition, version % MULTIPART_INTERVAL === 0);
   }
 
@@ -406,7 +409,7 @@ export class Canary {
       slot.history = history;
     } else if (etag !== null && this.#s3 === null) {
       // Over S3, garbage collection deletes the old key.
-      await this.#measure('delete', () => this.#requests.remove(oldKey, { kind: 'etag', etag }), toWriteLabel);
+      await this.#measure('delete', () => this.#v1Requests.remove(oldKey, { kind: 'etag', etag }), toWriteLabel);
     }
   }
 
@@ -450,7 +453,7 @@ export class Canary {
   #shutDown(reason: 'stopped' | 'superseded'): void {
     this.#isStopping = true;
     this.#timer?.cancel();
-    if (reason === 'superseded' || this.#inFlight === 0) this.#ended.resolve(reason);
+    if (reason === 'superseded' || this.#inFlight === 0) this.#completion.resolve(reason);
   }
 }
 

@@ -1,6 +1,7 @@
 /**
- * Builds the initial layout (epoch 1, stable), which the bootstrap rules (protocol#bootstrap) decide without a
- * vote. Tokens are allocated in member order, so the ring is the same as if the nodes had joined one by one.
+ * Builds a new cluster's first layout (the assignment of token ranges to nodes). Unlike later layouts, it is not chosen
+ * by Paxos; see protocol#bootstrap. Tokens are allocated in member order, so the ring is the same as if the nodes had
+ * joined one by one.
  */
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';

@@ -1,6 +1,6 @@
 /**
- * Returns the number of voters, the members that decide the next layout: 1 for 1-2 members, 3 for 3-6, and 5 for 7 or
- * more.
+ * Returns the number of voters: 1 for 1-2 members, 3 for 3-6, and 5 for 7 or more. Voters are the Paxos acceptors that
+ * choose the next layout (the assignment of token ranges to nodes).
  * Source: protocol L1, L3.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -11,28 +11,29 @@ export function getVoterCount(memberCount: number): number {
 }
 
 /**
- * Selects the voters for the next stable layout, keeping current voters that are up. A majority of the selected voters
- * must be up and must have persisted the current epoch, or they might be unable to choose any further layout.
+ * Selects the voters for the layout that follows a rebalance, keeping current voters that are up. A majority of the
+ * selected voters must be up and must have persisted the current epoch; otherwise they might be unable to choose
+ * another layout.
  *
  * @returns Null if no selection meets that requirement.
  */
 export function chooseVoters(
   current: Layout,
   members: readonly NodeId[],
-  live: ReadonlySet<NodeId>,
+  liveNodes: ReadonlySet<NodeId>,
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
 ): NodeId[] | null {
   const isUpToDate = (nodeId: NodeId): boolean =>
-    live.has(nodeId) && (persistedEpochs.get(nodeId) ?? 0) >= current.epoch;
-  const rank = (nodeId: NodeId): number => {
+    liveNodes.has(nodeId) && (persistedEpochs.get(nodeId) ?? 0) >= current.epoch;
+  const getPreferenceRank = (nodeId: NodeId): number => {
     const isVoter = current.voters.includes(nodeId);
-    if (isVoter && live.has(nodeId)) return 0;
+    if (isVoter && liveNodes.has(nodeId)) return 0;
     if (isUpToDate(nodeId)) return 1;
-    if (live.has(nodeId)) return 2;
+    if (liveNodes.has(nodeId)) return 2;
     return isVoter ? 3 : 4;
   };
   const voters = [...members]
-    .sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1))
+    .sort((a, b) => getPreferenceRank(a) - getPreferenceRank(b) || (a < b ? -1 : 1))
     .slice(0, getVoterCount(members.length))
     .sort();
   return voters.filter(isUpToDate).length > voters.length / 2 ? voters : null;

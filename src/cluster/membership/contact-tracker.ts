@@ -8,7 +8,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
 export class ContactTracker {
   readonly #lastContactAt = new Map<NodeId, MonotonicMs>();
-  readonly #watchedSince = new Map<NodeId, MonotonicMs>();
+  readonly #monitoringStartedAt = new Map<NodeId, MonotonicMs>();
 
   /** Returns null if there has been no contact since this process started. */
   getLastContact(nodeId: NodeId): MonotonicMs | null {
@@ -21,8 +21,10 @@ export class ContactTracker {
 
   watch(targets: readonly NodeId[], now: MonotonicMs): void {
     const targetIds = new Set(targets);
-    for (const nodeId of this.#watchedSince.keys()) if (!targetIds.has(nodeId)) this.#watchedSince.delete(nodeId);
-    for (const nodeId of targets) if (!this.#watchedSince.has(nodeId)) this.#watchedSince.set(nodeId, now);
+    for (const nodeId of this.#monitoringStartedAt.keys())
+      if (!targetIds.has(nodeId)) this.#monitoringStartedAt.delete(nodeId);
+    for (const nodeId of targets)
+      if (!this.#monitoringStartedAt.has(nodeId)) this.#monitoringStartedAt.set(nodeId, now);
   }
 
   retain(isMember: (nodeId: NodeId) => boolean): void {
@@ -34,9 +36,9 @@ export class ContactTracker {
    * monitoring began.
    */
   getMsSinceContact(nodeId: NodeId, now: MonotonicMs): number | null {
-    const since = this.#watchedSince.get(nodeId);
+    const monitoringStartedAt = this.#monitoringStartedAt.get(nodeId);
     const lastContactAt = this.#lastContactAt.get(nodeId);
-    return since === undefined || lastContactAt === undefined || lastContactAt < since
+    return monitoringStartedAt === undefined || lastContactAt === undefined || lastContactAt < monitoringStartedAt
       ? null
       : elapsedMs(lastContactAt, now);
   }

@@ -60,15 +60,15 @@ export class FailureDetector {
   readonly #health: LocalHealth;
   readonly #gossip: Gossip;
   readonly #contacts = new ContactTracker();
-  #position = 0;
+  #logPosition = 0;
   /**
    * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
    */
-  #slowdown = 0;
+  #latencyIncrease = 0;
   readonly #neighborSlowdown = new NeighborSlowdown();
   #disk: DiskHealth = { diskUsed: 0, space: 'ample', isDiskSlow: false };
   readonly #overload = new PeerOverload();
-  #lastGossip: MonotonicMs | null = null;
+  #lastGossipAt: MonotonicMs | null = null;
   #unreachable: ReadonlySet<NodeId> = new Set();
   #monitoredInputs: { readonly layout: Layout | null; readonly unreachable: ReadonlySet<NodeId> } | null = null;
 
@@ -125,7 +125,7 @@ export class FailureDetector {
     return state === 'alive' && this.#pingDetector.getStatus(nodeId) !== 'up' ? 'suspect' : state;
   }
 
-  /** Local health score, from 0 (healthy) to 8. */
+  /** Lifeguard's local health score, from 0 (healthy) to 8. memberlist calls it "awareness". */
   get awareness(): number {
     return this.#health.awareness;
   }
@@ -134,7 +134,7 @@ export class FailureDetector {
     return this.#gossip.queueLength;
   }
 
-  /** The suspicion level of every other member. */
+  /** The suspicion level of every other member: 0 to 1 as pings are missed, 1 if suspect, and 2 if down. */
   get suspicions(): readonly PeerSuspicion[] {
     const { table, times } = this.#deps;
     return table.others.map((nodeId) => {
@@ -151,9 +151,9 @@ export class FailureDetector {
 
   // -------------------------------------------------------------------------------------------------------- events
 
-  tick(position: number, lateMs: number, now: MonotonicMs): void {
-    this.#position = position;
-    if (this.#health.recordLag(lateMs, now)) this.#pingDetector.recordStall(now);
+  tick(position: number, timerLagMs: number, now: MonotonicMs): void {
+    this.#logPosition = position;
+    if (this.#health.recordLag(timerLagMs, now)) this.#pingDetector.recordStall(now);
     this.#overload.expire(now);
     this.#updateMonitoredNodes(now);
     for (const nodeId of this.#pingDetector.takeDue(now)) this.#pingMonitored(nodeId, now);
@@ -172,14 +172,14 @@ export class FailureDetector {
     } = this.#deps;
     if (this.#monitoredInputs?.layout === layout && this.#monitoredInputs.unreachable === this.#unreachable) return;
     this.#monitoredInputs = { layout, unreachable: this.#unreachable };
-    const watched =
+    const monitoredNodes =
       layout === null
         ? []
         : selectPingTargets(layout, self.nodeId, this.#unreachable, times.pingTargetsMax).map(
             (member) => member.nodeId,
           );
-    this.#pingDetector.watch(watched);
-    this.#contacts.watch(watched, now);
+    this.#pingDetector.watch(monitoredNodes);
+    this.#contacts.watch(monitoredNodes, now);
   }
 
   /** Whether all members are healthy and no gossip is queued. */
@@ -195,19 +195,19 @@ export class FailureDetector {
     return this.#pingDetector.nextDueMs(now);
   }
 
-  /** Refreshes `unreachable` and sends queued gossip. Call at the end of each step. */
+  /** Refreshes `unreachable` and sends queued gossip. Call after handling each event. */
   flush(now: MonotonicMs): void {
     this.#refreshUnreachable(now);
     if (
       this.#gossip.queueLength === 0 ||
-      (this.#lastGossip !== null && elapsedMs(this.#lastGossip, now) < this.#deps.times.gossipIntervalMs)
+      (this.#lastGossipAt !== null && elapsedMs(this.#lastGossipAt, now) < this.#deps.times.gossipIntervalMs)
     )
       return;
-    this.#lastGossip = now;
+    this.#lastGossipAt = now;
     for (const nodeId of this.#pickRandomPeers(this.#deps.times.fanOut, null)) this.#sendGossip(nodeId);
   }
 
-  /** Nodes with slow or full disks. The same object is returned until that changes. */
+  /** The nodes with slow or full disks. The same object is returned until they change. */
   get overload(): Overload {
     return this.#overload.current;
   }
@@ -217,7 +217,7 @@ export class FailureDetector {
   }
 
   recordHealthSample({ loopDelayMs, slowdown, disk }: HealthSample, now: MonotonicMs): void {
-    this.#slowdown = slowdown;
+    this.#latencyIncrease = slowdown;
     this.#disk = disk;
     this.#overload.record(this.#deps.self.nodeId, disk, now);
     if (this.#health.recordLag(loopDelayMs, now)) this.#pingDetector.recordStall(now);
@@ -240,7 +240,10 @@ export class FailureDetector {
     this.#gossip.markAlive();
   }
 
-  /** Sends one ping and processes the gossip in its reply. Only the caller can record a failed ping as a miss. */
+  /**
+   * Sends one ping and processes the gossip in its reply. A failure is not counted as a missed ping unless `callback`
+   * records it.
+   */
   ping(target: PeerTarget, callback: (result: ExchangeResult<'ping'>, now: MonotonicMs) => void): void {
     const timeoutMs = this.#deps.times.pingTimeoutMs * this.#health.timeoutFactor;
     this.#deps.exchange.request<'ping'>(target, this.#buildPingRequest(target.nodeId), timeoutMs, (result, now) => {
@@ -403,11 +406,11 @@ export class FailureDetector {
   }
 
   #getBootPosition(): BootPosition {
-    return { boot: this.#deps.boot, position: this.#position };
+    return { boot: this.#deps.boot, position: this.#logPosition };
   }
 
   #getNodeHealth(): NodeHealth {
-    return { awareness: this.#health.awareness, slowdown: this.#slowdown * SLOWDOWN_UNIT, ...this.#disk };
+    return { awareness: this.#health.awareness, slowdown: this.#latencyIncrease * SLOWDOWN_UNIT, ...this.#disk };
   }
 }
 

@@ -25,9 +25,9 @@ export class GossipQueue {
     return this.#transmitCounts.size;
   }
 
-  /** Returns up to `count` nodes to gossip about. `members` is the cluster size. */
-  take(count: number, members: number): readonly NodeId[] {
-    const limit = this.#multiplier * Math.ceil(Math.log10(members + 1));
+  /** Returns up to `count` nodes to gossip about, and counts one transmission for each. */
+  take(count: number, clusterSize: number): readonly NodeId[] {
+    const limit = this.#multiplier * Math.ceil(Math.log10(clusterSize + 1));
     const selected = [...this.#transmitCounts].sort((a, b) => a[1] - b[1]).slice(0, count);
     for (const [nodeId, transmitCount] of selected) {
       if (transmitCount + 1 >= limit) this.#transmitCounts.delete(nodeId);

@@ -9,10 +9,10 @@
  * ```
  * JOIN is repeated until the layout includes this node, because the layout leader does not persist pending joins.
  *
- * If another nodeId takes over this node's name while it is running, this node does not rejoin. If it restarts and
- * finds the other nodeId registered at its own address, it reclaims the name, because holding the address proves that
- * the other process is gone. This lets a disk that was missing at one start serve again at the next. The name is
- * reclaimed only once, so two live nodes cannot keep replacing each other.
+ * A running node whose name is taken over by another nodeId does not rejoin. A restarted node does reclaim its name if
+ * the other nodeId is registered at the same address, which proves that the other process is gone. This happens when a
+ * node starts once without its volume. The name is reclaimed only once, so two live nodes cannot keep replacing each
+ * other.
  * Source: [Chord] "Node Joins"; protocol#liveness, protocol#bootstrap.
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
@@ -59,6 +59,7 @@ export interface JoinDeps {
 
 interface JoinTask {
   readonly seeds: readonly string[];
+  /** If already a member: do nothing (`stay`), fail if the seeds' cluster differs (`compare`), or `abandon` ours. */
   readonly whenMember: JoinCommand['whenMember'];
   /** Deadline for finding a cluster, or null to retry forever. */
   readonly deadline: MonotonicMs | null;
@@ -66,7 +67,7 @@ interface JoinTask {
 }
 
 /** The member that receives JOIN requests. */
-interface Contact {
+interface JoinContact {
   readonly target: PeerTarget;
   /** The node from which to fetch the first layout. */
   readonly layoutSource: PeerTarget;
@@ -76,7 +77,7 @@ interface Contact {
 export class Join {
   readonly #deps: JoinDeps;
   #task: JoinTask | null = null;
-  #contact: Contact | null = null;
+  #contact: JoinContact | null = null;
   /** Outstanding queries in the current discovery round. */
   #outstandingQueries = 0;
   #nextAttemptAt: MonotonicMs | null = null;
@@ -84,19 +85,20 @@ export class Join {
   #hasSeenCluster = false;
   #failure: string | null = null;
   /**
-   * A seed address at which this node reached itself. It may be a load balancer, so it is reported but still queried.
+   * A seed address that resolved to this node. It is shown in diagnostics but still queried, because it may be a load
+   * balancer.
    */
   #selfAlias: string | null = null;
   /** Seeds whose last query failed, with the reason. */
   readonly #failedSeeds = new Map<string, string>();
   #hasWarned = false;
   /**
-   * True until this node is a full member. If a rebalance is aborted before then, the member that this node was
-   * replacing reappears under the same name, which must not be mistaken for this node being replaced.
+   * True until this node is a full member. If this node is replacing a member and the rebalance is aborted, the old
+   * member reappears under the same name. That must not be mistaken for a replacement of this node.
    */
-  #isCandidate: boolean;
-  /** Whether this process has been a member of the cluster's current layout. */
-  #hasServed = false;
+  #isJoining: boolean;
+  /** Whether this process has ever been a full member of a layout that was confirmed to be current. */
+  #hasBeenActiveMember = false;
   /** When to next probe the addresses of the last known members. */
   #nextProbeAt: MonotonicMs | null = null;
 
@@ -107,12 +109,12 @@ export class Join {
       options: { self },
     } = deps;
     const ownEntry = layout === null ? undefined : findMember(layout, self.nodeId);
-    this.#isCandidate = layout === null || ownEntry?.state === 'joining';
+    this.#isJoining = layout === null || ownEntry?.state === 'joining';
   }
 
   /** Whether this node is a member and is not trying to join another cluster. */
   get isIdle(): boolean {
-    return this.#hasServed && (this.#task === null || this.#task.whenMember === 'stay');
+    return this.#hasBeenActiveMember && (this.#task === null || this.#task.whenMember === 'stay');
   }
 
   get isInProgress(): boolean {
@@ -155,7 +157,6 @@ export class Join {
     );
   }
 
-  /** Bootstraps a single-node cluster. */
   bootstrapSingleNode(now: MonotonicMs): void {
     const { bootstrap, exchange, layoutState } = this.#deps;
     if (layoutState.isMember) exchange.emit({ kind: 'joined' });
@@ -192,11 +193,11 @@ export class Join {
       return;
     }
     const ownEntry = findMember(layout, options.self.nodeId);
-    if (ownEntry !== undefined) this.#isCandidate = ownEntry.state === 'joining';
+    if (ownEntry !== undefined) this.#isJoining = ownEntry.state === 'joining';
     if (ownEntry === undefined) this.#onRemoved(layout, now);
     else if (ownEntry.state === 'member' && this.#task !== null) {
       this.#task = null;
-      this.#hasServed = true;
+      this.#hasBeenActiveMember = true;
       metrics.recordJoinAttempt('ok');
       exchange.emit({ kind: 'joined' });
     }
@@ -204,8 +205,8 @@ export class Join {
 
   tick(now: MonotonicMs): void {
     const { layoutState, options } = this.#deps;
-    this.#hasServed ||= this.#isServing();
-    if (layoutState.isMember && !this.#hasServed) this.#probeKnownAddresses(now);
+    this.#hasBeenActiveMember ||= this.#isActiveMember();
+    if (layoutState.isMember && !this.#hasBeenActiveMember) this.#probeKnownAddresses(now);
     const task = this.#task;
     if (
       task === null ||
@@ -342,12 +343,12 @@ export class Join {
     const { layout } = layoutState;
     this.#hasSeenCluster = true;
     if (layout === null || layoutState.isChanging || this.#task === null || this.#task.whenMember === 'stay') return;
-    const isAlone =
+    const isSingleNodeCluster =
       layoutState.isMember &&
       layout.members.length === 1 &&
       layout.phase === 'stable' &&
       layoutState.slot.accepted === null;
-    if (this.#task.whenMember === 'compare' || !isAlone)
+    if (this.#task.whenMember === 'compare' || !isSingleNodeCluster)
       this.#fail('DHT_ERR_CONFLICT', `this node is already in a cluster, and ${address} is in another cluster`);
     else
       layoutState.abandon(layout, () => {
@@ -382,7 +383,7 @@ export class Join {
 
   // ------------------------------------------------------------------------------------------------- join requests
 
-  #sendJoin(contact: Contact): void {
+  #sendJoin(contact: JoinContact): void {
     const { exchange, metrics, options, failureDetector } = this.#deps;
     const { self, zone, weight, ring, times } = options;
     failureDetector.ping(contact.target, () => undefined);
@@ -401,7 +402,7 @@ export class Join {
           case 'accepted':
             return;
           case 'member':
-            this.#fetch(contact.layoutSource);
+            this.#fetchLayout(contact.layoutSource);
             return;
           case 'rejected':
             metrics.recordJoinAttempt('rejected');
@@ -412,7 +413,7 @@ export class Join {
     );
   }
 
-  #fetch(layoutSource: PeerTarget): void {
+  #fetchLayout(layoutSource: PeerTarget): void {
     const { exchange, layoutState, options } = this.#deps;
     exchange.request<'layout-fetch'>(
       layoutSource,
@@ -454,12 +455,12 @@ export class Join {
   #isReplaced(layout: Layout): boolean {
     const { self } = this.#deps.options;
     const replacement = findMemberWithSameName(layout, self);
-    if (replacement === null || this.#isCandidate) return false;
-    return this.#hasServed || replacement.advertise !== self.advertise;
+    if (replacement === null || this.#isJoining) return false;
+    return this.#hasBeenActiveMember || replacement.advertise !== self.advertise;
   }
 
   /** Whether this node is a member and a majority of voters is at its epoch, which rules out a stale layout. */
-  #isServing(): boolean {
+  #isActiveMember(): boolean {
     const {
       layoutState: { layout },
       options: { self },

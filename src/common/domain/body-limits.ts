@@ -1,6 +1,6 @@
 /**
- * Size limits and timeouts for body transfers. They are injectable so that the simulator can exercise every limit with
- * bodies of a few kilobytes. Production always uses BODY_LIMITS.
+ * Size limits and timeouts for transfers of object data (bodies). They are injectable so that the simulator can
+ * exercise every limit with bodies of a few kilobytes. Production always uses BODY_LIMITS.
  */
 import {
   MAX_BODY_LAG_BYTES,
@@ -12,7 +12,7 @@ import {
 } from './limits.ts';
 
 export interface BodyLimits {
-  /** Largest body that is sent in one frame and stored in the log. Must not exceed `chunkBytes`. */
+  /** Largest body that is sent in one RPC frame and stored in the log instead of its own file. At most `chunkBytes`. */
   readonly inlineBytesMax: number;
   /** The unit of checksums, range reads and failover between replicas. */
   readonly chunkBytes: number;
@@ -20,7 +20,7 @@ export interface BodyLimits {
   readonly lagBytesMax: number;
   /** A transfer is aborted after this long without progress. */
   readonly progressTimeoutMs: number;
-  /** How long a replaced body remains readable after its last read. */
+  /** How long the body of an overwritten object is kept after its last read, so that in-flight reads can finish. */
   readonly lingerMs: number;
   /** How long an uploaded body is kept if no object record references it. */
   readonly stagingTtlMs: number;

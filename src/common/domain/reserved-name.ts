@@ -1,6 +1,6 @@
 /**
- * Prefix of the names under which internal metadata is stored in the object namespace. Clients cannot send NUL, so
- * these names never collide with theirs.
+ * Key prefix of the objects that hold internal metadata. Client keys cannot contain NUL, so they never collide with
+ * these.
  */
 export const RESERVED_PREFIX = '\0';
 

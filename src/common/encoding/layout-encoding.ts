@@ -14,9 +14,11 @@ import type { BinaryWriter } from './binary-writer.ts';
 
 const LAYOUT_ENCODING_VERSION = 1;
 const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
-/** Flags in the phase byte. */
-const PHASE_MOVING = 1;
-const HAS_RECOVERIES = 2;
+/**
+ * Flags in the phase byte: a rebalance is running (phase `moving`), and disaster recovery records follow the ranges.
+ */
+const REBALANCING_FLAG = 1;
+const RECOVERIES_FLAG = 2;
 const MAX_LIST_LENGTH = 100_000;
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
@@ -33,7 +35,9 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   writer.u16(layout.replicas);
   writer.u16(layout.tokensPerNode);
   writer.u16(layout.candidatesPerToken);
-  writer.u8((layout.phase === 'stable' ? 0 : PHASE_MOVING) + (layout.recoveries.length === 0 ? 0 : HAS_RECOVERIES));
+  writer.u8(
+    (layout.phase === 'stable' ? 0 : REBALANCING_FLAG) + (layout.recoveries.length === 0 ? 0 : RECOVERIES_FLAG),
+  );
   writer.list(layout.members, (w, m) => {
     w.hex(m.nodeId, 16);
     w.text(m.name);
@@ -79,7 +83,7 @@ export function readLayout(reader: BinaryReader): Layout {
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
   const phase = reader.u8();
-  if (phase > (PHASE_MOVING | HAS_RECOVERIES)) throw new DecodeError(`invalid layout phase ${phase}`);
+  if (phase > (REBALANCING_FLAG | RECOVERIES_FLAG)) throw new DecodeError(`invalid layout phase ${phase}`);
   const readPosition = (r: BinaryReader): Position => {
     const position = r.u64();
     if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} does not fit in ${keyBits} bits`);
@@ -110,7 +114,7 @@ export function readLayout(reader: BinaryReader): Layout {
     since: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
   }));
   const recoveries =
-    (phase & HAS_RECOVERIES) === 0
+    (phase & RECOVERIES_FLAG) === 0
       ? []
       : reader.list(MAX_RECOVERIES, 30, (r): RecoveryRecord => ({
           epoch: r.u64(),
@@ -128,7 +132,7 @@ export function readLayout(reader: BinaryReader): Layout {
     candidatesPerToken,
     members,
     voters,
-    phase: (phase & PHASE_MOVING) === 0 ? 'stable' : 'moving',
+    phase: (phase & REBALANCING_FLAG) === 0 ? 'stable' : 'moving',
     ranges,
     recoveries,
   };

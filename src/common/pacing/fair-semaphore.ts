@@ -13,7 +13,7 @@ export class FairSemaphore {
   readonly #usedByClient = new Map<string, number>();
   /** One queue per client. The map's order is the round-robin order. */
   readonly #waiters = new Map<string, Waiter[]>();
-  #used = 0;
+  #usedWeight = 0;
 
   /** @param clientCapacity - Maximum weight per client, so that one slow client cannot block the others. */
   constructor(clock: Clock, capacity: number, clientCapacity = Infinity) {
@@ -22,9 +22,12 @@ export class FairSemaphore {
     this.#capacity = capacity;
   }
 
-  /** Runs `work` once `weight` is available. Work that is heavier than the capacity runs alone. */
+  /**
+   * Runs `work` once `weight` units of capacity are free. If `weight` exceeds the total capacity, `work` runs alone.
+   */
   async run<T>(client: string, weight: number, work: () => Promise<T>): Promise<T> {
-    if (this.#waiters.size === 0 && this.#fits(weight) && this.#fitsClient(client, weight)) this.#add(client, weight);
+    if (this.#waiters.size === 0 && this.#hasCapacity(weight) && this.#hasClientCapacity(client, weight))
+      this.#adjustUsage(client, weight);
     else
       await new Promise<void>((start) => {
         const queue = this.#waiters.get(client) ?? [];
@@ -35,22 +38,22 @@ export class FairSemaphore {
     try {
       return await work();
     } finally {
-      this.#add(client, -weight);
+      this.#adjustUsage(client, -weight);
       this.#startWaiters();
     }
   }
 
-  #fits(weight: number): boolean {
-    return this.#used === 0 || this.#used + weight <= this.#capacity;
+  #hasCapacity(weight: number): boolean {
+    return this.#usedWeight === 0 || this.#usedWeight + weight <= this.#capacity;
   }
 
-  #fitsClient(client: string, weight: number): boolean {
+  #hasClientCapacity(client: string, weight: number): boolean {
     const used = this.#usedByClient.get(client);
     return used === undefined || used + weight <= this.#clientCapacity;
   }
 
-  #add(client: string, weight: number): void {
-    this.#used += weight;
+  #adjustUsage(client: string, weight: number): void {
+    this.#usedWeight += weight;
     const used = (this.#usedByClient.get(client) ?? 0) + weight;
     if (used === 0) this.#usedByClient.delete(client);
     else this.#usedByClient.set(client, used);
@@ -59,10 +62,10 @@ export class FairSemaphore {
   #startWaiters(): void {
     for (const [client, queue] of this.#waiters) {
       const [next] = queue;
-      if (next === undefined || !this.#fitsClient(client, next.weight)) continue;
-      if (!this.#fits(next.weight)) return;
+      if (next === undefined || !this.#hasClientCapacity(client, next.weight)) continue;
+      if (!this.#hasCapacity(next.weight)) return;
       queue.shift();
-      this.#add(client, next.weight);
+      this.#adjustUsage(client, next.weight);
       // Start on a timer, so that a queue of CPU-bound tasks still yields to the event loop.
       this.#clock.after(0, next.start);
       this.#waiters.delete(client);

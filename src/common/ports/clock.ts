@@ -10,8 +10,8 @@ export interface Clock {
   monotonicNow(): MonotonicMs;
   wallNow(): WallMs;
   /**
-   * Runs `fn` once after `delayMs`. A delay of 0 runs it after pending I/O. The caller must cancel the timer on
-   * shutdown.
+   * Calls `fn` once after `delayMs`, like setTimeout. With a delay of 0, `fn` runs after pending I/O. The caller must
+   * cancel the timer on shutdown.
    */
   after(delayMs: number, fn: () => void): Timer;
 }

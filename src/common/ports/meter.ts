@@ -14,7 +14,7 @@ export interface Histogram {
 }
 
 export interface MetricOptions {
-  /** Prometheus name in base units, `dht_..._seconds`, `..._bytes`, `..._total`. */
+  /** The Prometheus metric name, with a base-unit suffix such as `_seconds` or `_bytes`. */
   readonly name: string;
   readonly help: string;
   readonly labelNames?: readonly string[];

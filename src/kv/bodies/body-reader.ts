@@ -83,10 +83,10 @@ export class RemoteBodyReader implements BodyReader {
   readonly #end: number;
   #offset: number;
   #window: PendingChunk[] = [];
-  #readAheadWindowBytes = 0;
+  #reservedBytes = 0;
   /** Replicas whose last fetch failed. They are tried last. */
-  readonly #failedHolders = new Set<NodeId | null>();
-  #failure: string | null = null;
+  readonly #failedReplicas = new Set<NodeId | null>();
+  #failureReason: string | null = null;
   #isCanceled = false;
 
   constructor(deps: RemoteBodyReaderDeps, options: RemoteBodyReaderOptions, task: RemoteBodyReaderTask) {
@@ -104,18 +104,18 @@ export class RemoteBodyReader implements BodyReader {
    */
   async next(): Promise<Buffer | null> {
     if (this.#isCanceled) return null;
-    this.#fill({ isReaderWaiting: true });
+    this.#fillWindow({ isReaderWaiting: true });
     const chunk = this.#window.shift();
     if (chunk === undefined) return null;
     const bytes = await chunk.bytes;
-    // Release even if the read was canceled meanwhile, because this chunk has already left the window.
+    // Release the budget even after cancellation: `cancel` only releases the chunks that are still in the window.
     this.#releaseBudget(chunk);
     if (this.#isCanceled) return this.#discard(bytes);
     if (bytes === null) {
       this.cancel();
-      throw new DhtError('DHT_ERR_NO_QUORUM', this.#failure ?? 'no replica could serve the object data');
+      throw new DhtError('DHT_ERR_NO_QUORUM', this.#failureReason ?? 'no replica could serve the object data');
     }
-    this.#fill({ isReaderWaiting: false });
+    this.#fillWindow({ isReaderWaiting: false });
     return bytes;
   }
 
@@ -139,23 +139,23 @@ export class RemoteBodyReader implements BodyReader {
   }
 
   #releaseBudget(chunk: PendingChunk): void {
-    this.#readAheadWindowBytes -= chunk.budgetBytes;
+    this.#reservedBytes -= chunk.budgetBytes;
     this.#deps.readAheadBudget.release(chunk.budgetBytes);
   }
 
   /**
    * Reads ahead while the budget allows. If the budget is exhausted, fetches only the chunk that the reader needs now.
    */
-  #fill({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
+  #fillWindow({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
     const { chunkBytes, fetchBytes, readAheadWindowBytes } = this.#options;
     while (!this.#isCanceled && this.#offset < this.#end) {
       const bytes = this.#nextFetchLength(fetchBytes);
-      const isAhead =
-        this.#readAheadWindowBytes + bytes <= readAheadWindowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
-      if (isAhead) this.#readAheadWindowBytes += bytes;
+      const isReadAhead =
+        this.#reservedBytes + bytes <= readAheadWindowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
+      if (isReadAhead) this.#reservedBytes += bytes;
       else if (!isReaderWaiting || this.#window.length > 0) return;
-      const length = isAhead ? bytes : this.#nextFetchLength(chunkBytes);
-      this.#window.push({ bytes: this.#fetch(this.#offset, length), budgetBytes: isAhead ? bytes : 0 });
+      const length = isReadAhead ? bytes : this.#nextFetchLength(chunkBytes);
+      this.#window.push({ bytes: this.#fetch(this.#offset, length), budgetBytes: isReadAhead ? bytes : 0 });
       this.#offset += length;
     }
   }
@@ -174,8 +174,8 @@ export class RemoteBodyReader implements BodyReader {
     const { name, bodyId, size } = this.#task;
     const startedAt = sleeper.clock.monotonicNow();
     for (;;) {
-      let isGone = true;
-      for (const target of this.#rankHolders()) {
+      let isMissingEverywhere = true;
+      for (const target of this.#rankReplicas()) {
         const outcome = await caller.call<'body-fetch'>(
           target,
           { kind: 'body-fetch', bodyId, name, offset, length },
@@ -184,28 +184,28 @@ export class RemoteBodyReader implements BodyReader {
         const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
         if (this.#isCanceled) return this.#discard(reply?.body ?? null);
         if (reply?.isHeld === true && reply.size === size && reply.body?.length === length) {
-          this.#failedHolders.delete(target.nodeId);
+          this.#failedReplicas.delete(target.nodeId);
           return reply.body;
         }
-        if (reply?.isHeld !== false) isGone = false;
-        this.#failedHolders.add(target.nodeId);
+        if (reply?.isHeld !== false) isMissingEverywhere = false;
+        this.#failedReplicas.add(target.nodeId);
       }
-      if (isGone) this.#failure = 'the object was replaced or deleted during the read';
+      if (isMissingEverywhere) this.#failureReason = 'the object was replaced or deleted during the read';
       else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
-        this.#failure = 'no replica that holds the object data responded';
-      else if (sleeper.isStopped) this.#failure = 'the node is shutting down';
-      if (this.#failure !== null) return null;
+        this.#failureReason = 'no replica that holds the object data responded';
+      else if (sleeper.isStopped) this.#failureReason = 'the node is shutting down';
+      if (this.#failureReason !== null) return null;
       await sleeper.wait(RETRY_DELAY_MS);
       if (this.#isCanceled) return null;
     }
   }
 
-  #rankHolders(): readonly PeerTarget[] {
+  #rankReplicas(): readonly PeerTarget[] {
     const holders = this.#task.holders();
-    if (this.#failedHolders.size === 0) return holders;
+    if (this.#failedReplicas.size === 0) return holders;
     return [
-      ...holders.filter((h) => !this.#failedHolders.has(h.nodeId)),
-      ...holders.filter((h) => this.#failedHolders.has(h.nodeId)),
+      ...holders.filter((replica) => !this.#failedReplicas.has(replica.nodeId)),
+      ...holders.filter((replica) => this.#failedReplicas.has(replica.nodeId)),
     ];
   }
 }

@@ -1,12 +1,12 @@
 /**
- * Receives large bodies from coordinators. Each body has one session, which writes its chunks to the store in order.
- * Replies are sent after the write, so the sender's window provides backpressure.
+ * Receives ("stages") large object bodies from coordinators. Each body has one session, which writes its chunks to the
+ * store in order. Replies are sent after the write, so the sender's window provides backpressure.
  *
  * The reply to an out-of-order chunk carries the offset to resume from. An idle session is closed, but its partial file
  * is kept for a later attempt.
  *
- * Uploads are not fenced by epoch, because a body is immutable and has no effect until a record references it. Source:
- * protocol#large-bodies, protocol#connections, R3, R6.
+ * Uploads are accepted regardless of the sender's layout epoch, because a body is immutable and has no effect until an
+ * object record references it. Source: protocol#large-bodies, protocol#connections, R3, R6.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -103,7 +103,10 @@ export class UploadSessions {
     });
   }
 
-  /** Verifies the body. Replies `held` only after the file, its directories and the log record are durable (R1). */
+  /**
+   * Verifies the body. Replies `held` (stored) only after the file, its directories and the log record are durable
+   * (R1).
+   */
   stageEnd({ name, bodyId, size, sha256 }: StageEndRequest): Promise<StageEndReply | FaultReply> {
     const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
     return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
@@ -116,7 +119,7 @@ export class UploadSessions {
       if (writer === 'busy' || session.length !== size) return rejection;
       session.writer = 'busy';
       const state = await writer.finish({ size, sha256 });
-      this.#end(bodyId, session);
+      this.#removeSession(bodyId, session);
       return { kind: 'stage-end-reply', state };
     });
   }
@@ -165,7 +168,7 @@ export class UploadSessions {
   ): Promise<R> {
     const layout = this.#deps.views.current()?.layout;
     if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(rejection);
-    const session = this.#sessions.get(bodyId) ?? this.#begin(objectKey(name, layout.keyBits), bodyId);
+    const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId);
     if (session === null) return Promise.resolve(rejection);
     session.pendingCount++;
     const started = session.tail.then(() => ({
@@ -185,7 +188,7 @@ export class UploadSessions {
       });
   }
 
-  #begin(key: ObjectKey, bodyId: BodyId): Session | null {
+  #createSession(key: ObjectKey, bodyId: BodyId): Session | null {
     if (this.#sessions.size >= this.#options.sessionsMax) return null;
     const { store, sleeper } = this.#deps;
     const { promise: ended, resolve: resolveEnded } = Promise.withResolvers<void>();
@@ -202,14 +205,14 @@ export class UploadSessions {
       resolveEnded,
     };
     this.#sessions.set(bodyId, session);
-    session.tail = this.#open(store, bodyId, session);
+    session.tail = this.#openWriter(store, bodyId, session);
     this.#idleTimer ??= sleeper.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
       this.#closeIdleSessions();
     });
     return session;
   }
 
-  async #open(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
+  async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
     if (store.hasBody(session.key, bodyId)) session.writer = 'held';
     else
       session.writer =
@@ -225,14 +228,14 @@ export class UploadSessions {
         if (session.isClosed) return;
         session.isClosed = true;
         if (isOpen(session.writer)) await session.writer.abort(disposition);
-        this.#end(bodyId, session);
+        this.#removeSession(bodyId, session);
       })
       .catch(() => {
-        this.#end(bodyId, session);
+        this.#removeSession(bodyId, session);
       });
   }
 
-  #end(bodyId: BodyId, session: Session): void {
+  #removeSession(bodyId: BodyId, session: Session): void {
     session.isClosed = true;
     this.#sessions.delete(bodyId);
     session.resolveEnded();

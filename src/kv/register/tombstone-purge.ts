@@ -2,13 +2,14 @@
  * Decides when a tombstone can be purged, so that deleted keys do not occupy the index forever.
  *
  * A tombstone may be purged only while no rebalance is running, and only if every replica either holds exactly this
- * tombstone or has already purged it. Each replica rechecks its own state before purging. In the same durable step, it
- * raises the watermark of the key's hash bucket to the tombstone's ballot, so that no lower ballot can recreate the
- * key.
+ * tombstone or has already purged it. Each replica rechecks its own state before purging. In the same durable step, the
+ * replica raises the watermark (the minimum acceptable Paxos ballot) of the key's hash bucket to the tombstone's
+ * ballot, so that a delayed write cannot recreate the key.
  *
- * A majority is not enough: a replica outside it may hold an older value, which a later quorum would resurrect. A fixed
- * grace period is not enough either, because a replica can be down for longer. If the replicas differ, a write-back
- * reconciles them for the next pass. Source: [CASPaxos] "Deletes"; protocol R13.
+ * A majority is not enough: one of the remaining replicas may hold an older value, which a later quorum would
+ * resurrect. A fixed grace period is not enough either, because a replica can be down for longer. If the replicas
+ * differ, the latest value is written back to all of them before the next pass. Source: [CASPaxos] "Deletes"; protocol
+ * R13.
  */
 import { compareBallots, equalBallots, isZeroBallot, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -40,25 +41,25 @@ export function decidePurge(state: AcceptorState, ballot: Ballot): 'purge' | 'ke
 
 /** Tallies the replicas' replies about one tombstone within one epoch. */
 export class PurgeTally {
-  readonly #sets: ReplicaSets;
+  readonly #replicaSets: ReplicaSets;
   readonly #rules: Rules;
   readonly #matchingQuorum: JointQuorum;
   readonly #responders = new Set<NodeId>();
-  #isDifferent = false;
+  #hasMismatch = false;
   #isFailed = false;
 
   constructor(sets: ReplicaSets, rules: Rules) {
-    this.#sets = sets;
+    this.#replicaSets = sets;
     this.#rules = rules;
     this.#matchingQuorum = new JointQuorum(sets);
     this.#isFailed = sets.isMoving;
   }
 
   add(nodeId: NodeId, comparison: TombstoneComparison): PurgeDecision {
-    if (!this.#sets.old.includes(nodeId)) return this.decision;
+    if (!this.#replicaSets.old.includes(nodeId)) return this.decision;
     this.#responders.add(nodeId);
     if (comparison === 'equal') this.#matchingQuorum.add(nodeId);
-    else this.#isDifferent = true;
+    else this.#hasMismatch = true;
     return this.decision;
   }
 
@@ -71,8 +72,8 @@ export class PurgeTally {
   get decision(): PurgeDecision {
     if (!this.#rules.purgeRequiresAllReplicas && this.#matchingQuorum.isMet) return 'purge';
     if (this.#isFailed) return 'abort';
-    if (this.#responders.size < this.#sets.old.length) return 'wait';
-    if (!this.#isDifferent) return 'purge';
+    if (this.#responders.size < this.#replicaSets.old.length) return 'wait';
+    if (!this.#hasMismatch) return 'purge';
     return this.#rules.purgeReconcilesReplicas ? 'reconcile' : 'abort';
   }
 }

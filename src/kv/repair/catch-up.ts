@@ -2,9 +2,9 @@
  * Catch-up: streams this node's token ranges from other replicas in the background while reads and writes continue.
  *
  * During a rebalance, every member of a range's new replica set merges the data of a majority of the old replica set,
- * even if it belongs to both sets. The node persists and reports each finished range. The rebalance completes once a
- * majority of every new replica set has reported (L5, L8). A node that has not finished by then streams from a majority
- * of the current replicas instead.
+ * even if that member belongs to both sets. The node persists and reports each finished range. The rebalance completes
+ * once a majority of every new replica set has reported (L5, L8). A node that has not finished by then streams from a
+ * majority of the current replicas instead.
  *
  * Failed ranges are retried after `retryMs`. Writes missed during an outage are repaired by anti-entropy, not here.
  * Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
@@ -68,13 +68,12 @@ export class CatchUp {
   /** Set if the layout changed before catch-up finished. Cleared once all of this node's ranges are merged. */
   #isBehind = false;
   /** Incremented to invalidate the run in progress. */
-  #generation = 0;
+  #currentRunId = 0;
   #retryTimer: Timer | null = null;
   #startedAt: MonotonicMs | null = null;
   #rangesDone = 0;
   #bytesCopied = 0;
-  /** Value of `#bytesCopied` when the current catch-up started. */
-  #bytesBefore = 0;
+  #bytesCopiedAtStart = 0;
   #throughput: number | null = null;
   #isStopped = false;
 
@@ -109,7 +108,7 @@ export class CatchUp {
     const runningMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
     const rangesLeft = this.#pendingRanges.size;
     if (this.#rangesDone === 0) return { rangesLeft, bytesLeft: 0, estimatedSeconds: null };
-    const bytesLeft = Math.round(((this.#bytesCopied - this.#bytesBefore) / this.#rangesDone) * rangesLeft);
+    const bytesLeft = Math.round(((this.#bytesCopied - this.#bytesCopiedAtStart) / this.#rangesDone) * rangesLeft);
     return { rangesLeft, bytesLeft, estimatedSeconds: ((runningMs / this.#rangesDone) * rangesLeft) / 1000 };
   }
 
@@ -119,18 +118,18 @@ export class CatchUp {
     const wasUnfinished = this.#pendingRanges.size > 0;
     this.#epoch = layout.epoch;
     if (wasUnfinished) this.#isBehind = true;
-    this.#plan();
+    this.#planRanges();
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#generation += 1;
+    this.#currentRunId += 1;
     this.#retryTimer?.cancel();
     this.#retryTimer = null;
     this.#pendingRanges.clear();
   }
 
-  #plan(): void {
+  #planRanges(): void {
     const view = this.#deps.views.current();
     if (view === null) return;
     const { layout, self } = view;
@@ -159,11 +158,12 @@ export class CatchUp {
       });
     }
     if (this.#pendingRanges.size === 0) this.#isBehind = false;
-    this.#begin();
+    this.#startRun();
   }
 
   /**
-   * Test only: with R11 disabled, a node that is in both replica sets reports completion without streaming anything.
+   * Simulates a bug for tests (protocol rule R11 disabled): a node that is in both replica sets reports completion
+   * without streaming anything.
    */
   #markRetainedCaughtUp(layout: Layout, self: NodeId): void {
     const retained = getAllReplicaSets(layout).filter(
@@ -177,20 +177,19 @@ export class CatchUp {
       );
   }
 
-  #begin(): void {
+  #startRun(): void {
     this.#retryTimer?.cancel();
     this.#retryTimer = null;
-    this.#generation += 1;
+    this.#currentRunId += 1;
     // Report even if there is nothing to stream, because the rebalance waits for this node's report.
-    this.#report();
+    this.#reportCompletedRanges();
     if (this.#pendingRanges.size === 0) return;
     this.#startedAt ??= this.#deps.clock.monotonicNow();
-    const generation = this.#generation;
-    this.#syncPendingRanges(generation).catch((error: unknown) => {
-      // A store error may be transient, such as a full disk, so retry. The store itself terminates the node on a fatal
-      // one.
+    const runId = this.#currentRunId;
+    this.#syncPendingRanges(runId).catch((error: unknown) => {
+      // Retry, because a store error such as a full disk may be transient. Fatal store errors terminate the process.
       if (!(error instanceof DhtError)) throw error;
-      if (generation !== this.#generation) return;
+      if (runId !== this.#currentRunId) return;
       this.#deps.onTransfer('failed');
       this.#scheduleRetry();
     });
@@ -198,28 +197,28 @@ export class CatchUp {
 
   #scheduleRetry(): void {
     this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
-      this.#plan();
+      this.#planRanges();
     });
   }
 
-  async #syncPendingRanges(generation: number): Promise<void> {
+  async #syncPendingRanges(runId: number): Promise<void> {
     // Wait until the new layout is durable and in effect.
     for (let barrier = this.#deps.views.layoutBarrier(); barrier !== null; barrier = this.#deps.views.layoutBarrier())
       await barrier;
-    if (generation !== this.#generation) return;
+    if (runId !== this.#currentRunId) return;
     const queue = [...this.#pendingRanges.values()];
     const worker = async (): Promise<void> => {
-      for (let task = queue.shift(); task !== undefined && generation === this.#generation; task = queue.shift())
-        await this.#syncRange(task, generation);
+      for (let task = queue.shift(); task !== undefined && runId === this.#currentRunId; task = queue.shift())
+        await this.#syncRange(task, runId);
     };
     await Promise.all(Array.from({ length: Math.min(this.#options.rangeConcurrency, queue.length) }, worker));
-    if (generation !== this.#generation) return;
+    if (runId !== this.#currentRunId) return;
     if (this.#pendingRanges.size === 0) {
       this.#isBehind = false;
       this.#measureThroughput();
       this.#startedAt = null;
       this.#rangesDone = 0;
-      this.#bytesBefore = this.#bytesCopied;
+      this.#bytesCopiedAtStart = this.#bytesCopied;
       this.#deps.log.info('Catch-up complete', { epoch: this.#epoch, bytesCopied: this.#bytesCopied });
       return;
     }
@@ -232,12 +231,12 @@ export class CatchUp {
   }
 
   #measureThroughput(): void {
-    const bytes = this.#bytesCopied - this.#bytesBefore;
+    const bytes = this.#bytesCopied - this.#bytesCopiedAtStart;
     const runningMs = this.#startedAt === null ? 0 : elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
     if (bytes >= MIN_THROUGHPUT_SAMPLE_BYTES && runningMs > 0) this.#throughput = (bytes / runningMs) * 1000;
   }
 
-  async #syncRange(task: RangeTask, generation: number): Promise<void> {
+  async #syncRange(task: RangeTask, runId: number): Promise<void> {
     const { sources, requiredReplies } = task;
     let isComplete = true;
     for (const range of task.subranges) {
@@ -248,7 +247,7 @@ export class CatchUp {
         sources,
         requiredReplies,
       }).run();
-      if (generation !== this.#generation) return;
+      if (runId !== this.#currentRunId) return;
       if (outcome === 'superseded') return;
       if (outcome !== 'done') isComplete = false;
       if (outcome === 'failed') break;
@@ -262,12 +261,12 @@ export class CatchUp {
     if (task.isRangeMoving) {
       const completedRanges = new Set(this.#deps.state.caughtUpRanges()).add(task.end);
       await this.#deps.state.saveCaughtUpRanges(this.#epoch, completedRanges);
-      if (generation === this.#generation) this.#report();
+      if (runId === this.#currentRunId) this.#reportCompletedRanges();
     }
     this.#deps.onTransfer('ok');
   }
 
-  #report(): void {
+  #reportCompletedRanges(): void {
     const layout = this.#deps.views.current()?.layout;
     if (layout?.epoch !== this.#epoch || layout.phase !== 'moving') return;
     this.#deps.onCaughtUp(this.#epoch, [...this.#deps.state.caughtUpRanges()]);

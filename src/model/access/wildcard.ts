@@ -20,13 +20,15 @@ export interface PatternSyntax {
   readonly hasVariables: boolean;
 }
 
-/** Steps that matching may still take, roughly one per character compared. Negative once exhausted. */
+/**
+ * Bounds the CPU time of matching. One step is roughly one character comparison. `steps` is negative once exhausted.
+ */
 export interface Budget {
   steps: number;
 }
 
-/** Charged per comparison, so that many short ones are not free. */
-const CALL_STEPS = 8;
+/** Fixed cost of each comparison, so that many short comparisons also exhaust the budget. */
+const STEPS_PER_COMPARISON = 8;
 const VARIABLE = /^\$\{([^,'${}]+)(?:, *'([^']*)' *)?\}$/;
 
 /** @returns Null if a `${` does not start a well-formed variable. */
@@ -54,7 +56,7 @@ export function listVariables(pattern: Pattern): readonly Variable[] {
 
 /**
  * Matches the whole text. The value of a variable is literal text, never a wildcard, and a variable without a value
- * matches nothing. The result is meaningless if the budget is exhausted afterwards.
+ * matches nothing. If the call exhausts `budget`, the caller must ignore the result.
  */
 export function matchesWildcard(
   pattern: Pattern,
@@ -62,51 +64,51 @@ export function matchesWildcard(
   budget: Budget = { steps: Infinity },
   resolve: (variable: Variable) => string | null = () => null,
 ): boolean {
-  let at = 0;
-  for (const [i, unresolved] of pattern.entries()) {
+  let offset = 0;
+  for (const [i, rawSegment] of pattern.entries()) {
     const segment: Token[] = [];
-    budget.steps -= CALL_STEPS * (1 + unresolved.length);
-    for (const token of unresolved) {
+    budget.steps -= STEPS_PER_COMPARISON * (1 + rawSegment.length);
+    for (const token of rawSegment) {
       const value = typeof token === 'object' ? resolve(token) : token;
       if (value === null) return false;
       segment.push(value);
     }
     // The leftmost match of a middle segment is always the best one, so there is no backtracking.
-    if (i === 0) at = matchAt(segment, text, 0, budget);
-    else if (i < pattern.length - 1) at = search(segment, text, at, budget);
+    if (i === 0) offset = matchAt(segment, text, 0, budget);
+    else if (i < pattern.length - 1) offset = search(segment, text, offset, budget);
     else {
       const start = findSuffixStart(segment, text);
-      at = start < at ? -1 : matchAt(segment, text, start, budget);
+      offset = start < offset ? -1 : matchAt(segment, text, start, budget);
     }
-    if (at < 0 || budget.steps < 0) return false;
+    if (offset < 0 || budget.steps < 0) return false;
   }
-  return at === text.length;
+  return offset === text.length;
 }
 
 /** Whether the pattern can match some text that is longer than `prefix` and starts with it. */
 export function canExtend(pattern: Pattern, prefix: string): boolean {
-  let at = 0;
+  let offset = 0;
   for (const token of pattern[0] ?? []) {
     if (typeof token === 'object') return true;
     const length = token === ANY_CHARACTER ? 1 : token.length;
-    if (token !== ANY_CHARACTER && !token.startsWith(prefix.slice(at, at + length))) return false;
-    at += length;
+    if (token !== ANY_CHARACTER && !token.startsWith(prefix.slice(offset, offset + length))) return false;
+    offset += length;
   }
-  return pattern.length > 1 || at > prefix.length;
+  return pattern.length > 1 || offset > prefix.length;
 }
 
 /** Returns the end of the match, or -1. */
 function matchAt(segment: readonly Token[], text: string, start: number, budget: Budget): number {
-  let at = start;
+  let offset = start;
   for (const token of segment) {
-    const length = token === ANY_CHARACTER ? characterLength(text, at) : token.length;
-    budget.steps -= CALL_STEPS;
-    if (at + length > text.length) return -1;
+    const length = token === ANY_CHARACTER ? characterLength(text, offset) : token.length;
+    budget.steps -= STEPS_PER_COMPARISON;
+    if (offset + length > text.length) return -1;
     budget.steps -= length;
-    if (token !== ANY_CHARACTER && !text.startsWith(token, at)) return -1;
-    at += length;
+    if (token !== ANY_CHARACTER && !text.startsWith(token, offset)) return -1;
+    offset += length;
   }
-  return at;
+  return offset;
 }
 
 /** Returns the end of the leftmost match at or after `from`, or -1. */
@@ -114,18 +116,20 @@ function search(segment: readonly Token[], text: string, from: number, budget: B
   const [first] = segment;
   // Search for one character only, so that the cost of indexOf is linear and can be charged to the budget.
   const needle = typeof first === 'string' ? first.charAt(0) : '';
-  for (let at = from; at <= text.length && budget.steps >= 0; at += characterLength(text, at)) {
-    const candidate = text.indexOf(needle, at);
-    budget.steps -= CALL_STEPS + (candidate < 0 ? text.length : candidate) - at;
+  for (let offset = from; offset <= text.length && budget.steps >= 0; offset += characterLength(text, offset)) {
+    const candidate = text.indexOf(needle, offset);
+    budget.steps -= STEPS_PER_COMPARISON + (candidate < 0 ? text.length : candidate) - offset;
     if (candidate < 0) return -1;
-    at = candidate;
-    const end = matchAt(segment, text, at, budget);
+    offset = candidate;
+    const end = matchAt(segment, text, offset, budget);
     if (end >= 0) return end;
   }
   return -1;
 }
 
-/** Where the segment must start in order to end with the text. Negative if the text is too short. */
+/**
+ * Returns the offset at which the segment must start to match the end of the text. Negative if the text is too short.
+ */
 function findSuffixStart(segment: readonly Token[], text: string): number {
   return segment.reduceRight<number>(
     (end, token) => end - (token === ANY_CHARACTER ? characterLength(text, end - 2) : token.length),
@@ -133,7 +137,7 @@ function findSuffixStart(segment: readonly Token[], text: string): number {
   );
 }
 
-/** In UTF-16 code units. */
-function characterLength(text: string, at: number): number {
-  return (text.codePointAt(at) ?? 0) > 0xffff ? 2 : 1;
+/** Returns the length of the character at `offset`, in UTF-16 code units. */
+function characterLength(text: string, offset: number): number {
+  return (text.codePointAt(offset) ?? 0) > 0xffff ? 2 : 1;
 }

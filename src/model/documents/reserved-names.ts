@@ -1,15 +1,15 @@
 /**
  * Reserved object names for internal metadata. They are replicated, repaired and rebalanced like any object. Each
- * starts with NUL, which client names cannot contain, so they sort first. All of these names are stored.
+ * starts with NUL, which client names cannot contain, so they sort first. The names are part of the disk format.
  *
  *   bucket/NAME                    bucket settings
  *   user/NAME                      user permissions
  *   key/ID                         access key
  *   revoked-sessions/ID            signed-out console sessions of an access key
- *   closed                         present if the cluster requires authentication
+ *   closed                         marker that exists if the cluster requires authentication
  *   vault                          the keyring's wrapped master key
  *   upload/BUCKET/KEY NUL ID       in-progress multipart upload
- *   part/ID/NUMBER/UNIQUE          data of one part
+ *   part/ID/NUMBER/SUFFIX          data of one part
  *   parts/ID                       manifest of a multipart object
  *   version/BUCKET/KEY NUL ORDER   noncurrent version
  */

@@ -1,6 +1,6 @@
 /**
- * Tracks whether the cluster requires authentication. A node that has a root key records this in the cluster, so that
- * nodes started without one also reject unauthenticated requests.
+ * Tracks whether the cluster requires authentication. A node that is configured with a root access key stores this
+ * requirement in the cluster, so that nodes without a root key also reject unauthenticated requests.
  */
 import type { Documents } from '../documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../documents/reserved-names.ts';
@@ -22,15 +22,16 @@ export class AuthRequirement {
   /**
    * Permanently enables authentication. Safe to retry after a failure.
    *
-   * @param share - Publishes the root key and revokes the previous one, whose ID stays stored until `share` succeeds.
-   * @throws DhtError, or any error from `share`.
+   * @param publishKey - Publishes the new root key and revokes the previous key. The previous ID stays stored until
+   *   this succeeds.
+   * @throws DhtError, or any error from `publishKey`.
    */
-  async enable(rootKeyId: string, share: (previousId: string | null) => Promise<void>): Promise<void> {
+  async enable(rootKeyId: string, publishKey: (previousId: string | null) => Promise<void>): Promise<void> {
     const existing = await this.#documents.read(AUTH_REQUIRED_NAME);
     if (existing === null) await this.#documents.write(AUTH_REQUIRED_NAME, {}, { kind: 'absent' });
     this.#isRequired = true;
     const { root = null } = (existing?.value ?? {}) as { readonly root?: string };
-    await share(root);
+    await publishKey(root);
     if (root !== rootKeyId) await this.#documents.write(AUTH_REQUIRED_NAME, { root: rootKeyId }, { kind: 'none' });
   }
 

@@ -2,8 +2,8 @@
  * Detects orphans: members that are down and whose ordinal is beyond the StatefulSet's replica count.
  *
  * A pod that is killed, evicted or partitioned during a scale-down cannot leave the cluster and never returns, so it
- * would count as a lost replica forever. The other nodes remove it after a delay, based on two fresh reads at least a
- * minute apart. Members within the replica count are subject to ordinary automatic removal. Source: protocol L11.
+ * would count as a lost replica forever. The other nodes remove such a member after a delay, once two reads of the
+ * StatefulSet at least a minute apart confirm the replica count. Source: protocol L11.
  */
 import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
 import { parseOrdinal } from './ordinal.ts';

@@ -1,6 +1,6 @@
 /**
- * An outbound connection. Multiplexes requests and matches replies by request ID. Every call that was sent settles when
- * its reply arrives, its deadline passes, or the connection closes.
+ * An outbound connection to a peer. Multiplexes requests and matches replies by request ID. A call completes when its
+ * reply arrives, its deadline passes, or the connection closes.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -30,7 +30,7 @@ export interface ClientConnectionEvents {
   onDrain(connection: ClientConnection): void;
   /** Called once. `wasReady` is false if the handshake never completed. */
   onClosed(connection: ClientConnection, reason: CloseReason, wasReady: boolean): void;
-  /** Called once, last, when the underlying stream has been released. */
+  /** The final event, emitted once the underlying socket has been released. */
   onReleased(connection: ClientConnection): void;
 }
 
@@ -60,7 +60,6 @@ export class ClientConnection {
     return this.#frames !== null && this.#frames.isReady;
   }
 
-  /** Number of calls in flight. */
   get load(): number {
     return this.#calls.size;
   }
@@ -169,7 +168,7 @@ export class ClientConnection {
     };
   }
 
-  /** Closes the connection if it is idle or stalled. Call periodically. */
+  /** Call periodically. */
   sweep(now: MonotonicMs): void {
     const frames = this.#frames;
     if (frames === null || !frames.isReady) return;

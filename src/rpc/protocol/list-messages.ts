@@ -1,6 +1,6 @@
 /**
- * Messages for object listing. A thousand maximum-length keys do not fit in one frame, so the replica fills the frame
- * body using `measureListedEntry` and sets `isLast` to indicate whether more entries follow.
+ * Peer RPC messages for object listing. A full page of long keys may not fit in one frame, so a reply can be shorter
+ * than requested. `name` is an object key, and `accepted` is the Paxos ballot at which a replica accepted its record.
  */
 import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -31,6 +31,7 @@ export interface ListRequest {
 export interface ListedEntry {
   readonly name: string;
   readonly accepted: Ballot;
+  /** The ballot of the write that created this version of the object. */
   readonly version: Ballot;
   readonly recordKind: 'object' | 'tombstone';
   readonly size: number;

@@ -1,6 +1,6 @@
 /**
- * Messages that transfer data between replicas: bodies, pages of keys, records and acknowledgments (named `receipts` in
- * the protocol). Long lists go in the frame body, which has a larger size limit than the other fields.
+ * Peer RPC messages that transfer data between replicas: object bodies, pages of keys, records, and acknowledgments
+ * (`receipts`). A frame has a small header section (`head`) and a larger body, which carries long lists.
  */
 import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -57,7 +57,7 @@ export interface BodyFetchReply {
   readonly body: Buffer | null;
 }
 
-/** Requests the registers in the token range (from, to], in key order. */
+/** Requests the Paxos state of the keys in the token range (from, to], in key order. */
 export interface PageRequest {
   readonly kind: 'page';
   readonly epoch: Epoch;
@@ -77,7 +77,10 @@ export interface PageReply {
   readonly watermark: Ballot;
 }
 
-/** Requests full records by key, for catch-up. The reply contains as many as fit in one frame, in request order. */
+/**
+ * Requests full records by key, for streaming to a new replica. The reply contains as many as fit in one frame, in
+ * request order.
+ */
 export interface RecordsRequest {
   readonly kind: 'records';
   readonly epoch: Epoch;
@@ -119,8 +122,8 @@ export interface ReceiptsReply {
   readonly kind: 'receipts-reply';
   readonly epoch: Epoch;
   /**
-   * One state per entry, in order. `purged` means that the key has no value and that tombstone GC has passed the
-   * record's ballot.
+   * One state per entry, in order. `held`: the receiver stores the record or a newer one. `purged`: the key was deleted
+   * after the record was written, and its tombstone has been garbage collected.
    */
   readonly states: readonly ('missing' | 'held' | 'purged')[];
 }

@@ -12,7 +12,7 @@ import {
 
 export const BUCKET_COUNT = 65_536;
 /** Low bits of a 48-bit position that are not part of the bucket number. */
-const BITS_BELOW_BUCKET = 32;
+const BUCKET_SHIFT = 32;
 
 /** Inclusive interval of hash buckets, or of ring positions scaled to 48 bits. */
 export interface Span {
@@ -36,7 +36,7 @@ export function toSpans(range: TokenRange, keyBits: number): readonly Span[] {
 }
 
 export function positionToBucket(position: number): number {
-  return Math.floor(position / 2 ** BITS_BELOW_BUCKET);
+  return Math.floor(position / 2 ** BUCKET_SHIFT);
 }
 
 export function keyToBucket(key: ObjectKey): number {
@@ -61,7 +61,7 @@ export function findContainedBuckets(ranges: readonly TokenRange[], keyBits: num
   }
   return merged
     .map(({ first, last }) => ({
-      first: positionToBucket(first + 2 ** BITS_BELOW_BUCKET - 1),
+      first: positionToBucket(first + 2 ** BUCKET_SHIFT - 1),
       last: positionToBucket(last + 1) - 1,
     }))
     .filter(({ first, last }) => first <= last);

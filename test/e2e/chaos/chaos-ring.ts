@@ -1,9 +1,9 @@
 /**
- * The interface between scenarios and a cluster driver, either local processes (local-ring.ts) or Kubernetes pods
+ * The interface between chaos scenarios and a cluster driver, either local processes (local-ring.ts) or Kubernetes pods
  * (cluster-ring.ts). Nodes are identified by their StatefulSet ordinals.
  *
- * Every action has a driver-specific timeout. A scenario that needs a capability the driver lacks fails with the
- * reason. All drivers support the actions that have no corresponding capability.
+ * Every action has a driver-specific timeout. Optional actions are declared as capabilities, and a scenario fails if
+ * the driver lacks a capability that it needs.
  */
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import type { AuditedNode } from '../histories/audit.ts';
@@ -32,7 +32,7 @@ export type Capability =
   | 'certificate'
   | 'secret';
 
-/** An HTTP status to return, `silent` to never respond, or null for no fault. */
+/** A Kubernetes API fault: an HTTP status to return, `silent` to never respond, or null for no fault. */
 export type ApiFault = 'silent' | 400 | 403 | 404 | 410 | 500 | null;
 
 export type LinkFault =
@@ -47,7 +47,10 @@ export type CorruptionKind = 'bodies' | 'missing-body' | 'log-tail' | 'log';
 /** In step `certificate-only`, the certificate has been replaced but the private key has not. */
 export type CertificateStep = 'certificate-only' | 'renewed';
 
-/** The stages of a secret rotation. A node opens connections with the first secret named and accepts both. */
+/**
+ * The stages of a cluster secret rotation. In `old-and-new`, a node connects with the old secret and accepts both; in
+ * `new-and-old`, it connects with the new secret and accepts both.
+ */
 export type SecretStep = 'old-and-new' | 'new-and-old' | 'new';
 
 export interface ChaosNode extends AuditedNode {

@@ -1,11 +1,11 @@
 /**
- * Kills the node process of a pod, by the first of these methods that is available:
+ * Kills the dht process in a pod, using the first available method:
  *
- * 1. `hook`: the program in DHT_TEST_CONTAINER_KILL, called with the Kubernetes node and the container ID.
- * 2. `exec`: SIGKILL from inside the container. The kernel ignores such a signal to PID 1, but the chart sets
- *    `shareProcessNamespace`, so the node is not PID 1.
- * 3. `delete`: deletes the pod with a one-second grace period, which is SIGTERM followed by SIGKILL. A grace period of
- *    zero would remove the pod from the API before its process is dead, so the kill could not be confirmed.
+ * 1. `hook`: runs the program in DHT_TEST_CONTAINER_KILL with the Kubernetes node name and the container ID.
+ * 2. `exec`: sends SIGKILL from inside the container. The kernel ignores such a signal to PID 1, but the chart sets
+ *    `shareProcessNamespace`, so dht is not PID 1.
+ * 3. `delete`: deletes the pod with a one-second grace period (SIGTERM, then SIGKILL). A grace period of zero would
+ *    remove the pod from the API before its process exits, so the kill could not be confirmed.
  */
 import { PassThrough } from 'node:stream';
 import { Exec, type V1ContainerStatus, type V1Pod } from '@kubernetes/client-node';
@@ -30,7 +30,7 @@ const SIGKILL_EXIT_CODE = 137;
 const EXEC_TIMEOUT_MS = 30_000;
 const CONFIRM_TIMEOUT_MS = 60_000;
 
-/** Runs in the container. Uses Node because that is the only program an image is certain to have. */
+/** Runs in the container. Written for Node.js, because the image may not have a shell. */
 const KILL_SCRIPT = `
 const fs = require('node:fs');
 const isNode = (pid) => {
@@ -56,7 +56,7 @@ export async function killPod(client: KubeClient, name: string): Promise<Kill> {
   if (method === 'hook')
     await runCommand(hook, [toNodeArgument(pod.spec?.nodeName ?? ''), containerId.replace(/^.*:\/\//, '')]);
   if (method === 'delete') await client.deletePod(name, 1);
-  return { method, confirm: () => confirmDeath(client, pod, containerId, method) };
+  return { method, confirm: () => confirmExit(client, pod, containerId, method) };
 }
 
 /** Returns false if exec is forbidden or the script found no process to kill. */
@@ -78,7 +78,7 @@ async function execKill(client: KubeClient, name: string): Promise<boolean> {
   });
 }
 
-async function confirmDeath(client: KubeClient, pod: V1Pod, containerId: string, method: KillMethod): Promise<void> {
+async function confirmExit(client: KubeClient, pod: V1Pod, containerId: string, method: KillMethod): Promise<void> {
   const { name = '', uid } = pod.metadata ?? {};
   let exitCode: number | undefined;
   await until(
@@ -90,7 +90,9 @@ async function confirmDeath(client: KubeClient, pod: V1Pod, containerId: string,
       const current = items.find(({ metadata }) => metadata?.uid === uid);
       if (current === undefined) return true;
       const { state, lastState } = findContainer(current) ?? {};
-      exitCode = [state?.terminated, lastState?.terminated].find((end) => end?.containerID === containerId)?.exitCode;
+      exitCode = [state?.terminated, lastState?.terminated].find(
+        (termination) => termination?.containerID === containerId,
+      )?.exitCode;
       return exitCode !== undefined;
     },
     CONFIRM_TIMEOUT_MS,

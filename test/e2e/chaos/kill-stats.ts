@@ -14,7 +14,7 @@ const UNDER_REPLICATED_METRIC = 'dht_replication_under_replicated_objects';
 /** Allows for the kubelet's growing restart backoff. */
 const RESTART_TIMEOUT_MS = 300_000;
 /**
- * Availability is measured over at least this window per kill. One kill a minute is already a pessimistic failure rate.
+ * Minimum window per kill over which availability is measured. It models a pessimistic rate of one failure per minute.
  */
 const MIN_WINDOW_MS = 60_000;
 const PROBES_PER_SECOND = 50;
@@ -37,22 +37,26 @@ export interface KillStats {
 /**
  * Kills a pod's process, confirms that it exited and waits for full replication.
  *
- * @param isMeasured - False if timing limits are not enforced. The probe then runs at a lower rate and for less time.
+ * @param enforcesTiming - If false, timeouts are relaxed and the availability probe is shorter and slower.
  */
 export async function measureKill(
-  ring: ClusterRing,
+  cluster: ClusterRing,
   target: Target,
   ordinal: number,
-  isMeasured: boolean,
+  enforcesTiming: boolean,
 ): Promise<KillStats> {
-  const detection = watchDetection(ring, ordinal, RESTART_TIMEOUT_MS);
-  const probe = await Probe.begin(ring.serviceUrl, target, isMeasured ? PROBES_PER_SECOND : LIGHT_PROBES_PER_SECOND);
+  const detection = watchDetection(cluster, ordinal, RESTART_TIMEOUT_MS);
+  const probe = await Probe.begin(
+    cluster.serviceUrl,
+    target,
+    enforcesTiming ? PROBES_PER_SECOND : LIGHT_PROBES_PER_SECOND,
+  );
   const startedAt = performance.now();
   let isStopped = false;
   let maxUnderReplicated = 0;
   const poller = (async () => {
     while (!isStopped) {
-      for (const node of ring.nodes)
+      for (const node of cluster.nodes)
         if (node.ordinal !== ordinal)
           maxUnderReplicated = Math.max(
             maxUnderReplicated,
@@ -65,50 +69,53 @@ export async function measureKill(
   let measurements: [Detection, Availability, unknown];
   try {
     await sleep(1_000);
-    const kill = await ring.sendKill(ordinal);
+    const kill = await cluster.sendKill(ordinal);
     detection.begin();
-    const [restartMs] = await Promise.all([ring.waitUntilReady([ordinal], RESTART_TIMEOUT_MS), kill.confirm()]);
+    const [restartMs] = await Promise.all([cluster.waitUntilReady([ordinal], RESTART_TIMEOUT_MS), kill.confirm()]);
     const isRepaired = async (): Promise<boolean> =>
-      (await isFullyReplicated(ring)) && (await ring.findHealthProblem()) === null;
+      (await isFullyReplicated(cluster)) && (await cluster.findHealthProblem()) === null;
     const recoveryMs = await until(
       isRepaired,
-      isMeasured ? HEALTHY_TIMEOUT_MS : RESTART_TIMEOUT_MS,
+      enforcesTiming ? HEALTHY_TIMEOUT_MS : RESTART_TIMEOUT_MS,
       'all objects are fully replicated',
     );
     recovery = { method: kill.method, restartMs, recoveryMs };
     await detection.end();
-    await sleep(Math.max(COOLDOWN_MS, isMeasured ? MIN_WINDOW_MS - (performance.now() - startedAt) : 0));
+    await sleep(Math.max(COOLDOWN_MS, enforcesTiming ? MIN_WINDOW_MS - (performance.now() - startedAt) : 0));
   } finally {
     isStopped = true;
     measurements = await Promise.all([detection.end(), probe.end(), poller]);
   }
   const [detectionTimes, availability] = measurements;
-  return { victim: ring.podName(ordinal), ...recovery, detection: detectionTimes, availability, maxUnderReplicated };
+  return { victim: cluster.podName(ordinal), ...recovery, detection: detectionTimes, availability, maxUnderReplicated };
 }
 
-async function isFullyReplicated(ring: ClusterRing): Promise<boolean> {
-  const underReplicated = await Promise.all(ring.nodes.map((node) => node.metric(UNDER_REPLICATED_METRIC)));
+async function isFullyReplicated(cluster: ClusterRing): Promise<boolean> {
+  const underReplicated = await Promise.all(cluster.nodes.map((node) => node.metric(UNDER_REPLICATED_METRIC)));
   return underReplicated.every((objects) => objects === 0);
 }
 
 export function formatKillStats(kills: readonly KillStats[]): readonly string[] {
-  const sorted = (values: readonly number[]): number[] => [...values].sort((a, b) => a - b);
-  const suspect = sorted(kills.flatMap(({ detection }) => detection.suspectMs));
-  const down = sorted(kills.flatMap(({ detection }) => detection.downMs));
+  const sortAscending = (values: readonly number[]): number[] => [...values].sort((a, b) => a - b);
+  const suspectMs = sortAscending(kills.flatMap(({ detection }) => detection.suspectMs));
+  const downMs = sortAscending(kills.flatMap(({ detection }) => detection.downMs));
   const requests = kills.reduce((sum, { availability }) => sum + availability.requests, 0);
   const failed = kills.reduce((sum, { availability }) => sum + availability.failed, 0);
   const formatSeconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`;
-  const worst = Math.max(0, ...kills.map(({ availability }) => (100 * availability.failed) / availability.requests));
+  const worstFailurePercent = Math.max(
+    0,
+    ...kills.map(({ availability }) => (100 * availability.failed) / availability.requests),
+  );
   return [
-    `${kills.length} kills; marked suspect after ${formatSeconds(quantile(suspect, 0.5))} (median), ` +
-      `${formatSeconds(quantile(suspect, 0.99))} (p99) of ${suspect.length}; marked down after ` +
-      `${formatSeconds(quantile(down, 0.5))}, ${formatSeconds(quantile(down, 0.99))} of ${down.length}`,
+    `${kills.length} kills; marked suspect after ${formatSeconds(quantile(suspectMs, 0.5))} (median), ` +
+      `${formatSeconds(quantile(suspectMs, 0.99))} (p99) of ${suspectMs.length}; marked down after ` +
+      `${formatSeconds(quantile(downMs, 0.5))}, ${formatSeconds(quantile(downMs, 0.99))} of ${downMs.length}`,
     `${failed} of ${requests} requests failed (${((100 * failed) / requests).toFixed(2)} %; worst kill ` +
-      `${worst.toFixed(2)} %); longest outage ` +
+      `${worstFailurePercent.toFixed(2)} %); longest outage ` +
       `${formatSeconds(Math.max(0, ...kills.map(({ availability }) => availability.longestOutageMs)))}`,
-    `ready after ${formatSeconds(quantile(sorted(kills.map(({ restartMs }) => restartMs)), 0.5))} (median), ` +
+    `ready after ${formatSeconds(quantile(sortAscending(kills.map(({ restartMs }) => restartMs)), 0.5))} (median), ` +
       `${formatSeconds(Math.max(0, ...kills.map(({ restartMs }) => restartMs)))} (max); fully replicated ` +
-      `${formatSeconds(quantile(sorted(kills.map(({ recoveryMs }) => recoveryMs)), 0.5))} (median), ` +
+      `${formatSeconds(quantile(sortAscending(kills.map(({ recoveryMs }) => recoveryMs)), 0.5))} (median), ` +
       `${formatSeconds(Math.max(0, ...kills.map(({ recoveryMs }) => recoveryMs)))} (max) later; ` +
       `peak under-replicated objects ${Math.max(0, ...kills.map(({ maxUnderReplicated }) => maxUnderReplicated))}`,
   ];

@@ -1,4 +1,4 @@
-/** Scenarios 28 and 30: a Kubernetes API outage, and a random sequence of the other scenarios. */
+/** Two chaos scenarios: a Kubernetes API outage, and a random sequence of the other scenarios. */
 import { pick } from '../../simulation/harness/sim-random.ts';
 import { CRASH_SCENARIOS } from './scenarios-failures.ts';
 import { FAULT_SCENARIOS } from './scenarios-faults.ts';
@@ -14,26 +14,26 @@ export const API_OUTAGE: Scenario = {
   description: 'the Kubernetes API hangs or returns 410 or 500; the running cluster is unaffected',
   replicas: 3,
   needs: ['api-faults'],
-  steps: async (ring, context) => {
+  steps: async (cluster, context) => {
     await context.observe('API outage', async () => {
       for (const fault of ['silent', 410, 500] as const) {
         context.note(`API fault ${String(fault)}`);
-        await ring.setApiFault(fault);
+        await cluster.setApiFault(fault);
         await context.sleep(API_OUTAGE_MS / 3);
-        if (fault === 'silent') await ring.kill([1]);
+        if (fault === 'silent') await cluster.kill([1]);
       }
-      await ring.waitUntilReady([0, 1, 2], HEALTHY_TIMEOUT_MS);
-      await ring.setApiFault(null);
+      await cluster.waitUntilReady([0, 1, 2], HEALTHY_TIMEOUT_MS);
+      await cluster.setApiFault(null);
     });
   },
 };
 
-/** Too slow for the random sequence. */
-const EXCLUDED = ['cold-start', 'kill-leaving-node', 'kill-leaving-nodes'];
+/** Excluded from the random sequence. */
+const SLOW_SCENARIOS = ['cold-start', 'kill-leaving-node', 'kill-leaving-nodes'];
 
 export function createLocalRandomScenario(minutes: number): Scenario {
   const candidates = [...CRASH_SCENARIOS, ...MEMBERSHIP_SCENARIOS, ...FAULT_SCENARIOS, API_OUTAGE].filter(
-    ({ name }) => !EXCLUDED.includes(name),
+    ({ name }) => !SLOW_SCENARIOS.includes(name),
   );
   return {
     number: 30,
@@ -42,9 +42,10 @@ export function createLocalRandomScenario(minutes: number): Scenario {
     replicas: 3,
     needs: [],
     allowedExitCodes: [1],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       const supported = candidates.filter(
-        ({ needs }) => needs.every((capability) => ring.capabilities.has(capability)) && !needs.includes('full-disk'),
+        ({ needs }) =>
+          needs.every((capability) => cluster.capabilities.has(capability)) && !needs.includes('full-disk'),
       );
       const deadline = performance.now() + minutes * 60_000;
       const counts = new Map<string, number>();
@@ -52,14 +53,14 @@ export function createLocalRandomScenario(minutes: number): Scenario {
         const scenario = pick(context.random, supported);
         counts.set(scenario.name, (counts.get(scenario.name) ?? 0) + 1);
         context.note(`${scenario.name}:`);
-        if (ring.replicas !== scenario.replicas) {
+        if (cluster.replicas !== scenario.replicas) {
           context.note(`scale to ${scenario.replicas}`);
-          await ring.scale(scenario.replicas);
-          await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          await cluster.scale(scenario.replicas);
+          await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         }
-        await scenario.steps(ring, context);
-        await ring.heal();
-        await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        await scenario.steps(cluster, context);
+        await cluster.heal();
+        await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       }
       context.report(`scenarios: ${[...counts].map(([name, count]) => `${name} ${count}`).join(', ')}`);
     },

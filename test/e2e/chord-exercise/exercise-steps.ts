@@ -35,7 +35,8 @@ export const STEP_TITLES = [
 export class ExerciseSteps {
   readonly #ring: ExerciseRing;
   /**
-   * Eight files: three that change owner on a join, one on the leaving node, one on the killed node, and three others.
+   * Names of the eight test files. Three change owner during the joins, one is owned by the leaving node, one is owned
+   * by the node that is killed, and three are arbitrary.
    */
   readonly files: readonly string[];
   readonly #leavingNode: string;
@@ -45,27 +46,27 @@ export class ExerciseSteps {
 
   constructor(ring: ExerciseRing) {
     this.#ring = ring;
-    const before = ring.names.slice(0, 9);
-    const after = ring.names.slice(0, 12);
+    const membersBefore = ring.names.slice(0, 9);
+    const membersAfter = ring.names.slice(0, 12);
     const candidates = Array.from({ length: 2000 }, (_, i) => `file-${i}.txt`);
-    const moving = candidates
-      .filter((file) => findExpectedOwner(file, before) !== findExpectedOwner(file, after))
+    const relocatedFiles = candidates
+      .filter((file) => findExpectedOwner(file, membersBefore) !== findExpectedOwner(file, membersAfter))
       .slice(0, 3);
-    this.#leavingNode = after[4] ?? '';
-    const remaining = after.filter((name) => name !== this.#leavingNode);
+    this.#leavingNode = membersAfter[4] ?? '';
+    const remaining = membersAfter.filter((name) => name !== this.#leavingNode);
     this.#victim = remaining[6] ?? '';
     const leavingNodeFiles = candidates
-      .filter((file) => !moving.includes(file) && findExpectedOwner(file, after) === this.#leavingNode)
+      .filter((file) => !relocatedFiles.includes(file) && findExpectedOwner(file, membersAfter) === this.#leavingNode)
       .slice(0, 1);
     const victimFiles = candidates
       .filter(
         (file) =>
-          !moving.includes(file) &&
+          !relocatedFiles.includes(file) &&
           findExpectedOwner(file, remaining) === this.#victim &&
           !leavingNodeFiles.includes(file),
       )
       .slice(0, 1);
-    const selected = [...moving, ...leavingNodeFiles, ...victimFiles];
+    const selected = [...relocatedFiles, ...leavingNodeFiles, ...victimFiles];
     this.files = [...selected, ...candidates.filter((file) => !selected.includes(file)).slice(0, 8 - selected.length)];
   }
 
@@ -76,7 +77,7 @@ export class ExerciseSteps {
     { title: STEP_TITLES[3], run: () => this.#join(5) },
     { title: STEP_TITLES[4], run: () => this.#put() },
     { title: STEP_TITLES[5], run: () => this.#getAll() },
-    { title: STEP_TITLES[6], run: () => this.#getAbsent() },
+    { title: STEP_TITLES[6], run: () => this.#getMissingFile() },
     { title: STEP_TITLES[7], run: () => this.#joinAndMove() },
     { title: STEP_TITLES[8], run: () => this.#leave() },
     { title: STEP_TITLES[9], run: () => this.#kill() },
@@ -128,16 +129,16 @@ export class ExerciseSteps {
     }
   }
 
-  async #getAbsent(): Promise<void> {
+  async #getMissingFile(): Promise<void> {
     for (const gateway of this.#members)
       assertEqual('absent file', await this.#ring.get(gateway, 'never-stored.txt'), null);
   }
 
   async #joinAndMove(): Promise<void> {
-    const before = [...this.#members];
+    const membersBefore = [...this.#members];
     for (let i = 0; i < 3; i++) await this.#joinOne();
     const moved = this.files.filter(
-      (file) => findExpectedOwner(file, before) !== findExpectedOwner(file, this.#members),
+      (file) => findExpectedOwner(file, membersBefore) !== findExpectedOwner(file, this.#members),
     );
     if (moved.length < 3) throw new Error(`only ${moved.length} files would move`);
     await this.#ring.waitFor(CHANGE_TIMEOUT_MS, async () =>

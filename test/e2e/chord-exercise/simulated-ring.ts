@@ -1,6 +1,6 @@
 /**
- * Runs the Chord acceptance tests' cluster in the simulator, on virtual time. `files` and `backUpFiles` are the Chord
- * API's names for the objects that a node owns and those that it replicates for other owners.
+ * A simulated cluster for the Chord acceptance tests, running on virtual time. In the Chord API, `files` are the
+ * objects that a node owns, and `backUpFiles` are the objects that it replicates for other owners.
  */
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';

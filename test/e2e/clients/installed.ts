@@ -1,6 +1,6 @@
 /**
- * Locates the client programs. Python and npm packages are installed once, under node_modules/.cache; other programs
- * must be on the PATH. A missing program fails the tests that need it.
+ * Locates the third-party S3 clients and servers that the tests use. Python and npm packages are installed once, under
+ * node_modules/.cache; other programs must be on the PATH. A missing program fails the tests that need it.
  */
 import { execFile, execFileSync, spawnSync, type ExecFileOptions } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -232,7 +232,7 @@ describeWithBrowser('console', () => {
   });
 
   test(
-    'a 1 GiB multipart upload completes intact although the node is killed and restarted',
+    'a 1 GiB multipart upload completes intact when the serving node is killed and restarted',
     async () => {
       const page = await fixture.openSignedIn();
       await createBucket(page, 'videos');
@@ -240,7 +240,7 @@ describeWithBrowser('console', () => {
       const file = path.join(directory, 'video.bin');
       await writeLargeFile(file);
       const [node, other] = fixture.ring.nodes;
-      if (node === undefined || other === undefined) throw new Error('no node');
+      if (node === undefined || other === undefined) throw new Error('the cluster has fewer than two nodes');
       let partCount = 0;
       const tenPartsUploaded = new Promise<void>((resolve) => {
         page.on('response', (response) => {
@@ -256,7 +256,7 @@ describeWithBrowser('console', () => {
       await page.getByText('1 file uploaded').waitFor({ timeout: LARGE_UPLOAD_TIMEOUT_MS });
       const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
       const stored = await fetch(other.objectUrl('videos/video.bin'), { headers });
-      if (stored.body === null) throw new Error('no body');
+      if (stored.body === null) throw new Error('the response has no body');
       expect(await computeSha256(stored.body)).toBe(await computeSha256(createReadStream(file)));
       await rm(directory, { recursive: true });
       await page.context().close();
@@ -308,13 +308,13 @@ describeWithBrowser('console', () => {
     await page.getByRole('link', { name: 'Cluster' }).click();
     await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
     const node = fixture.ring.nodes[2];
-    if (node === undefined) throw new Error('no node');
+    if (node === undefined) throw new Error('the cluster has no third node');
     node.kill('SIGKILL');
     await node.exited;
     await page.getByRole('heading', { name: 'Reduced redundancy' }).waitFor();
     await page.getByRole('row', { name: node.name }).getByText('down', { exact: true }).waitFor();
     await page.route('**/admin/v1/ring/preview?remove=*', async (route) => {
-      // `arcs` is the API's field name for token ranges.
+      // In the rebalance preview API, `arcs` counts token ranges and `refusal` is the reason for a rejection.
       const json = { refusal: null, command: null, arcs: 1, bytes: 1, receivers: [], seconds: 1, risks: [] };
       await route.fulfill({ json: { ...json, bytesPerSecond: 1 } });
     });
@@ -399,6 +399,7 @@ describeWithBrowser('console', () => {
       };
       expect((await fetch(`${fixture.ring.nodes[0]?.url}${path}`, init)).ok).toBe(true);
     };
+    // `see` is the API's name for the viewer role.
     await sendAsRoot('PUT', '/v1/users/reader', { roles: ['see'] });
     await sendAsRoot('POST', '/v1/users/reader/keys', { accessKey: reader.id, secretKey: reader.secret });
     await page.getByRole('button', { name: 'Sign out' }).click();

@@ -19,38 +19,38 @@ export interface DigestResponse {
   readonly sha256: string;
 }
 
-/** @param isLengthKnown - Send Content-Length instead of using chunked encoding. */
+/** Uploads the content of `source`, with a Content-Length header if `isLengthKnown` and chunked encoding otherwise. */
 export async function putSource(url: string, source: Source, isLengthKnown: boolean): Promise<PutResponse> {
-  const call = request(url, {
+  const clientRequest = request(url, {
     method: 'PUT',
     agent,
     headers: isLengthKnown ? { 'content-length': source.size } : {},
   });
-  call.setTimeout(IDLE_TIMEOUT_MS, () => {
-    call.destroy(new Error('idle timeout'));
+  clientRequest.setTimeout(IDLE_TIMEOUT_MS, () => {
+    clientRequest.destroy(new Error('idle timeout'));
   });
   const pendingResponse = new Promise<PutResponse>((resolve, reject) => {
-    call.once('error', reject);
-    call.once('response', (response) => {
+    clientRequest.once('error', reject);
+    clientRequest.once('response', (response) => {
       text(response).then((body) => {
         resolve({ status: response.statusCode ?? 0, text: body });
       }, reject);
     });
   });
   // An early response, such as a 503, aborts the upload. Report that response instead of the write error.
-  const upload = pipeline(source.open(), call);
+  const upload = pipeline(source.open(), clientRequest);
   upload.catch(() => undefined);
   return await pendingResponse;
 }
 
 export async function getDigest(url: string): Promise<DigestResponse> {
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    const call = request(url, { agent }, resolve);
-    call.setTimeout(IDLE_TIMEOUT_MS, () => {
-      call.destroy(new Error('idle timeout'));
+    const clientRequest = request(url, { agent }, resolve);
+    clientRequest.setTimeout(IDLE_TIMEOUT_MS, () => {
+      clientRequest.destroy(new Error('idle timeout'));
     });
-    call.once('error', reject);
-    call.end();
+    clientRequest.once('error', reject);
+    clientRequest.end();
   });
   const digest = createHash('sha256');
   let bytes = 0;

@@ -1,9 +1,9 @@
 /**
  * Checks each key's history for linearizability. S3 histories use the model and the extra checks in version-check.ts.
- * Histories of the native /v1 API use a read/write register model.
+ * Histories of the native /v1 API use a read/write register model. As in Jepsen, `f` names an operation's type.
  *
- * For /v1, the reads made after the workload has stopped (the audit) get an extra check: they must all return the same
- * value, and no acknowledged write may have started after the put of that value completed.
+ * For /v1, the reads made after the workload has stopped (the audit) get an extra check. They must all return the same
+ * value, and that value must not have been overwritten by a later acknowledged write.
  */
 import {
   checkLinearizability,
@@ -25,7 +25,7 @@ import { analyzeVersions } from './version-check.ts';
 /** Search budget per key. A key has a few hundred operations, a handful of them with unknown outcomes. */
 const MAX_SEARCH_STEPS = 2_000_000;
 
-const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
+const REGISTER_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
   initial: OBJECT_MODEL.initial,
   serialize: OBJECT_MODEL.serialize,
   step(state, op, result) {
@@ -80,7 +80,7 @@ export function checkHistory(lines: readonly HistoryLine[]): HistoryCheckResult 
 
 function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
   return [
-    ...describeViolations(checkLinearizability(entries, FILE_MODEL, MAX_SEARCH_STEPS)),
+    ...describeViolations(checkLinearizability(entries, REGISTER_MODEL, MAX_SEARCH_STEPS)),
     ...checkFinalState(key, entries),
   ];
 }
@@ -105,13 +105,13 @@ function describeViolations(result: LinearizabilityResult<HistoryOp, HistoryResu
   }
 }
 
-/** The workload builds a body by repeating its value, so only the length reveals that the end is missing. */
+/** Detects truncated reads. A body is its value repeated many times, so truncation changes only its length. */
 function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
-  const written = collectWrittenLengths(lines);
+  const writtenLengths = collectWrittenLengths(lines);
   return entries.flatMap((entry) => {
     const { key, result } = entry;
     if (result?.kind !== 'value' || result.value === null || result.bytes === undefined) return [];
-    const bytes = written.get(result.value) ?? result.bytes;
+    const bytes = writtenLengths.get(result.value) ?? result.bytes;
     return bytes === result.bytes
       ? []
       : [`"${key}": read ${result.bytes} of ${bytes} bytes\n${formatHistoryEntry(entry)}`];
@@ -131,23 +131,25 @@ function checkFinalState(key: string, entries: readonly FileEntry[]): readonly s
     client === AUDITOR && result?.kind === 'value' ? [result.value] : [],
   );
   if (reads.length === 0) return [];
-  const seen = new Set(reads);
-  if (seen.size > 1)
+  const values = new Set(reads);
+  if (values.size > 1)
     return [
-      `"${key}" is inconsistent in the final audit: ${[...seen].map((value) => value ?? 'absent').join(' and ')}`,
+      `"${key}" is inconsistent in the final audit: ${[...values].map((value) => value ?? 'absent').join(' and ')}`,
     ];
   const writes = entries.filter(({ op, result }) => op.f !== 'get' && result?.kind !== 'precondition-failed');
-  const acknowledged = writes.filter(({ returnAt }) => returnAt !== null);
-  const last = writes.filter(({ returnAt }) => !acknowledged.some(({ invokeAt }) => invokeAt > (returnAt ?? Infinity)));
+  const acknowledgedWrites = writes.filter(({ returnAt }) => returnAt !== null);
+  const lastWrites = writes.filter(
+    ({ returnAt }) => !acknowledgedWrites.some(({ invokeAt }) => invokeAt > (returnAt ?? Infinity)),
+  );
   const value = reads[0] ?? null;
   const isPossible =
     value === null
-      ? acknowledged.length === 0 || last.some(({ op }) => op.f === 'delete')
-      : last.some(({ op }) => op.f === 'put' && op.value === value);
+      ? acknowledgedWrites.length === 0 || lastWrites.some(({ op }) => op.f === 'delete')
+      : lastWrites.some(({ op }) => op.f === 'put' && op.value === value);
   return isPossible
     ? []
     : [
         `"${key}" is ${value ?? 'absent'} in the final audit, but the last writes ` +
-          `are\n${last.map(formatHistoryEntry).join('\n')}`,
+          `are\n${lastWrites.map(formatHistoryEntry).join('\n')}`,
       ];
 }

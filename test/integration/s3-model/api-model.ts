@@ -7,7 +7,7 @@ type Schema = readonly [kind: number, namespace: string, name: string, traits: u
 const LIST = 1;
 const STRUCTURE = 3;
 const OPERATION = 9;
-const EXPORTS = sdk as unknown as Readonly<Record<string, unknown>>;
+const SDK_EXPORTS = sdk as unknown as Readonly<Record<string, unknown>>;
 
 export interface ModelOperation {
   readonly name: string;
@@ -16,7 +16,7 @@ export interface ModelOperation {
   readonly outputs: readonly string[];
 }
 
-export const MODEL_OPERATIONS: readonly ModelOperation[] = Object.entries(EXPORTS)
+export const MODEL_OPERATIONS: readonly ModelOperation[] = Object.entries(SDK_EXPORTS)
   .filter(([name, schema]) => name.endsWith('$') && Array.isArray(schema) && schema[0] === OPERATION)
   .map(([, schema]) => {
     const [, , name, , input, output] = schema as Schema;
@@ -27,7 +27,7 @@ export const MODEL_OPERATIONS: readonly ModelOperation[] = Object.entries(EXPORT
 function listLeaves(reference: unknown, path: string): string[] {
   if (typeof reference === 'function') return listLeaves((reference as () => unknown)(), path);
   if (!Array.isArray(reference)) return [path];
-  // A member with traits is a pair of its target and its traits.
+  // A member with Smithy traits is encoded as [target shape, traits].
   if (reference.length === 2) return listLeaves(reference[0], path);
   const [kind, , , , first, second] = reference as unknown as Schema;
   if (kind === LIST) return listLeaves(first, `${path}[]`).map((leaf) => leaf.replace(/\[\]$/, ''));
@@ -39,7 +39,7 @@ export type Shape = Record<string, unknown>;
 
 /** Invokes an operation by its name in the model. */
 export async function invoke(client: sdk.S3Client, operation: string, input: Shape): Promise<Shape> {
-  const Command = EXPORTS[`${operation}Command`] as typeof sdk.GetObjectCommand;
+  const Command = SDK_EXPORTS[`${operation}Command`] as typeof sdk.GetObjectCommand;
   const { $metadata: _metadata, Body, ...output } = await client.send(new Command(input as never));
   return { ...output, ...(Body !== undefined && { Body: await Body.transformToString() }) };
 }
@@ -53,13 +53,15 @@ export function listPaths(value: unknown, path = ''): string[] {
   return [path, ...children];
 }
 
-/** Returns a copy of an SDK input with one member set. A path through a list applies to its first item. */
+/**
+ * Returns a copy of an SDK input with the member at `path` set to `value`. In a list, only the first item is changed.
+ */
 export function withMember(input: Shape, path: string, value: unknown): Shape {
-  const [head = '', ...rest] = path.split('.');
-  if (rest.length === 0) return { ...input, [head]: value };
-  const name = head.replace('[]', '');
+  const [firstSegment = '', ...rest] = path.split('.');
+  if (rest.length === 0) return { ...input, [firstSegment]: value };
+  const name = firstSegment.replace('[]', '');
   const update = (child: unknown): Shape => withMember((child ?? {}) as Shape, rest.join('.'), value);
-  if (name === head) return { ...input, [name]: update(input[name]) };
+  if (name === firstSegment) return { ...input, [name]: update(input[name]) };
   const [first, ...others] = (input[name] ?? []) as Shape[];
   return { ...input, [name]: [update(first), ...others] };
 }

@@ -1,4 +1,4 @@
-/** Behavior on nearly full volumes, and automatic recovery once space is freed. */
+/** Tests cluster behavior on nearly full volumes, and automatic recovery once space is freed. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
@@ -33,7 +33,7 @@ describe('a cluster with nearly full volumes', () => {
   test('accepts writes and replicates to all nodes when one of three volumes is nearly full', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
-      // Write enough data that the size of a checkpoint is negligible in the disk usage.
+      // Write enough data that index checkpoints are a negligible part of the disk usage.
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(0.93);
       await scenario.sleep(PROPAGATION_MS);
@@ -63,7 +63,7 @@ describe('a cluster with nearly full volumes', () => {
     });
   });
 
-  test('rejects uploads up front but serves reads and deletes when two volumes are nearly full', async () => {
+  test('with two nearly full volumes, rejects uploads immediately but serves reads and deletes', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
       await scenario.put(a, 'file', 'x'.repeat(50_000));
@@ -91,7 +91,7 @@ describe('a cluster with nearly full volumes', () => {
     });
   });
 
-  test('fails writes promptly even if the coordinator has not yet learned that two volumes are full', async () => {
+  test('fails writes promptly even before two full volumes are reported to the coordinator', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
       const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
       await scenario.put(a, 'file', 'x'.repeat(50_000));

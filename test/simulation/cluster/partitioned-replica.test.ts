@@ -1,4 +1,4 @@
-/** Reads must not block on a partitioned replica in the window before the failure detector suspects it. */
+/** Reads must not block on a partitioned replica, even before the failure detector marks that replica as suspect. */
 import { expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
@@ -24,7 +24,7 @@ async function read(scenario: Scenario, reader: SimNode, i: number, bytes: numbe
 test.each([
   ['small', 100],
   ['large', MAX_INLINE_BODY_BYTES + 1],
-])('a %s object is read within the latency bound whichever replica is queried first', async (_size, bytes) => {
+])('reading a %s object stays within the latency bound when one replica is partitioned', async (_size, bytes) => {
   const scenario = new Scenario(ALL_RULES);
   const slowReads: string[] = [];
   const violations = await scenario.run(async () => {

@@ -1,10 +1,10 @@
 /**
- * Generates a run's fault plan from its seed. Each seed enables a random subset of faults at random rates, because
- * enabling everything hides bugs that need a mostly healthy cluster. Every seed has at least one crash and one layout
- * change. One seed in six adds a burst of joins, leaves and disk losses.
+ * Generates a simulation run's fault plan from its seed. Each seed enables a random subset of faults at random rates,
+ * because enabling everything hides bugs that need a mostly healthy cluster. Every seed has at least one crash and one
+ * membership change. One seed in six adds a burst of joins, leaves and disk losses.
  *
- * Some seeds end in liveness mode: only a core majority is healed, and it must make progress while the other nodes stay
- * faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
+ * Some seeds end in liveness mode: only a majority of the nodes is healed, and that majority must make progress while
+ * the other nodes stay faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
  */
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { Fault, FaultKind, FileArea, FileOperation } from './fault.ts';
@@ -30,7 +30,7 @@ export const PERMANENT_FAULTS: readonly PermanentFault[] = [
   'disk-full',
 ];
 
-/** In liveness mode, `states` are applied to consecutive nodes, starting at index `first` modulo the node count. */
+/** The permanent faults of liveness mode. They are applied to consecutive nodes, starting at `firstNodeIndex`. */
 export interface LivenessPlan {
   readonly first: number;
   readonly states: readonly PermanentFault[];
@@ -38,15 +38,15 @@ export interface LivenessPlan {
 
 /** Permanent loss of quorum at the end of a run, which requires operator recovery (disaster.ts). */
 export interface Disaster {
-  /** Index of the first lost machine. Subsequent ones are lost until quorum is gone. */
+  /** Index of the first machine to fail. The following machines also fail, until quorum is lost. */
   readonly first: number;
   /** Virtual milliseconds between the last writes and the failure. */
   readonly writesMs: number;
   /** Index of the survivor that runs the recovery. */
   readonly survivorIndex: number;
-  /** That survivor also crashes and restarts. */
+  /** Whether the survivor that runs the recovery also crashes and restarts. */
   readonly isSurvivorRestarted: boolean;
-  /** The first lost machine returns with its disk after the recovery. */
+  /** Whether the first lost machine returns with its disk after the recovery. */
   readonly hasReturningNode: boolean;
 }
 
@@ -67,7 +67,7 @@ export interface FaultPlan {
 }
 
 export interface FaultPlanOptions {
-  /** Whether automatic removal happens within a run. Permanent node loss is injected only if it does. */
+  /** Whether the cluster removes lost nodes automatically within a run. If false, no node is lost permanently. */
   readonly removesLostNodes: boolean;
   readonly initialNodesMin: number;
   readonly initialNodesMax: number;
@@ -101,11 +101,11 @@ export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit
   const { durationMs } = options;
   const initialNodes = options.initialNodesMin + random.below(options.initialNodesMax - options.initialNodesMin + 1);
   const membersMin = Math.min(initialNodes, pick(random, [1, 2, 3, 3, 3]));
-  const possible = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
-  const enabled = shuffled(random, possible).slice(0, 1 + random.below(possible.length));
+  const possibleKinds = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
+  const enabledKinds = shuffled(random, possibleKinds).slice(0, 1 + random.below(possibleKinds.length));
   const extraCount = random.below(options.extraFaultsMax + 1);
   const kinds: FaultKind[] = ['crash', pick(random, ['join', 'leave'] as const)];
-  for (let i = 0; i < extraCount; i++) kinds.push(pick(random, enabled));
+  for (let i = 0; i < extraCount; i++) kinds.push(pick(random, enabledKinds));
   const faults = kinds.map((kind) => ({
     atMs: Math.floor(random.float() * durationMs),
     fault: drawFault(kind, random),
@@ -124,9 +124,9 @@ export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit
   };
 }
 
-/** Uses a separate random stream, so it does not affect the seed's other faults. */
-export function drawDisaster(random: Random, share: number): Disaster | null {
-  if (!chance(random, share)) return null;
+/** Decides whether the run ends in a disaster. Pass a separate random stream, so that other faults are unaffected. */
+export function drawDisaster(random: Random, probability: number): Disaster | null {
+  if (!chance(random, probability)) return null;
   return {
     first: random.below(1000),
     writesMs: random.below(30),
@@ -145,18 +145,18 @@ function drawBurst(random: Random, durationMs: number): PlannedFault[] {
 }
 
 /**
- * A third of runs have a healthy network; the rest draw their own loss, reset and split rates. On a slow network an
- * operation takes about half a second, so faults often hit operations in flight.
+ * A third of runs have a healthy network. The rest use random rates of packet loss, connection resets and split writes.
+ * On a slow network an operation takes about half a second, so faults often hit operations in flight.
  */
 function drawNetworkFaults(random: Random): NetworkFaults {
   if (chance(random, 0.33)) return HEALTHY_NETWORK;
-  const rate = (high: number): number => (chance(random, 0.5) ? random.float() ** 2 * high : 0);
+  const drawRate = (maxRate: number): number => (chance(random, 0.5) ? random.float() ** 2 * maxRate : 0);
   return {
     ...HEALTHY_NETWORK,
     latencyMaxMs: between(random, 0.5, pick(random, [30, 200])),
-    lossProbability: rate(0.05),
-    resetProbability: rate(0.005),
-    splitProbability: rate(0.3),
+    lossProbability: drawRate(0.05),
+    resetProbability: drawRate(0.005),
+    splitProbability: drawRate(0.3),
   };
 }
 

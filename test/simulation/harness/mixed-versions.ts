@@ -1,8 +1,8 @@
 /**
- * Simulates rolling upgrades and rollbacks. On some seeds, each process start randomly picks an older or the current
- * peer protocol version. All nodes are upgraded at the end, because some final checks need current features.
+ * Simulates rolling upgrades and rollbacks. On some seeds, each starting process randomly uses either the current peer
+ * protocol version or an older one. All nodes are upgraded at the end, because some final checks need current features.
  *
- * Uses separate random streams, so it does not affect the seed's faults. Source: protocol#tests.
+ * Versions are drawn from separate random streams, so they do not affect the seed's faults. Source: protocol#tests.
  */
 import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
 import type { Random } from '../../../src/common/ports/random.ts';

@@ -32,13 +32,13 @@ function findOwnerName(layout: Layout, key: number, down: readonly string[] = []
 describe('"Consistent Hashing": circle with m = 3 and the nodes 0, 1, 3', () => {
   const ring = buildRing(3, [0, 1, 3]);
 
-  test('the successor of identifier 1 is node 1, of 2 is node 3, of 6 is node 0', () => {
+  test('identifiers 1, 2 and 6 have the successors 1, 3 and 0', () => {
     expect(findOwnerName(ring, 1)).toBe('N01');
     expect(findOwnerName(ring, 2)).toBe('N03');
     expect(findOwnerName(ring, 6)).toBe('N00');
   });
 
-  test('if a node joined with identifier 7, it would capture the key 6 from node 0', () => {
+  test('a node that joins with identifier 7 takes over key 6 from node 0', () => {
     expect(findOwnerName(buildRing(3, [0, 1, 3, 7]), 6)).toBe('N07');
     expect(findOwnerName(buildRing(3, [0, 1, 3, 7]), 0)).toBe('N00');
   });
@@ -52,7 +52,7 @@ describe('"The Base Chord Protocol": circle with m = 6, ten nodes and five keys'
     expect([10, 24, 30, 38, 54].map((key) => findOwnerName(ring, key))).toEqual(['N14', 'N32', 'N32', 'N38', 'N56']);
   });
 
-  test('a node that joins with identifier 26 captures K24 from N32, and nothing else', () => {
+  test('a node that joins with identifier 26 takes over only identifiers 22 to 26 from N32', () => {
     const afterJoin = buildRing(6, [...nodes, 26]);
     for (let key = 0; key < 64; key++)
       expect(findOwnerName(afterJoin, key)).toBe(key > 21 && key <= 26 ? 'N26' : findOwnerName(ring, key));
@@ -73,14 +73,14 @@ describe('"The Base Chord Protocol": circle with m = 6, ten nodes and five keys'
     expect(findSuccessor(ring, position(57), NO_NODE_IDS)?.name).toBe('N01:7000');
   });
 
-  test('"Impact of Node Joins on Lookups": successor and predecessor are each other\'s inverse', () => {
+  test('"Impact of Node Joins on Lookups": each node is the predecessor of its successor', () => {
     for (const member of ring.members) {
       const next = computeNeighbors(ring, member.nodeId, NO_NODE_IDS)?.successor;
       expect(next && computeNeighbors(ring, next.nodeId, NO_NODE_IDS)?.predecessor.nodeId).toBe(member.nodeId);
     }
   });
 
-  test('"Failure and Replication": the next in the successor list replaces a successor that does not respond', () => {
+  test('"Failure and Replication": an unresponsive successor is replaced by the next successor list entry', () => {
     const down = new Set(['N14', 'N21'].map(toSortableNodeId));
     expect(
       computeNeighbors(ring, toSortableNodeId('N08'), NO_NODE_IDS)?.successors.map((m) => m.name.slice(0, 3)),

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { checkListing, checkOrder, type Listing } from '../harness/checkers/listings.ts';
 import type { ObjectEntry } from '../harness/history.ts';
 
-const listing = (names: readonly string[], rest: Partial<Listing> = {}): Listing => ({
+const buildListing = (names: readonly string[], overrides: Partial<Listing> = {}): Listing => ({
   client: 'c',
   prefix: '',
   delimiter: null,
@@ -10,7 +10,7 @@ const listing = (names: readonly string[], rest: Partial<Listing> = {}): Listing
   endAt: 200,
   names,
   commonPrefixes: [],
-  ...rest,
+  ...overrides,
 });
 
 const put = (invokeAt: number, returnAt: number | null): ObjectEntry => ({
@@ -31,18 +31,18 @@ const remove = (invokeAt: number, returnAt: number | null): ObjectEntry => ({
 });
 
 const countViolationsIfListed = (entries: readonly ObjectEntry[]): number =>
-  checkListing(listing(['a']), entries, ['a']).length;
+  checkListing(buildListing(['a']), entries, ['a']).length;
 const countViolationsIfOmitted = (entries: readonly ObjectEntry[]): number =>
-  checkListing(listing([]), entries, ['a']).length;
+  checkListing(buildListing([]), entries, ['a']).length;
 
 describe('listing checker', () => {
-  test('requires a key that existed throughout the listing', () => {
+  test('reports a listing that omits a key that existed the whole time', () => {
     expect(countViolationsIfOmitted([put(10, 20)])).toBe(1);
     expect(countViolationsIfListed([put(10, 20)])).toBe(0);
     expect(countViolationsIfOmitted([remove(1, 5), put(10, 20), put(150, 160)])).toBe(1);
   });
 
-  test('rejects a key that was absent throughout the listing', () => {
+  test('reports a listing that includes a key that was absent the whole time', () => {
     expect(countViolationsIfListed([])).toBe(1);
     expect(countViolationsIfListed([put(10, 20), remove(30, 40)])).toBe(1);
     expect(countViolationsIfOmitted([put(10, 20), remove(30, 40)])).toBe(0);
@@ -62,16 +62,16 @@ describe('listing checker', () => {
   test('requires the common prefix instead of the keys under it', () => {
     const entries = [{ ...put(10, 20), key: 'd/a' }];
     const check = (names: readonly string[], commonPrefixes: readonly string[]): number =>
-      checkListing(listing(names, { delimiter: '/', commonPrefixes }), entries, ['d/a']).length;
+      checkListing(buildListing(names, { delimiter: '/', commonPrefixes }), entries, ['d/a']).length;
     expect(check([], ['d/'])).toBe(0);
     expect(check([], [])).toBe(1);
     expect(check(['d/a'], ['d/'])).toBe(1);
   });
 
   test('requires sorted, unique keys that match the prefix', () => {
-    expect(checkOrder(listing(['a', 'b', '～', '\u{10400}']))).toEqual([]);
-    expect(checkOrder(listing(['\u{10400}', '～']))).toHaveLength(1);
-    expect(checkOrder(listing(['a', 'a']))).toHaveLength(1);
-    expect(checkOrder(listing(['x'], { prefix: 'y' }))).toHaveLength(1);
+    expect(checkOrder(buildListing(['a', 'b', '～', '\u{10400}']))).toEqual([]);
+    expect(checkOrder(buildListing(['\u{10400}', '～']))).toHaveLength(1);
+    expect(checkOrder(buildListing(['a', 'a']))).toHaveLength(1);
+    expect(checkOrder(buildListing(['x'], { prefix: 'y' }))).toHaveLength(1);
   });
 });

@@ -5,7 +5,7 @@ import { runLayouts } from '../harness/memory/layout-run.ts';
 
 const SEEDS = 250;
 
-test('each epoch has one layout, no data is lost or resurrected, and the cluster converges after faults', async () => {
+test("nodes agree on each epoch's layout, no data is lost or resurrected, and the cluster converges", async () => {
   const start = performance.now();
   const totals = new Map<string, number>();
   const failures: string[] = [];
@@ -19,7 +19,7 @@ test('each epoch has one layout, no data is lost or resurrected, and the cluster
       [...totals].map(([name, count]) => `${count} ${name}`).join(', '),
   );
   expect(failures).toEqual([]);
-  // Guard against a vacuous run.
+  // Check that the runs produced enough events of each kind for the result to be meaningful.
   for (const [name, minPerSeed] of [
     ['epochs', 5],
     ['crashes', 1],

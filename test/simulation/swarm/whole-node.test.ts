@@ -1,6 +1,6 @@
 /**
- * Runs the randomized full-node simulation on many seeds in two child processes. The event counts are checked so that
- * the test cannot pass vacuously.
+ * Runs the randomized simulation of complete nodes on many seeds, in two child processes. Also checks the event counts,
+ * so that the test fails if too few faults were injected.
  */
 import { spawn } from 'node:child_process';
 import path from 'node:path';
@@ -11,7 +11,7 @@ import { findCoverageGaps, formatTotals } from '../harness/swarm-summary.ts';
 const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
 const SEEDS = 500;
 const JOBS = 2;
-/** Every Nth seed runs twice, and the two digests are compared. */
+/** To check determinism, every Nth seed runs twice and the digests of the two traces are compared. */
 const REPEAT_EVERY = 20;
 const SWARM_TIMEOUT_MS = 480_000;
 
@@ -25,11 +25,11 @@ function runProgram(
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   const lines: string[] = [];
-  let pending = '';
+  let partialLine = '';
   child.stdout.setEncoding('utf8');
   child.stdout.on('data', (text: string) => {
-    const parts = (pending + text).split('\n');
-    pending = parts.pop() ?? '';
+    const parts = (partialLine + text).split('\n');
+    partialLine = parts.pop() ?? '';
     for (const line of parts) {
       lines.push(line);
       onLine(line);
@@ -46,13 +46,13 @@ describe('the full-node simulation', () => {
     `satisfies every invariant on ${SEEDS} seeds`,
     async () => {
       const startedMs = Date.now();
-      const progress = (line: string): void => {
+      const printProgress = (line: string): void => {
         if (!line.startsWith('{')) process.stderr.write(`${line}\n`);
       };
       const { exitCode, lines } = await runProgram(
         'swarm-main.ts',
         ['--seeds', String(SEEDS), '--jobs', String(JOBS), '--twice', String(REPEAT_EVERY), '--json'],
-        progress,
+        printProgress,
       );
       expect(lines.filter((line) => line.includes('FAILED'))).toEqual([]);
       expect(exitCode).toBe(0);

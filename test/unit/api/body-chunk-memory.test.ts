@@ -1,4 +1,7 @@
-/** A retained slice of Node's buffer pool keeps the whole slab alive, which no limit on body bytes accounts for. */
+/**
+ * A small slice of Node's buffer pool keeps the whole pool slab in memory, and request size limits do not count that
+ * memory. Buffered body chunks must therefore have their own allocations.
+ */
 import { expect, test } from '@jest/globals';
 import { ChunkQueue } from '../../../src/api/http/chunk-queue.ts';
 import { FormReader } from '../../../src/api/v1/objects/form-reader.ts';
@@ -6,7 +9,7 @@ import { FormReader } from '../../../src/api/v1/objects/form-reader.ts';
 test('merged body chunks retain only their own bytes', () => {
   const queue = new ChunkQueue();
   const bytes = Buffer.from(Array.from({ length: 4096 + 128 }, (_, i) => i % 251));
-  for (let at = 0; at < bytes.length; at++) queue.push(bytes.subarray(at, at + 1));
+  for (let offset = 0; offset < bytes.length; offset++) queue.push(bytes.subarray(offset, offset + 1));
   const chunks = queue.drain();
   expect(Buffer.concat(chunks)).toEqual(bytes);
   expect(chunks.map((chunk) => chunk.buffer.byteLength)).toEqual(chunks.map((chunk) => chunk.length));

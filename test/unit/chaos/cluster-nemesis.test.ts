@@ -1,4 +1,4 @@
-/** Tests the Kubernetes nemesis against a fake Helm release that records the injected faults. */
+/** Tests the Kubernetes nemesis (the fault injector) against a fake Helm release that records the injected faults. */
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { ClusterNemesis, type NemesisTarget } from '../../e2e/chaos/cluster-nemesis.ts';

@@ -19,14 +19,14 @@ import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { tokenRange, ballot, bodyId, keyAt, liveRecord, mustOpenStore, tombstone } from '../storage/store-fixture.ts';
 import { testSimDisk } from '../storage/test-disk.ts';
 
-const CHUNK = 1024;
+const CHUNK_BYTES = 1024;
 const OPTIONS = {
   segmentBytes: 8192,
   recordCacheBytes: 2000,
   bodyCacheBytes: 2000,
-  bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK, lagBytesMax: 4096 },
+  bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES, lagBytesMax: 4096 },
 };
-const KEYS = 6;
+const KEY_COUNT = 6;
 
 interface Register {
   promised: Ballot;
@@ -37,22 +37,22 @@ interface Register {
 /** Expected state of the store. */
 interface Model {
   readonly registers: Map<number, Register>;
-  /** Staged and referenced bodies, per key. */
+  /** Object bodies per key, both committed and staged (uploaded but not yet referenced by a record). */
   readonly bodies: Map<number, Map<BodyId, Buffer>>;
   watermark: Ballot;
   /** Mutation counter, used to generate unique ballots and body IDs. */
   count: number;
 }
 
-interface Real {
+interface SystemUnderTest {
   readonly disk: SimDisk;
   store: LocalStore;
 }
 
 const toKey = (keyIndex: number): ObjectKey => keyAt((keyIndex * 0x2aaaaaaaaaaa + 5) % 2 ** 48, keyIndex);
 const toName = (keyIndex: number): string => ['a', 'a/b', 'ä', 'b', 'b\u{10000}', 'b\uffff'][keyIndex] ?? '';
-const createBytes = (n: number, size: number): Buffer =>
-  Buffer.from(Array.from({ length: size }, (_, i) => (i * 7 + (i >> 8) * 13 + n * 31) & 255));
+const createBytes = (sequence: number, size: number): Buffer =>
+  Buffer.from(Array.from({ length: size }, (_, i) => (i * 7 + (i >> 8) * 13 + sequence * 31) & 255));
 
 function getRegister(model: Model, keyIndex: number): Register {
   const entry = model.registers.get(keyIndex) ?? { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, record: null };
@@ -72,7 +72,7 @@ interface Change {
   readonly apply: (model: Model) => void;
 }
 
-type Kind =
+type ChangeKind =
   | 'promise'
   | 'promise with body'
   | 'stage'
@@ -82,7 +82,7 @@ type Kind =
   | 'release'
   | 'raise watermark';
 interface ChangeSpec {
-  readonly kind: Kind;
+  readonly kind: ChangeKind;
   readonly keyIndex: number;
   readonly size: number;
 }
@@ -99,19 +99,19 @@ const changeSpec = fc.record<ChangeSpec>({
     'release',
     'raise watermark',
   ),
-  keyIndex: fc.nat(KEYS - 1),
+  keyIndex: fc.nat(KEY_COUNT - 1),
   size: fc.constantFrom(0, 1, 100, 512),
 });
 
 /** Builds the mutation for `spec`, with a ballot higher than all earlier ones. */
 function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Change {
-  const n = ++model.count;
-  const [key, name, b, id] = [toKey(keyIndex), toName(keyIndex), ballot(n), bodyId(n)];
+  const sequence = ++model.count;
+  const [key, name, b, id] = [toKey(keyIndex), toName(keyIndex), ballot(sequence), bodyId(sequence)];
   const accept = (state: Model, record: ObjectRecord): void => {
     const bodies = getBodies(state, keyIndex);
     const referencedId = record.kind === 'object' ? record.body.bodyId : null;
     const before = getRegister(state, keyIndex).record;
-    // R7: the replaced record's body is deleted. Staged bodies remain until they expire.
+    // Accepting a record deletes the previous record's body (R7). Staged bodies remain until they expire.
     if (before?.kind === 'object' && before.body.bodyId !== referencedId) bodies.delete(before.body.bodyId);
     Object.assign(getRegister(state, keyIndex), { promised: b, accepted: b, record });
   };
@@ -122,7 +122,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
         apply: (state) => void Object.assign(getRegister(state, keyIndex), { promised: b }),
       };
     case 'promise with body': {
-      const bytes = createBytes(n, size);
+      const bytes = createBytes(sequence, size);
       return {
         begin: (store) => store.promise(key, name, b, { bodyId: id, bytes: Buffer.from(bytes) }),
         apply: (state) => {
@@ -132,14 +132,14 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
       };
     }
     case 'stage': {
-      const bytes = createBytes(n, size);
+      const bytes = createBytes(sequence, size);
       return {
         begin: (store) => store.stage(key, id, Buffer.from(bytes)),
         apply: (state) => void getBodies(state, keyIndex).set(id, bytes),
       };
     }
     case 'accept object': {
-      const bytes = createBytes(n, size);
+      const bytes = createBytes(sequence, size);
       const record = liveRecord(b, id, size);
       return {
         begin: async (store) => {
@@ -153,15 +153,16 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
       };
     }
     case 'accept large': {
-      const bytes = createBytes(n, 513 + 5 * size);
+      const bytes = createBytes(sequence, 513 + 5 * size);
       const sha256 = createHash('sha256').update(bytes).digest('hex');
-      const plain = liveRecord(b, id, bytes.length);
-      const record: ObjectRecord = { ...plain, body: { ...plain.body, sha256, where: 'file' } };
+      const inlineRecord = liveRecord(b, id, bytes.length);
+      const record: ObjectRecord = { ...inlineRecord, body: { ...inlineRecord.body, sha256, where: 'file' } };
       return {
         begin: async (store) => {
           const writer = await store.openBody(key, id, 'sha256');
           if (typeof writer === 'string') throw new Error(writer);
-          for (let at = 0; at < bytes.length; at += CHUNK) await writer.append(bytes.subarray(at, at + CHUNK));
+          for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
+            await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
           expect(await writer.finish({ size: bytes.length, sha256 })).toBe('held');
           await store.accept(key, name, b, record);
         },
@@ -197,16 +198,17 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
   }
 }
 
-async function compare(model: Model, { store }: Real): Promise<void> {
+async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Promise<void> {
   expect(store.watermark(toKey(0))).toEqual(model.watermark);
   const accepted = [...model.registers].filter(([, { record }]) => record !== null);
-  for (let keyIndex = 0; keyIndex < KEYS; keyIndex++) {
+  for (let keyIndex = 0; keyIndex < KEY_COUNT; keyIndex++) {
     const key = toKey(keyIndex);
     const expected = model.registers.get(keyIndex) ?? null;
-    const head = store.head(key);
-    expect(compareBallots(head?.promised ?? ZERO_BALLOT, expected?.promised ?? ZERO_BALLOT)).toBe(0);
-    expect(compareBallots(head?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
-    if (head !== null) expect((await store.load(key, head))?.record ?? null).toEqual(expected?.record ?? null);
+    const indexEntry = store.head(key);
+    expect(compareBallots(indexEntry?.promised ?? ZERO_BALLOT, expected?.promised ?? ZERO_BALLOT)).toBe(0);
+    expect(compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
+    if (indexEntry !== null)
+      expect((await store.load(key, indexEntry))?.record ?? null).toEqual(expected?.record ?? null);
     for (const [id, bytes] of model.bodies.get(keyIndex) ?? []) {
       expect(store.hasBody(key, id)).toBe(true);
       const read = await store.readBody(key, id, 0, 10_000);
@@ -226,7 +228,7 @@ async function compare(model: Model, { store }: Real): Promise<void> {
   );
 }
 
-type StoreCommand = fc.AsyncCommand<Model, Real>;
+type StoreCommand = fc.AsyncCommand<Model, SystemUnderTest>;
 
 class ChangeCommand implements StoreCommand {
   readonly #specs: readonly ChangeSpec[];
@@ -238,13 +240,13 @@ class ChangeCommand implements StoreCommand {
   check = (): boolean => true;
 
   /** Runs the mutations concurrently on distinct keys, which exercises group commit. */
-  async run(model: Model, real: Real): Promise<void> {
+  async run(model: Model, real: SystemUnderTest): Promise<void> {
     const changes = [...new Map(this.#specs.map((spec) => [spec.keyIndex, spec])).values()].map((spec) =>
       createChange(spec, model),
     );
     await Promise.all(changes.map(({ begin }) => begin(real.store)));
     for (const { apply } of changes) apply(model);
-    await compare(model, real);
+    await assertMatchesModel(model, real);
   }
 
   toString = (): string => this.#specs.map(({ kind, keyIndex, size }) => `${kind} ${keyIndex} (${size})`).join(' + ');
@@ -253,10 +255,10 @@ class ChangeCommand implements StoreCommand {
 class RestartCommand implements StoreCommand {
   check = (): boolean => true;
 
-  async run(model: Model, real: Real): Promise<void> {
+  async run(model: Model, real: SystemUnderTest): Promise<void> {
     await real.store.close();
     real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
-    await compare(model, real);
+    await assertMatchesModel(model, real);
   }
 
   toString = (): string => 'restart';
@@ -265,17 +267,17 @@ class RestartCommand implements StoreCommand {
 class CrashCommand implements StoreCommand {
   check = (): boolean => true;
 
-  async run(model: Model, real: Real): Promise<void> {
+  async run(model: Model, real: SystemUnderTest): Promise<void> {
     real.disk.crash();
     real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
-    await compare(model, real);
+    await assertMatchesModel(model, real);
   }
 
   toString = (): string => 'crash';
 }
 
 /** Crashes during a mutation. After recovery, it must be either fully applied or absent. */
-class CrashInChangeCommand implements StoreCommand {
+class CrashDuringChangeCommand implements StoreCommand {
   readonly #spec: ChangeSpec;
   readonly #ticks: number;
 
@@ -286,7 +288,7 @@ class CrashInChangeCommand implements StoreCommand {
 
   check = (): boolean => true;
 
-  async run(model: Model, real: Real): Promise<void> {
+  async run(model: Model, real: SystemUnderTest): Promise<void> {
     const { keyIndex } = this.#spec;
     const change = createChange(this.#spec, model);
     change.begin(real.store).catch(() => undefined);
@@ -296,19 +298,19 @@ class CrashInChangeCommand implements StoreCommand {
       });
     real.disk.crash();
     real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
-    const head = real.store.head(toKey(keyIndex));
-    const n = model.count;
+    const indexEntry = real.store.head(toKey(keyIndex));
+    const sequence = model.count;
     if (
-      compareBallots(head?.promised ?? ZERO_BALLOT, ballot(n)) === 0 ||
-      compareBallots(real.store.watermark(toKey(0)), ballot(n)) === 0
+      compareBallots(indexEntry?.promised ?? ZERO_BALLOT, ballot(sequence)) === 0 ||
+      compareBallots(real.store.watermark(toKey(0)), ballot(sequence)) === 0
     )
       change.apply(model);
-    else if (real.store.hasBody(toKey(keyIndex), bodyId(n))) {
+    else if (real.store.hasBody(toKey(keyIndex), bodyId(sequence))) {
       // The body is staged, but no record references it yet.
-      const read = await real.store.readBody(toKey(keyIndex), bodyId(n), 0, 10_000);
-      getBodies(model, keyIndex).set(bodyId(n), read?.bytes ?? Buffer.alloc(0));
+      const read = await real.store.readBody(toKey(keyIndex), bodyId(sequence), 0, 10_000);
+      getBodies(model, keyIndex).set(bodyId(sequence), read?.bytes ?? Buffer.alloc(0));
     }
-    await compare(model, real);
+    await assertMatchesModel(model, real);
   }
 
   toString = (): string =>
@@ -324,14 +326,14 @@ test('the store matches the model under any sequence of mutations, restarts and 
       fc.constant(new CrashCommand()),
       fc
         .record({ spec: changeSpec.filter(({ kind }) => kind !== 'release'), ticks: fc.nat(6) })
-        .map(({ spec, ticks }) => new CrashInChangeCommand(spec, ticks)),
+        .map(({ spec, ticks }) => new CrashDuringChangeCommand(spec, ticks)),
     ],
     { maxCommands: 40 },
   );
   await fc.assert(
     fc.asyncProperty(commands, fc.nat(1000), async (list, seed) => {
       const disk = testSimDisk(`model ${seed}`);
-      const real: Real = { disk, store: await mustOpenStore(disk.boot(), OPTIONS) };
+      const real: SystemUnderTest = { disk, store: await mustOpenStore(disk.boot(), OPTIONS) };
       const model: Model = { registers: new Map(), bodies: new Map(), watermark: ZERO_BALLOT, count: 0 };
       await fc.asyncModelRun(() => ({ model, real }), list);
     }),

@@ -34,26 +34,26 @@ export async function putObjectRetention(request: S3Request, authz: Authorizatio
   requireObjectLock(bucket);
   const now = request.exchange.wallNow();
   const mode = root.childText('Mode');
-  const until = root.childText('RetainUntilDate');
-  const isEmpty = mode === null && until === null;
+  const retainUntilDate = root.childText('RetainUntilDate');
+  const isEmpty = mode === null && retainUntilDate === null;
   if (!isEmpty) root.childEnum('Mode', ['GOVERNANCE', 'COMPLIANCE']);
-  const requested: Attributes = isEmpty
+  const newAttributes: Attributes = isEmpty
     ? { 'retention-mode': null, 'retain-until': null }
-    : toRetentionAttributes(mode ?? '', until ?? '', now);
-  const isBypassed = request.parseFlag('x-amz-bypass-governance-retention');
-  const withRetention = request
+    : toRetentionAttributes(mode ?? '', retainUntilDate ?? '', now);
+  const bypassesGovernance = request.parseFlag('x-amz-bypass-governance-retention');
+  const requestWithRetention = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')
-    .withHeader('x-amz-object-lock-retain-until-date', until ?? '');
-  const finalAuthz = await reauthorize(withRetention, authz, bucket);
-  if (isBypassed)
-    await withRetention.authorize('s3:BypassGovernanceRetention', bucket, request.key, parseVersionId(request));
+    .withHeader('x-amz-object-lock-retain-until-date', retainUntilDate ?? '');
+  const finalAuthz = await reauthorize(requestWithRetention, authz, bucket);
+  if (bypassesGovernance)
+    await requestWithRetention.authorize('s3:BypassGovernanceRetention', bucket, request.key, parseVersionId(request));
   await updateAttributes(request, finalAuthz, bucket, (record) => {
     const existing = getRetention(record);
     const isExtension =
-      existing !== null && mode === existing.mode && Number(requested['retain-until'] ?? 0) >= existing.untilMs;
+      existing !== null && mode === existing.mode && Number(newAttributes['retain-until'] ?? 0) >= existing.untilMs;
     const isExpired = existing === null || existing.untilMs <= now;
-    if (!isExtension && !isExpired && !(isBypassed && existing.mode === 'GOVERNANCE'))
+    if (!isExtension && !isExpired && !(bypassesGovernance && existing.mode === 'GOVERNANCE'))
       throw new S3Error('AccessDenied', 'An active retention period cannot be shortened or changed to another mode.');
-    return requested;
+    return newAttributes;
   });
 }

@@ -10,7 +10,7 @@ import { UploadBody } from '../upload-body.ts';
 import { buildStoredBodyHeaders } from './put-object.ts';
 
 export async function uploadPart(request: S3Request, authz: Authorization): Promise<void> {
-  const number = parsePartNumber(request);
+  const partNumber = parsePartNumber(request);
   const upload = await request.store.uploads.get(authz, getUploadId(request));
   const cipher = await resolvePartCipher(request, authz, upload);
   const body = UploadBody.forObject(
@@ -19,7 +19,7 @@ export async function uploadPart(request: S3Request, authz: Authorization): Prom
     parseExpectedChecksum(request, upload.checksum?.algorithm ?? null),
   );
   try {
-    const outcome = await request.store.uploads.putPart(upload, number, {
+    const outcome = await request.store.uploads.putPart(upload, partNumber, {
       contentType: '',
       meta: [],
       cipher,

@@ -40,14 +40,14 @@ export class PeerPositions {
     const position = Math.max(previous.position, reported.position);
     if (tracked !== undefined && boot === previous.boot && position === previous.position) return;
     const now = this.#clock.monotonicNow();
-    const isDue =
+    const isSaveDue =
       tracked === undefined || boot > tracked.savedBoot || elapsedMs(tracked.savedAt, now) >= this.#saveIntervalMs;
-    if (isDue) this.#state.recordPeerPosition(peer, boot, position);
+    if (isSaveDue) this.#state.recordPeerPosition(peer, boot, position);
     this.#peers.set(peer, {
       boot,
       position,
-      savedAt: isDue ? now : tracked.savedAt,
-      savedBoot: isDue ? boot : tracked.savedBoot,
+      savedAt: isSaveDue ? now : tracked.savedAt,
+      savedBoot: isSaveDue ? boot : tracked.savedBoot,
     });
   }
 

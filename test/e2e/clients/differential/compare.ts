@@ -2,7 +2,10 @@ import type { Comparison } from './differences.ts';
 import type { Endpoint, Result } from './endpoint.ts';
 import type { Workload } from './workload.ts';
 
-/** Sends each request of the workload to both servers and yields the two results, with IDs replaced by aliases. */
+/**
+ * Sends each request of the workload to this server and to MinIO, and yields both results. Version and upload IDs
+ * differ between the servers, so they are replaced by shared aliases.
+ */
 export async function* compare(
   workload: Workload,
   count: number,

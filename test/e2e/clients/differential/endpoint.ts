@@ -33,7 +33,7 @@ const COMPARED_HEADERS = [
 ];
 const OBJECT_HEADERS = ['content-type', 'content-length'];
 /** Elements whose values depend on the server's clock, accounts or address, or are opaque. */
-const VOLATILE =
+const VOLATILE_ELEMENTS =
   /^(?:LastModified|Initiated|Owner|Initiator|Location|Message|(?:Next)?ContinuationToken|Next\w*Marker)$/;
 /** For each list operation, maps the pagination elements of a response to the next request's query parameters. */
 const PAGINATION: Readonly<Record<string, Fields>> = {
@@ -67,13 +67,14 @@ export class Endpoint {
   }
 
   /**
-   * Sends a request and follows pagination. The result has the entries of all pages and the other fields of the first.
+   * Sends a request and follows pagination. The result combines the entries of all pages; its other fields come from
+   * the first page.
    */
   async execute(request: Request): Promise<Result> {
-    const { result, elements: first } = await this.#send(request);
+    const { result, elements: firstPage } = await this.#send(request);
     const markers = PAGINATION[request.operation] ?? {};
-    const elements = [...first];
-    for (let page = first, count = 0; findText(page, 'IsTruncated') === 'true'; count++) {
+    const elements = [...firstPage];
+    for (let page = firstPage, count = 0; findText(page, 'IsTruncated') === 'true'; count++) {
       if (count === MAX_PAGES) return { ...result, code: 'pagination does not terminate' };
       const query = { ...request.query };
       for (const [name, parameter] of Object.entries(markers)) query[parameter] = findText(page, name) ?? '';
@@ -109,7 +110,7 @@ export class Endpoint {
     const status = response.statusCode ?? 0;
     const result: Result = { status: String(status) };
     if (status >= 400) {
-      result['code'] = findText(parse(bytes), 'Code') ?? '';
+      result['code'] = findText(parseXml(bytes), 'Code') ?? '';
       return { result, elements: [] };
     }
     const isObject = /^(?:Get|Head)Object$/.test(request.operation);
@@ -120,7 +121,7 @@ export class Endpoint {
       )
         result[name] = String(value);
     if (isObject) result['body'] = hash('md5', bytes);
-    return { result, elements: isObject ? [] : parse(bytes) };
+    return { result, elements: isObject ? [] : parseXml(bytes) };
   }
 
   #sendSigned({
@@ -159,9 +160,9 @@ function findText(elements: readonly Element[], name: string): string | undefine
   return elements.find((element) => element.name === name)?.text;
 }
 
-/** SDKs treat an empty element like a missing one. */
+/** Skips volatile elements and empty ones, which SDKs treat as missing. */
 function isCompared({ name, text, children }: Element): boolean {
-  return !VOLATILE.test(name) && (text !== '' || children.length > 0);
+  return !VOLATILE_ELEMENTS.test(name) && (text !== '' || children.length > 0);
 }
 
 function render({ text, children }: Element): string {
@@ -171,7 +172,7 @@ function render({ text, children }: Element): string {
 }
 
 /** Returns the children of the root element. */
-function parse(bytes: Buffer): readonly Element[] {
+function parseXml(bytes: Buffer): readonly Element[] {
   const document: Element = { name: '', text: '', children: [] };
   const stack = [document];
   const parser = sax.parser(true);

@@ -1,6 +1,6 @@
 /**
- * Defines a scope (a small, finite configuration) for the layout Paxos model checker. A layout is the cluster's
- * membership and replica placement. The production `planNextLayout` computes each proposed layout.
+ * Defines a scope (a small, finite configuration) for the model checker of the Paxos protocol that chooses layouts. A
+ * layout is the cluster's membership and replica placement; its phase is `moving` during a rebalance.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -25,7 +25,7 @@ export interface LayoutPaxosScope {
   readonly rules: LayoutPaxosRules;
   readonly nodes: readonly NodeId[];
   readonly first: Layout;
-  /** Indexes of the nodes that start with the first layout. */
+  /** Indexes of the nodes that start with the initial layout. */
   readonly holders: readonly number[];
   readonly proposals: readonly PlannedProposal[];
   /** Nodes stop proposing when their layout reaches this epoch. */
@@ -55,28 +55,26 @@ export function createScopeLayout(count: number, replicas: number): Layout {
   });
 }
 
-/**
- * Returns the layout that a node would propose next, or null if the change does not apply.
- *
- * @param seen - The last epoch reported by each node.
- */
+/** Returns the layout that a node would propose next, or null if the change does not apply. */
 export function planScopeLayout(
   scope: Pick<LayoutPaxosScope, 'nodes'>,
   layout: Layout,
   change: LayoutChange,
-  seen: ReadonlyMap<NodeId, Epoch>,
+  reportedEpochs: ReadonlyMap<NodeId, Epoch>,
 ): Layout | null {
   if (change === 'probe' || (layout.phase === 'moving') !== (change === 'complete' || change === 'abort')) return null;
-  const all = new Set(scope.nodes);
-  const joining = new Set(layout.members.filter((member) => member.state === 'joining').map((member) => member.nodeId));
-  const ends = new Set(layout.ranges.map((range) => range.end));
+  const allNodes = new Set(scope.nodes);
+  const joiningNodes = new Set(
+    layout.members.filter((member) => member.state === 'joining').map((member) => member.nodeId),
+  );
+  const rangeEnds = new Set(layout.ranges.map((range) => range.end));
   const situation = {
     joins: typeof change === 'object' && 'join' in change ? [createJoiningNode(change.join)] : [],
     leaves: new Set(typeof change === 'object' && 'leave' in change ? [replicaId(change.leave)] : []),
     removals: new Set<NodeId>(),
-    live: change === 'abort' ? all.difference(joining) : all,
-    seen,
-    caughtUp: new Map(change === 'complete' ? scope.nodes.map((nodeId) => [nodeId, ends]) : []),
+    live: change === 'abort' ? allNodes.difference(joiningNodes) : allNodes,
+    seen: reportedEpochs,
+    caughtUp: new Map(change === 'complete' ? scope.nodes.map((nodeId) => [nodeId, rangeEnds]) : []),
     layoutAgeMs: 10,
     caughtUpForMs: 10,
   };

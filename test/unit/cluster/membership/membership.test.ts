@@ -1,4 +1,7 @@
-/** Bootstrap, join, leave and replacement, using the real state machines on a virtual clock. */
+/**
+ * Tests bootstrap, join, leave and replacement, using the production state machines on a virtual clock. A layout is the
+ * agreed membership and replica placement; its voters are the members that choose the next layout.
+ */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
@@ -9,14 +12,14 @@ const [a, b, c, d] = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'loc
 
 type JoinEvent = Extract<MembershipEvent, { kind: 'join' }>;
 
-function join(seeds: readonly string[], overrides: Partial<JoinEvent> = {}): JoinEvent {
+function buildJoinEvent(seeds: readonly string[], overrides: Partial<JoinEvent> = {}): JoinEvent {
   return { kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null, ...overrides };
 }
 
 function createCluster(...names: readonly string[]): MembershipRing {
   const cluster = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : buildJoinEvent([names[0] as string]));
     cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
   cluster.run(cluster.nowMs + 1000, () => cluster.checkNeighbors(names).length === 0);
@@ -45,7 +48,7 @@ describe('bootstrap', () => {
   test('three initial nodes bootstrap one cluster only once all three are up', () => {
     const cluster = new MembershipRing(1, options);
     const initialNames = [a, b, c];
-    const joinEvent = join(initialNames, { initialNames });
+    const joinEvent = buildJoinEvent(initialNames, { initialNames });
     cluster.start(a, joinEvent);
     cluster.start(b, joinEvent);
     cluster.run(5000);
@@ -62,16 +65,16 @@ describe('bootstrap', () => {
     const cluster = new MembershipRing(1, options);
     for (const name of [a, b, c]) {
       const initialNames = [a, b, c].map((other) => (other === name ? name.replace('localhost', '127.0.0.1') : other));
-      cluster.start(name, join(initialNames, { initialNames }));
+      cluster.start(name, buildJoinEvent(initialNames, { initialNames }));
     }
     expect(cluster.run(8000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
     expect(cluster.clusters.size).toBe(1);
   });
 
-  test('the promise to a bootstrap node survives a crash', () => {
+  test('a node still follows its chosen bootstrap node after a crash', () => {
     const cluster = new MembershipRing(1, options);
     const initialNames = [a, b, c];
-    const joinEvent = join(initialNames, { initialNames });
+    const joinEvent = buildJoinEvent(initialNames, { initialNames });
     cluster.start(a, joinEvent);
     cluster.start(b, joinEvent);
     cluster.run(3000);
@@ -83,7 +86,7 @@ describe('bootstrap', () => {
   test('an initial node that is wiped after bootstrap rejoins instead of creating a second cluster', () => {
     const cluster = new MembershipRing(1, options);
     const initialNames = [a, b, c];
-    const joinEvent = join(initialNames, { initialNames });
+    const joinEvent = buildJoinEvent(initialNames, { initialNames });
     for (const name of initialNames) cluster.start(name, joinEvent);
     cluster.run(5000);
     cluster.wipe(a);
@@ -96,17 +99,17 @@ describe('bootstrap', () => {
 describe('joining', () => {
   test('fails with the seed address if no seed replies before the timeout', () => {
     const cluster = new MembershipRing(1, options);
-    cluster.start(a, join([b], { timeoutMs: 2000 }));
+    cluster.start(a, buildJoinEvent([b], { timeoutMs: 2000 }));
     cluster.run(4000);
     expect(cluster.node(a).outcome.joinFailure).toContain(b);
     expect(cluster.machine(a).state.kind).toBe('failed');
   });
 
-  test('rejects a node with a different number of key bits (M)', () => {
+  test('rejects a node with a different hash width (keyBits, reported as M)', () => {
     const cluster = createCluster(a, b);
     const other = new MembershipRing(2, { ...options, ring: { ...ringConfig, keyBits: 20 } });
     cluster.nodes.set(d, other.node(d));
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     cluster.run(cluster.nowMs + 3000);
     expect(cluster.node(d).outcome.joinFailure).toContain('M = 16');
   });
@@ -115,16 +118,16 @@ describe('joining', () => {
     const cluster = createCluster(a, b);
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
-    cluster.dispatch(c, join([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
+    cluster.dispatch(c, buildJoinEvent([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
     expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
     expect(cluster.node(c).outcome.joinFailure).toBeNull();
   });
 
-  test('fails if the node belongs to another cluster that it may not abandon', () => {
+  test('fails if the node already belongs to another cluster and must keep that membership', () => {
     const cluster = createCluster(a, b);
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
-    cluster.dispatch(c, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    cluster.dispatch(c, buildJoinEvent([a], { whenMember: 'compare', timeoutMs: 10_000 }));
     cluster.run(cluster.nowMs + 3000);
     expect(cluster.node(c).outcome.joinFailure).toContain('already in a cluster');
     expect(cluster.machine(c).state.kind).toBe('member');
@@ -133,7 +136,7 @@ describe('joining', () => {
   test('succeeds immediately if the node is already a member', () => {
     const cluster = createCluster(a, b);
     cluster.node(b).outcome.joined = false;
-    cluster.dispatch(b, join([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    cluster.dispatch(b, buildJoinEvent([a], { whenMember: 'compare', timeoutMs: 10_000 }));
     expect(cluster.run(cluster.nowMs + 1000, () => cluster.node(b).outcome.joined)).toBe(true);
     expect(getEpoch(cluster, b)).toBe(getEpoch(cluster, a));
   });
@@ -146,46 +149,46 @@ describe('joining', () => {
       .clusterView()
       ?.layout.members.find((member) => member.nodeId === originalDisk.nodeId)?.tokens;
     cluster.wipe(d);
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     expect(
       cluster.run(
         cluster.nowMs + 10_000,
         () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
       ),
     ).toBe(true);
-    const memberD = () =>
+    const findMembersNamedD = () =>
       cluster
         .machine(a)
         .clusterView()
         ?.layout.members.filter((member) => member.name === d) ?? [];
-    expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: cluster.node(d).disk.nodeId }]);
+    expect(findMembersNamedD()).toMatchObject([{ tokens: oldTokens, nodeId: cluster.node(d).disk.nodeId }]);
     cluster.crash(d);
     cluster.node(d).disk = originalDisk;
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     expect(
       cluster.run(
         cluster.nowMs + 20_000,
         () => cluster.machine(d).state.kind === 'member' && cluster.checkNeighbors([a, b, c, d]).length === 0,
       ),
     ).toBe(true);
-    expect(memberD()).toMatchObject([{ tokens: oldTokens, nodeId: originalDisk.nodeId, state: 'member' }]);
+    expect(findMembersNamedD()).toMatchObject([{ tokens: oldTokens, nodeId: originalDisk.nodeId, state: 'member' }]);
   });
 
-  test('a node with an old disk finds the cluster by address after all members were replaced', () => {
+  test('a node restarted with an old disk rejoins after all members have been replaced', () => {
     const cluster = createCluster(a, b, c);
     const originalDisk = cluster.node(c).disk;
-    const isIntact = (): boolean =>
+    const areAllMembers = (): boolean =>
       cluster.checkNeighbors([a, b, c]).length === 0 &&
       [a, b, c].every((name) => cluster.machine(name).state.kind === 'member');
     for (const name of [c, a, b]) {
       cluster.wipe(name);
-      cluster.start(name, join([a, b, c].filter((other) => other !== name)));
-      expect(cluster.run(cluster.nowMs + 20_000, isIntact)).toBe(true);
+      cluster.start(name, buildJoinEvent([a, b, c].filter((other) => other !== name)));
+      expect(cluster.run(cluster.nowMs + 20_000, areAllMembers)).toBe(true);
     }
     cluster.crash(c);
     cluster.node(c).disk = originalDisk;
-    cluster.start(c, join([a]));
-    expect(cluster.run(cluster.nowMs + 30_000, isIntact)).toBe(true);
+    cluster.start(c, buildJoinEvent([a]));
+    expect(cluster.run(cluster.nowMs + 30_000, areAllMembers)).toBe(true);
   });
 });
 
@@ -206,7 +209,7 @@ describe('leaving', () => {
     );
   });
 
-  test('a leaving node waits until a majority of the latest voters has the layout that excludes it', () => {
+  test('a leaving node waits until a majority of voters has stored the layout that removes the node', () => {
     const cluster = createCluster(a, b, c, d);
     cluster.dispatch(d, { kind: 'leave' });
     const isRemoved = (): boolean => cluster.node(d).disk.layout?.members.every((member) => member.name !== d) === true;
@@ -214,13 +217,13 @@ describe('leaving', () => {
       cluster.run(cluster.nowMs + 5000, () => {
         if (!cluster.node(d).outcome.left) return false;
         const layout = cluster.node(d).disk.layout;
-        const reported = [a, b, c].filter(
+        const upToDateVoters = [a, b, c].filter(
           (name) =>
             layout?.voters.includes(cluster.node(name).disk.nodeId) &&
             (cluster.node(name).disk.layout?.epoch ?? 0) >= layout.epoch,
         );
         expect(isRemoved()).toBe(true);
-        expect(reported.length).toBeGreaterThan((layout?.voters.length ?? 0) / 2);
+        expect(upToDateVoters.length).toBeGreaterThan((layout?.voters.length ?? 0) / 2);
         return true;
       }),
     ).toBe(true);
@@ -238,7 +241,7 @@ describe('leaving', () => {
       ),
     ).toBe(true);
     cluster.crash(d);
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     expect(cluster.run(cluster.nowMs + 20_000, () => cluster.node(d).outcome.left)).toBe(true);
     expect(cluster.checkNeighbors([a, b, c])).toEqual([]);
   });
@@ -264,14 +267,14 @@ describe('leaving', () => {
         keyBits: ringConfig.keyBits,
       },
     });
-    const isMemberFor = (name: string): boolean =>
+    const isDInLayoutOf = (name: string): boolean =>
       cluster.node(name).disk.layout?.members.some((member) => member.name === d) === true;
-    expect(cluster.run(cluster.nowMs + 5000, () => isMemberFor(a) && isMemberFor(d))).toBe(true);
+    expect(cluster.run(cluster.nowMs + 5000, () => isDInLayoutOf(a) && isDInLayoutOf(d))).toBe(true);
     cluster.run(cluster.nowMs + 10);
     expect(cluster.machine(d).state.kind).toBe('leaving');
-    expect(cluster.run(cluster.nowMs + 20_000, () => !isMemberFor(a) && cluster.machine(d).state.kind === 'left')).toBe(
-      true,
-    );
+    expect(
+      cluster.run(cluster.nowMs + 20_000, () => !isDInLayoutOf(a) && cluster.machine(d).state.kind === 'left'),
+    ).toBe(true);
     expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
   });
 
@@ -286,7 +289,7 @@ describe('leaving', () => {
     expect(cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left)).toBe(true);
     cluster.crash(d);
     cluster.run(cluster.nowMs + 3000);
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     const isMember = (): boolean =>
       cluster.node(a).disk.layout?.members.some((member) => member.name === d && member.state === 'member') === true;
     expect(
@@ -303,7 +306,7 @@ describe('leaving', () => {
     cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left);
     cluster.crash(d);
     cluster.run(cluster.nowMs + 3000);
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     expect(
       cluster.run(
         cluster.nowMs + 5000,
@@ -317,9 +320,9 @@ describe('outages', () => {
   test('a node that missed a layout change fetches the latest layout on restart', () => {
     const cluster = createCluster(a, b, c);
     cluster.crash(c);
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     cluster.run(cluster.nowMs + 8000, () => cluster.node(d).outcome.joined);
-    cluster.start(c, join([a]));
+    cluster.start(c, buildJoinEvent([a]));
     expect(cluster.run(cluster.nowMs + 3000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
   });
 
@@ -343,12 +346,12 @@ describe('outages', () => {
     const cluster = createCluster(a, b, c);
     cluster.crash(b);
     cluster.crash(c);
-    cluster.start(d, join([a]));
+    cluster.start(d, buildJoinEvent([a]));
     cluster.run(cluster.nowMs + 15_000);
     expect(getEpoch(cluster, d)).toBe(0);
     expect(cluster.machine(a).pendingChanges.joins).toEqual([d]);
-    cluster.start(b, join([a]));
-    cluster.start(c, join([a]));
+    cluster.start(b, buildJoinEvent([a]));
+    cluster.start(c, buildJoinEvent([a]));
     expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
   });
 });

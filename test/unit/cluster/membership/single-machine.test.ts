@@ -1,4 +1,7 @@
-/** Drives one membership state machine by hand to cover event orderings that randomized runs rarely reach. */
+/**
+ * Drives one membership state machine directly to cover event orderings that randomized runs rarely reach. A layout is
+ * the agreed membership and replica placement; its voters choose the next layout with Paxos.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -29,10 +32,10 @@ const bootstrapLayout = (bootstrapNode: string): Layout =>
     members: NAMES.map((name) => buildJoiningNode(name, '', toNodeId(name))),
   });
 
-class Machine {
+class MachineDriver {
   readonly #membership: Membership;
   #now = 0;
-  #requests = 0;
+  #lastRequestId = 0;
   /** Emitted effects, oldest first. */
   effects: MembershipEffect[] = [];
 
@@ -63,7 +66,7 @@ class Machine {
 
   /** Delivers a request from a peer and returns the request ID. */
   request(from: string, request: MembershipRequest, epoch = 0): number {
-    const id = ++this.#requests;
+    const id = ++this.#lastRequestId;
     this.step({ kind: 'request', id, from: { ...toNodeRef(from), incarnation: 1 }, epoch, request });
     return id;
   }
@@ -89,7 +92,9 @@ class Machine {
     for (const { tag } of writes) this.step({ kind: 'persisted', tag });
   }
 
-  /** Replies to every pending who-are-you request as an empty node with the given bootstrap promise. */
+  /**
+   * Replies to every pending discovery request as an empty node that has promised to follow bootstrap node `promised`.
+   */
   replyToDiscovery(promised: NodeId | null): void {
     const requests = this.effects.filter((effect) => effect.kind === 'send' && effect.request.kind === 'who-are-you');
     this.effects = this.effects.filter((effect) => !requests.includes(effect));
@@ -129,8 +134,8 @@ const BOOTSTRAP_JOIN: MembershipEvent = {
 
 test('retries a failed layout fetch, rotating through the peers that reported the epoch', () => {
   const layout = bootstrapLayout('a:1');
-  const machine = new Machine('b:1', { ...NEW_DISK, layout });
-  const fetches = (): readonly Extract<MembershipEffect, { kind: 'send' }>[] =>
+  const machine = new MachineDriver('b:1', { ...NEW_DISK, layout });
+  const listFetches = (): readonly Extract<MembershipEffect, { kind: 'send' }>[] =>
     machine.effects.flatMap((effect) =>
       effect.kind === 'send' && effect.request.kind === 'layout-fetch' ? [effect] : [],
     );
@@ -144,15 +149,15 @@ test('retries a failed layout fetch, rotating through the peers that reported th
     });
   for (const failure of ['no-reply', 'not-sent', 'no-reply'] as const) {
     machine.tick(100);
-    machine.step({ kind: 'no-reply', tag: fetches().at(-1)?.tag ?? 0, failure, detail: '' });
+    machine.step({ kind: 'no-reply', tag: listFetches().at(-1)?.tag ?? 0, failure, detail: '' });
   }
-  expect(fetches().map(({ target }) => target.advertise)).toEqual(['a:1', 'c:1', 'a:1']);
+  expect(listFetches().map(({ target }) => target.advertise)).toEqual(['a:1', 'c:1', 'a:1']);
 });
 
 test('a node readmitted by a stale join request gossips that it is alive', () => {
   const current = bootstrapLayout('a:1');
   const remaining = current.members.filter(({ name }) => name !== 'b:1');
-  const machine = new Machine('b:1', { ...NEW_DISK, layout: current });
+  const machine = new MachineDriver('b:1', { ...NEW_DISK, layout: current });
   const adopt = (layout: Layout): void => {
     machine.step({ kind: 'layout-seen', layout });
     machine.persist();
@@ -182,7 +187,7 @@ test('a node readmitted by a stale join request gossips that it is alive', () =>
 
 describe('a voter', () => {
   const layout = bootstrapLayout('a:1');
-  const voter = (): Machine => new Machine('b:1', { ...NEW_DISK, layout });
+  const voter = (): MachineDriver => new MachineDriver('b:1', { ...NEW_DISK, layout });
   // In layout ballots, the `hlc` field holds a round counter, not a timestamp.
   const ballot = { epoch: 2, hlc: 7, nodeId: toNodeId('a:1') };
   const value = planNextLayout(
@@ -222,7 +227,7 @@ describe('a voter', () => {
     expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'rejected' });
   });
 
-  test('does not vote for the duration of recoverFenceMs after agreeing to a forced recovery', () => {
+  test('suspends normal voting for recoverFenceMs after agreeing to a forced recovery', () => {
     const machine = voter();
     expect(
       machine.findReply(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
@@ -236,7 +241,7 @@ describe('a voter', () => {
     expect(machine.findReply(id)).toMatchObject({ state: 'promised' });
   });
 
-  test('rejects a recovery whose ballot is not its latest promise', () => {
+  test('rejects a forced recovery whose ballot differs from the latest promised ballot', () => {
     const machine = voter();
     const recoveredLayout = {
       ...layout,
@@ -261,7 +266,7 @@ describe('a voter', () => {
 
 describe('bootstrap', () => {
   test('the bootstrap node waits for a promise from every initial node', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(BOOTSTRAP_JOIN);
     for (const promised of [null, toNodeId('x:1'), null]) {
       machine.replyToDiscovery(promised);
@@ -275,8 +280,8 @@ describe('bootstrap', () => {
     expect(machine.epoch).toBe(1);
   });
 
-  test('a node reveals its promise only once it is durable', () => {
-    const machine = new Machine('b:1');
+  test('a node reports its promise only after the promise is durable', () => {
+    const machine = new MachineDriver('b:1');
     machine.step(BOOTSTRAP_JOIN);
     machine.replyToDiscovery(null);
     expect(machine.writes('save-bootstrap-node')).toHaveLength(1);
@@ -287,7 +292,7 @@ describe('bootstrap', () => {
   });
 
   test("after promising, a node accepts its first layout only from the bootstrap node's cluster", () => {
-    const machine = new Machine('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
+    const machine = new MachineDriver('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
     machine.step(BOOTSTRAP_JOIN);
     machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('c:1') });
     machine.request('c:1', {
@@ -311,24 +316,24 @@ describe('a node that finds no cluster', () => {
     whenMember: 'stay',
     timeoutMs: null,
   });
-  const warnings = (machine: Machine) =>
+  const listWarnings = (machine: MachineDriver) =>
     machine.effects.flatMap((effect) => (effect.kind === 'log' && effect.level === 'warn' ? [effect.fields] : []));
 
   test('does not bootstrap unless it is an initial node, and warns once about --join', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(joinEvent(['b:1']));
     for (let i = 0; i < 40; i++) {
       machine.replyToDiscovery(null);
       machine.tick();
     }
     expect(machine.epoch).toBe(0);
-    expect(warnings(machine)).toEqual([
+    expect(listWarnings(machine)).toEqual([
       { detail: 'searching for a cluster through b:1', advice: expect.stringContaining('--bootstrap-expect') },
     ]);
   });
 
   test('logs the unreachable seed and the likely cause', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(joinEvent(['b:1']));
     for (let i = 0; i < 40; i++) {
       const sent = machine.effects.filter((effect) => effect.kind === 'send');
@@ -337,7 +342,7 @@ describe('a node that finds no cluster', () => {
         machine.step({ kind: 'no-reply', tag, failure: 'not-sent', detail: 'the secrets differ' });
       machine.tick();
     }
-    expect(warnings(machine)).toEqual([
+    expect(listWarnings(machine)).toEqual([
       {
         detail: 'searching for a cluster through b:1; no response from b:1: the secrets differ',
         advice: expect.stringContaining('--cluster-secret-file'),
@@ -346,7 +351,7 @@ describe('a node that finds no cluster', () => {
   });
 
   test('warns if a seed address is an alias for the node itself', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(joinEvent(['10.0.0.1:1', 'b:1']));
     const [sendEffect] = machine.effects.filter((effect) => effect.kind === 'send');
     const reply: WhoAreYouReply = {
@@ -366,7 +371,7 @@ describe('a node that finds no cluster', () => {
       reply,
     });
     for (let i = 0; i < 20; i++) machine.tick();
-    expect(warnings(machine)).toMatchObject([
+    expect(listWarnings(machine)).toMatchObject([
       { detail: expect.stringContaining('10.0.0.1:1 is this node, which --join must list as a:1') },
     ]);
   });
@@ -374,7 +379,7 @@ describe('a node that finds no cluster', () => {
 
 describe('a node whose name is taken by another node', () => {
   const [self, voter] = ['c:1', 'a:1'];
-  const stable = (epoch: number, nodeId: NodeId): Layout => {
+  const buildLayout = (epoch: number, nodeId: NodeId): Layout => {
     const layout = bootstrapLayout(voter);
     return {
       ...layout,
@@ -383,18 +388,18 @@ describe('a node whose name is taken by another node', () => {
     };
   };
   const other = toNodeId('another disk of c:1');
-  const announce = (machine: Machine, layout: Layout): void => {
+  const announce = (machine: MachineDriver, layout: Layout): void => {
     machine.request(voter, { kind: 'layout-announce', layout });
     machine.persist();
   };
 
   test('reclaims the name only once per start, so two live nodes cannot keep replacing each other', () => {
-    const machine = new Machine(self, { ...NEW_DISK, layout: stable(1, toNodeId(self)) });
-    announce(machine, stable(3, other));
+    const machine = new MachineDriver(self, { ...NEW_DISK, layout: buildLayout(1, toNodeId(self)) });
+    announce(machine, buildLayout(3, other));
     expect(machine.state).toBe('joining');
-    announce(machine, stable(5, toNodeId(self)));
+    announce(machine, buildLayout(5, toNodeId(self)));
     expect(machine.state).toBe('member');
-    announce(machine, stable(7, other));
+    announce(machine, buildLayout(7, other));
     expect(machine.state).toBe('replaced');
   });
 });

@@ -9,7 +9,7 @@ import type { NodeStateStore } from '../../../../src/storage/register-store.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
-test('starts as soon as the layout takes effect, without waiting for the retry delay', async () => {
+test('catch-up starts streaming as soon as the new layout takes effect', async () => {
   const { catchUp, joiningNode, transfers } = createFixture();
   const layoutGate = Promise.withResolvers<undefined>();
   joiningNode.views.closed = layoutGate.promise;
@@ -22,7 +22,7 @@ test('starts as soon as the layout takes effect, without waiting for the retry d
   expect(transfers).toEqual(['ok']);
 });
 
-test('retries after a delay if the volume is full', async () => {
+test('catch-up retries after a delay if the volume is full', async () => {
   const { catchUp, joiningNode, transfers, cluster, disk } = createFixture();
   disk.isFull = true;
   catchUp.onLayout(joiningNode.views.view.layout);
@@ -37,7 +37,7 @@ test('retries after a delay if the volume is full', async () => {
   expect(catchUp.progress()).toBe(null);
 });
 
-test('logs the number of pending ranges in the public field arcsLeft', async () => {
+test('catch-up logs the number of pending token ranges (the log field is named arcsLeft)', async () => {
   const { catchUp, joiningNode, call, debug } = createFixture();
   call.mockResolvedValue({ kind: 'not-sent', detail: 'unreachable' });
   catchUp.onLayout(joiningNode.views.view.layout);
@@ -45,7 +45,7 @@ test('logs the number of pending ranges in the public field arcsLeft', async () 
   expect(debug).toHaveBeenCalledWith('Catch-up incomplete; retry scheduled', { epoch: 2, arcsLeft: 1 });
 });
 
-/** Sets up a rebalance in which node d replaces node b and must catch up. */
+/** Sets up a rebalance in which the fourth node replaces the second and must stream its data (catch up). */
 function createFixture() {
   const cluster = new ReplicaRing(4, (ids) =>
     createSingleRangeLayout(

@@ -36,28 +36,28 @@ const findDestroyed = (connections: readonly Connection[]): number[] =>
   connections.flatMap(({ socket }, i) => (socket.isDestroyed ? [i] : []));
 
 describe('connection slots', () => {
-  test('evicts the longest-idle connection of a client that has used its share', () => {
+  test("evicts a client's longest-idle connection when that client reaches its limit", () => {
     const slots = new ConnectionSlots(8);
-    const first = connectMany(slots, 'a', 6);
-    expect(findDestroyed(first)).toEqual([]);
-    first[0]?.slot?.setBusy(true);
-    first[0]?.slot?.setBusy(false);
+    const connections = connectMany(slots, 'a', 6);
+    expect(findDestroyed(connections)).toEqual([]);
+    connections[0]?.slot?.setBusy(true);
+    connections[0]?.slot?.setBusy(false);
     expect(connect(slots, 'a').slot).not.toBeNull();
     expect(connect(slots, 'a').slot).not.toBeNull();
-    expect(findDestroyed(first)).toEqual([1, 2]);
+    expect(findDestroyed(connections)).toEqual([1, 2]);
   });
 
   test('one client cannot take all slots', () => {
     const slots = new ConnectionSlots(100);
-    const greedy = connectMany(slots, 'a', 500);
+    const floodConnections = connectMany(slots, 'a', 500);
     const other = connect(slots, 'b');
     expect(other.slot).not.toBeNull();
     connectMany(slots, 'a', 500);
     expect(other.socket.isDestroyed).toBe(false);
-    expect(greedy.every(({ slot }) => slot !== null)).toBe(true);
+    expect(floodConnections.every(({ slot }) => slot !== null)).toBe(true);
   });
 
-  test('rejects only the client whose connections are all busy', () => {
+  test('rejects a client at its limit if all its connections are busy, but admits other clients', () => {
     const slots = new ConnectionSlots(8);
     connectMany(slots, 'a', 6, true);
     expect(connect(slots, 'a').slot).toBeNull();
@@ -71,7 +71,7 @@ describe('connection slots', () => {
     expect(findDestroyed(connections)).toEqual([1]);
   });
 
-  test('counts an authenticated connection toward its user', () => {
+  test('counts an authenticated connection toward its user instead of its address', () => {
     const slots = new ConnectionSlots(8);
     const authenticated = connect(slots, 'a');
     authenticated.slot?.assignTo('alice');
