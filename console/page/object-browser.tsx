@@ -25,7 +25,7 @@ export function ObjectBrowser({
   readonly folder: string;
   readonly uploads: UploadQueue;
 }): JSX.Element {
-  const [order, setOrder] = useState<SortKey>('name');
+  const [sortKey, setSortKey] = useState<SortKey>('name');
   const [isDescending, setDescending] = useState(false);
   const [filterInput, setFilterInput] = useState('');
   const [filter, setFilter] = useState('');
@@ -34,7 +34,7 @@ export function ObjectBrowser({
   const [dialog, setDialog] = useState<'folder' | 'delete' | null>(null);
   const [isDragOver, setDragOver] = useState(false);
   const fileInput = useRef<HTMLInputElement>(null);
-  const listing = useListing(listEntries, bucket, folder, filter, order, isDescending);
+  const listing = useListing(listEntries, bucket, folder, filter, sortKey, isDescending);
   const { entries, isComplete, error } = listing;
   const versioning = useRequest(() => getVersioning(bucket), [bucket]);
   const isVersioningEnabled = versioning.value === 'Enabled';
@@ -70,7 +70,7 @@ export function ObjectBrowser({
     if (event.dataTransfer !== null && mayWrite)
       readDroppedFiles(event.dataTransfer.items).then(enqueueUploads, showErrorToast);
   };
-  const open = (entry: Entry): void => {
+  const openEntry = (entry: Entry): void => {
     if (entry.isFolder) location.hash = toFolderHash(bucket, entry.key);
     else setDetailsEntry(entry);
   };
@@ -88,7 +88,7 @@ export function ObjectBrowser({
     const objects = keys.map((key) => ({ key }));
     try {
       const deleted = await deleteObjects(bucket, objects);
-      // By the time of an undo, the ID "null" may belong to a new object.
+      // Undo deletes the delete markers. Skip markers with version ID "null": a new object may have reused that ID.
       const markers = deleted.flatMap(({ key, deleteMarkerId }) =>
         deleteMarkerId === null || deleteMarkerId === 'null' ? [] : [{ key, versionId: deleteMarkerId }],
       );
@@ -108,7 +108,8 @@ export function ObjectBrowser({
   const onDelete = (): void => {
     if (selectedEntries.length === 0 || !allowedActions.includes('s3:DeleteObject')) return;
     if (!isVersioningEnabled) return setDialog('delete');
-    // Skip the confirmation only if the delete can still be undone: versioning may have been suspended since loading.
+    // Recheck versioning first. If it was suspended after the page loaded, the delete is permanent and needs
+    // confirmation.
     getVersioning(bucket)
       .then(async (status) => {
         if (status === 'Enabled') return await deleteSelected();
@@ -130,14 +131,14 @@ export function ObjectBrowser({
     <button
       type="button"
       class={`plain sort ${name}`}
-      aria-pressed={order === name}
+      aria-pressed={sortKey === name}
       onClick={() => {
-        setDescending(order === name && !isDescending);
-        setOrder(name);
+        setDescending(sortKey === name && !isDescending);
+        setSortKey(name);
       }}
     >
       {label}
-      {order === name ? (isDescending ? ' ↓' : ' ↑') : ''}
+      {sortKey === name ? (isDescending ? ' ↓' : ' ↑') : ''}
     </button>
   );
 
@@ -211,7 +212,7 @@ export function ObjectBrowser({
         entries={entries}
         selected={selected}
         onSelect={setSelected}
-        onOpen={open}
+        onOpen={openEntry}
         onDelete={onDelete}
       />
       {entries.length === 0 && isComplete && error === '' && (
@@ -235,7 +236,7 @@ export function ObjectBrowser({
           onChange={listing.reload}
         />
       )}
-      {dialog === 'folder' && <NewFolder bucket={bucket} folder={folder} onClose={() => setDialog(null)} />}
+      {dialog === 'folder' && <NewFolderDialog bucket={bucket} folder={folder} onClose={() => setDialog(null)} />}
       {dialog === 'delete' && (
         <Dialog title="Delete" onClose={() => setDialog(null)}>
           <ActionForm action={deleteSelected} label="Delete permanently" isDanger>
@@ -277,7 +278,7 @@ export function Breadcrumbs({ bucket, folder }: { readonly bucket: string; reado
 }
 
 /** A folder is only a key prefix, so this navigates to it without storing anything. */
-function NewFolder({
+function NewFolderDialog({
   bucket,
   folder,
   onClose,

@@ -1,4 +1,7 @@
-/** Request sequences of the smoke and read-your-writes scenarios. */
+/**
+ * Request sequences ("user journeys") of the smoke and read-your-writes scenarios. A `generation` is the sequence
+ * number of a write to a key, and determines the payload of that write.
+ */
 import type { ReadResult, WriteResult } from './responses.ts';
 import { KeyChecker, type ExpectedDigest, type CheckResult } from './key-checker.ts';
 import { payload } from './payload.ts';

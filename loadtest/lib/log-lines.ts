@@ -1,12 +1,13 @@
 /**
- * Log lines that k6 scripts emit for the runner, chiefly the acknowledged writes that `verify` reads back. Fields are
- * space-separated, so keys must not contain spaces. Only the newest version of each key is kept, and a key is dropped
- * once a delete may have been applied.
+ * Log lines that k6 scripts emit for the load test runner. Most record acknowledged writes, which the `verify` scenario
+ * reads back. Fields are space-separated, so keys must not contain spaces.
  */
 import { compareVersions } from './responses.ts';
 
+/** Logged once the scenario has finished preloading objects. */
 export const PREPARED_LINE = 'prepared';
 
+/** `generation` is the sequence number of the write to this key, and determines its payload. */
 export type AcknowledgedWrite = readonly [key: string, generation: number, version: string];
 
 export function formatAckedLine(key: string, generation: number, version: string): string {
@@ -46,6 +47,7 @@ export class RejectionCounter {
   }
 }
 
+/** Collects the newest acknowledged write of each key. Omits keys that may have been deleted. */
 export class AcknowledgedWrites {
   readonly #newest = new Map<string, AcknowledgedWrite>();
   readonly #removed = new Set<string>();

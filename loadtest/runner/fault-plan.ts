@@ -38,11 +38,11 @@ const POLL_MS = 200;
 export async function injectFaults(
   plan: readonly PlannedFault[],
   faults: Faults,
-  consoleFile: string,
+  k6LogFile: string,
   isFinished: () => boolean,
   print: (line: string) => void,
 ): Promise<void> {
-  while (!(await isPrepared(consoleFile))) {
+  while (!(await isPreloadComplete(k6LogFile))) {
     if (isFinished()) return;
     await sleep(POLL_MS);
   }
@@ -57,8 +57,8 @@ export async function injectFaults(
   }
 }
 
-async function isPrepared(consoleFile: string): Promise<boolean> {
-  return (await readFile(consoleFile, 'utf8').catch(() => '')).split('\n').includes(PREPARED_LINE);
+async function isPreloadComplete(k6LogFile: string): Promise<boolean> {
+  return (await readFile(k6LogFile, 'utf8').catch(() => '')).split('\n').includes(PREPARED_LINE);
 }
 
 function sleep(milliseconds: number): Promise<void> {

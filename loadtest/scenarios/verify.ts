@@ -1,6 +1,8 @@
 /**
  * Reads back every write acknowledged in an earlier run. Each object must be intact, at that version or a newer one.
- * KEYS_FILE is a JSON array of [key, generation, version] with the newest acknowledged write of each key.
+ *
+ * KEYS_FILE is a JSON array with the newest acknowledged write of each key, as [key, generation, version]. The
+ * generation is the sequence number of the write, and determines the expected payload.
  */
 import { sleep } from 'k6';
 import { SharedArray } from 'k6/data';
@@ -14,9 +16,9 @@ import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
 const { settings, keys } = loadScenario('verify');
-const file = __ENV['KEYS_FILE'] ?? '';
-const acknowledged = new SharedArray('acknowledged', () =>
-  file === '' ? [] : (JSON.parse(open(file)) as AcknowledgedWrite[]),
+const keysFile = __ENV['KEYS_FILE'] ?? '';
+const acknowledgedWrites = new SharedArray('acknowledged', () =>
+  keysFile === '' ? [] : (JSON.parse(open(keysFile)) as AcknowledgedWrite[]),
 );
 const store = new GatewayStore();
 const MAX_ATTEMPTS = 30;
@@ -25,23 +27,23 @@ export const options = buildOptions(
   {
     main: {
       executor: 'shared-iterations',
-      vus: Math.max(1, Math.min(settings.users, acknowledged.length)),
-      iterations: Math.max(1, acknowledged.length),
+      vus: Math.max(1, Math.min(settings.users, acknowledgedWrites.length)),
+      iterations: Math.max(1, acknowledgedWrites.length),
       maxDuration: `${settings.secondsMax}s`,
       exec: 'verify',
     },
   },
   reportRequests('scenario:main'),
-  { unread_objects: ['count==0'], 'iterations{scenario:main}': [`count==${acknowledged.length}`] },
+  { unread_objects: ['count==0'], 'iterations{scenario:main}': [`count==${acknowledgedWrites.length}`] },
 );
 
 export function setup(): SetupData {
-  if (acknowledged.length === 0) throw new Error('KEYS_FILE contains no acknowledged writes');
+  if (acknowledgedWrites.length === 0) throw new Error('KEYS_FILE contains no acknowledged writes');
   return prepare(keys, 0);
 }
 
 export async function verify(): Promise<void> {
-  const entry = acknowledged[exec.scenario.iterationInTest];
+  const entry = acknowledgedWrites[exec.scenario.iterationInTest];
   if (entry === undefined) return;
   const [key, generation, version] = entry;
   const checker = new KeyChecker(key, expectedDigest, { isExclusive: false, initial: generation });
@@ -58,4 +60,4 @@ export async function verify(): Promise<void> {
 
 export { observe } from '../k6/observer.ts';
 export const handleSummary = (data: unknown): Record<string, string> =>
-  summarize('verify', data, { notes: [`${acknowledged.length} acknowledged objects`] });
+  summarize('verify', data, { notes: [`${acknowledgedWrites.length} acknowledged objects`] });

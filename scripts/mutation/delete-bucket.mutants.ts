@@ -1,4 +1,9 @@
-/** DeleteBucket, and requests that outlive their bucket. */
+/**
+ * Injected bugs in DeleteBucket and in requests that race with it, each as [description, original code, replacement].
+ *
+ * DeleteBucket marks the bucket "closing", lists it to check that it is empty, and then deletes it. A concurrent write
+ * cancels the deletion by reopening the bucket.
+ */
 import { mutantsOf, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -14,10 +19,10 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/objects/buckets.ts',
     ['test/unit/model/objects/delete-bucket.test.ts', 'test/unit/model/objects/races.test.ts'],
     [
-      ['objects are ignored', '[`${name}/`,', '['],
-      ['noncurrent versions are ignored', ', `${VERSION_PREFIX}${name}/`]', ']'],
+      ['the emptiness check ignores current objects', '[`${name}/`,', '['],
+      ['the emptiness check ignores noncurrent versions', ', `${VERSION_PREFIX}${name}/`]', ']'],
       ['a bucket that is not empty is deleted', 'if (!(await this.#isEmpty(name)))', 'if (false)'],
-      ['a bucket that is not empty stays closed', 'await this.#reopen(name); throw error;', 'throw error;'],
+      ['a non-empty bucket is not reopened', 'await this.#reopen(name); throw error;', 'throw error;'],
       ['a bucket reopened before the listing is deleted', "parseBucket(closing).state !== 'closing'", 'false'],
       [
         'a bucket reopened after the listing is deleted',
@@ -30,7 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
         'if (document === null) return false;',
         'if (document === null) return true;',
       ],
-      ['a write does not reopen a stalled deletion', 'return await this.#reopen(name);', 'return true;'],
+      ['a write does not cancel a stalled deletion', 'return await this.#reopen(name);', 'return true;'],
       ['a write is acknowledged although reopening failed', 'return reopened !== null;', 'return true;'],
       ['an update applies to a re-created bucket', 'document.createdMs !== target.createdMs', 'false'],
       [
@@ -48,7 +53,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['an authorization applies to a re-created bucket', 'bucketCreatedMs === bucket.createdMs', 'true'],
       ['a version of another bucket is deleted', "if (bucket === 'gone') throw toDhtError(NO_BUCKET);", ''],
       ['a version of another bucket is updated', "(await this.#findBucket(authz)) === 'gone'", 'false'],
-      ['a write is not confirmed', '!(await buckets.confirmExists(bucket.name))', 'false'],
+      ['a write does not recheck that its bucket exists', '!(await buckets.confirmExists(bucket.name))', 'false'],
       ['a rollback deletes another object', "{ kind: 'version', versions: [version] }", "{ kind: 'none' }"],
       ['a rollback deletes another null version', 'getVersionHlc(record) === version.hlc', 'true'],
     ],

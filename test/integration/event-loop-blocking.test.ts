@@ -24,7 +24,7 @@ beforeAll(async () => {
 afterEach(() => void jest.restoreAllMocks());
 afterAll(() => gateway.stop());
 
-async function expectSharedRenders(scrape: () => Promise<Response>): Promise<void> {
+async function expectCoalescedScrapes(scrape: () => Promise<Response>): Promise<void> {
   let renders = 0;
   const render = jest.spyOn(PromMeter.prototype, 'text').mockImplementation(() => Promise.resolve(String(++renders)));
   const read = async (): Promise<number> => Number(await (await scrape()).text());
@@ -37,21 +37,21 @@ async function expectSharedRenders(scrape: () => Promise<Response>): Promise<voi
   expect(await read()).toBe(before + 2);
 }
 
-test('concurrent scrapes of the admin port share renders, and later ones are fresh', async () => {
+test('concurrent scrapes of the admin port are coalesced, and a later scrape gets fresh metrics', async () => {
   const fixture = await HttpFixture.start();
-  await expectSharedRenders(() => fixture.fetchAdmin('/metrics')).finally(() => fixture.stop());
+  await expectCoalescedScrapes(() => fixture.fetchAdmin('/metrics')).finally(() => fixture.stop());
 });
 
-test('concurrent scrapes of the canary share renders, and later ones are fresh', async () => {
+test('concurrent scrapes of the canary are coalesced, and a later scrape gets fresh metrics', async () => {
   const metrics = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
   const deps = { clock: new NodeClock(), log: silentLog, metrics, requestIds: new RequestIds(new NodeRandom()) };
   const server = createServer(createMetricsApp(deps)).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
-  await expectSharedRenders(() => fetch(`http://127.0.0.1:${port}/metrics`)).finally(() => server.close());
+  await expectCoalescedScrapes(() => fetch(`http://127.0.0.1:${port}/metrics`)).finally(() => server.close());
 });
 
-test('concurrent cluster health checks share evaluations', async () => {
+test('concurrent cluster health checks are coalesced', async () => {
   const evaluate = jest.spyOn(FakeNode.prototype, 'clusterHealth');
   const fixture = await HttpFixture.start({ service: new FakeNode() });
   await Promise.all(Array.from({ length: SCRAPES }, async () => (await fixture.fetchAdmin('/healthz/cluster')).text()));
@@ -73,7 +73,7 @@ function watchParser(): () => number {
   return () => maxChars;
 }
 
-test('DeleteObjects parses 1000 fully escaped keys in slices', async () => {
+test('DeleteObjects yields to the event loop while parsing 1000 XML-escaped keys', async () => {
   const getMaxCharsPerTick = watchParser();
   const objects = Array.from({ length: 1000 }, (_, i) => `<Object><Key>${i}${'&#65;'.repeat(200)}</Key></Object>`);
   const response = await gateway.send('POST', '/files?delete', { body: `<Delete>${objects.join('')}</Delete>` });
@@ -85,7 +85,7 @@ test.each([
   ['POST', '/files/a?uploadId=1', 'CompleteMultipartUpload'],
   ['PUT', '/files?lifecycle', 'LifecycleConfiguration'],
   ['PUT', '/files?acl', 'AccessControlPolicy'],
-])('%s %s parses its body in slices', async (method, path, root) => {
+])('%s %s yields to the event loop while parsing its body', async (method, path, root) => {
   const getMaxCharsPerTick = watchParser();
   const response = await gateway.send(method, path, { body: `<${root}>${'&#65;'.repeat(100_000)}</${root}>` });
   expect(response.text).toContain('must not contain text');

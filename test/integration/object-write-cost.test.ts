@@ -1,4 +1,6 @@
-/** Garbage collection and disk sync cost per object. Counted rather than timed, so machine speed does not matter. */
+/**
+ * Measures V8 garbage collections and fsyncs per object. Uses counts, not timings, so machine speed does not matter.
+ */
 import { randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -9,18 +11,18 @@ import type { Counts } from './instrumented-node.ts';
 const LARGE_OBJECT_COUNT = 4;
 const BODY = randomBytes(64 * 2 ** 20);
 /**
- * Major collections per large object, on the coordinator and on the replica. V8 counts buffer memory toward GC
- * pressure, so unless buffers are freed explicitly both nodes run ten or more.
+ * Limit on major GCs per large object, as [coordinator, replica]. V8 counts buffer memory toward GC pressure, so each
+ * node would run ten or more if buffers were not freed explicitly.
  */
-const MAX_COLLECTIONS = [4, 8];
-/** Per large object, including node startup. */
+const MAX_MAJOR_GCS = [4, 8];
+/** Limit on fsyncs per large object, including those of node startup. */
 const MAX_SYNCS = 40;
 
 const SMALL_OBJECT_COUNT = 1000;
-/** Total for startup and a PUT and GET of every small object. Twice the measured value. */
-const MAX_SCAVENGES = 60;
+/** Limit on minor GCs for startup plus a PUT and GET of every small object. Twice the measured value. */
+const MAX_MINOR_GCS = 60;
 
-/** Runs `work` against the first node of a two-node cluster and returns the counts of both nodes. */
+/** Runs `work` against the first node of a two-node cluster and returns the GC and fsync counts of both nodes. */
 async function measureCounts(work: (node: RealNode) => Promise<void>): Promise<readonly Counts[]> {
   const cluster = await RealRing.create();
   try {
@@ -45,19 +47,19 @@ async function measureCounts(work: (node: RealNode) => Promise<void>): Promise<r
   }
 }
 
-test('a 64 MiB PUT causes few major collections and disk syncs on each node', async () => {
+test('a 64 MiB PUT causes few major GCs and fsyncs on each node', async () => {
   const counts = await measureCounts(async (node) => {
     for (let i = 0; i < LARGE_OBJECT_COUNT; i++)
       expect((await fetch(node.objectUrl(`large-${i}`), { method: 'PUT', body: BODY })).status).toBe(201);
   });
   for (const [i, { collections, syncs }] of counts.entries()) {
-    expect(collections / LARGE_OBJECT_COUNT).toBeLessThan(MAX_COLLECTIONS[i] ?? 0);
+    expect(collections / LARGE_OBJECT_COUNT).toBeLessThan(MAX_MAJOR_GCS[i] ?? 0);
     expect(syncs / LARGE_OBJECT_COUNT).toBeLessThan(MAX_SYNCS);
     expect(syncs).toBeGreaterThan(0);
   }
 }, 60_000);
 
-test('a 4 KiB PUT causes one disk sync and few allocations on each node', async () => {
+test('a 4 KiB PUT causes one fsync and few allocations on each node', async () => {
   const body = BODY.subarray(0, 4096);
   const counts = await measureCounts(async (node) => {
     for (let i = 0; i < SMALL_OBJECT_COUNT; i++) {
@@ -68,6 +70,6 @@ test('a 4 KiB PUT causes one disk sync and few allocations on each node', async 
   for (const { scavenges, syncs } of counts) {
     expect(syncs / SMALL_OBJECT_COUNT).toBeGreaterThanOrEqual(1);
     expect(syncs / SMALL_OBJECT_COUNT).toBeLessThan(1.5);
-    expect(scavenges).toBeLessThan(MAX_SCAVENGES);
+    expect(scavenges).toBeLessThan(MAX_MINOR_GCS);
   }
 }, 120_000);

@@ -18,17 +18,17 @@ beforeAll(async () => {
 });
 afterAll(() => gateway.stop());
 
-const form = (fields: Readonly<Record<string, string>>, filename: string): string =>
+const buildForm = (fields: Readonly<Record<string, string>>, filename: string): string =>
   Object.entries(fields)
     .map(([name, value]) => `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n${value}\r\n`)
     .join('') +
   `--b\r\nContent-Disposition: form-data; name="file"; filename="${filename}"\r\n\r\n${'x'.repeat(99)}\r\n--b--`;
 
-function signedForm(name: string): string {
+function buildSignedForm(name: string): string {
   const conditions = [{ bucket: name }, { key: 'a' }];
   const policy = btoa(JSON.stringify({ expiration: '2099-01-01T00:00:00Z', conditions }));
   const signature = createHmac('sha1', `secret-of-the-${name}-key`).update(policy).digest('base64');
-  return form({ key: 'a', AWSAccessKeyId: `${name}-key`, policy, signature }, 'a');
+  return buildForm({ key: 'a', AWSAccessKeyId: `${name}-key`, policy, signature }, 'a');
 }
 
 /** `name` is used for both the bucket and the user. */
@@ -36,9 +36,9 @@ const REQUESTS = {
   PutObject: (name) => ['PUT', `/${name}/a`, 'replaced'],
   PutBucketPolicy: (name) => ['PUT', `/${name}?policy=`, buildPolicy('*', name)],
   DeleteObjects: (name) => ['POST', `/${name}?delete=`, '<Delete><Object><Key>a</Key></Object></Delete>'],
-  PostObject: (name) => ['POST', `/${name}`, signedForm(name)],
+  PostObject: (name) => ['POST', `/${name}`, buildSignedForm(name)],
   'a /v1 PUT': (name) => ['PUT', `/v1/objects/${name}/a`, 'replaced'],
-  'a /v1 form': (name) => ['POST', '/v1/objects', form({}, `${name}/a`)],
+  'a /v1 form': (name) => ['POST', '/v1/objects', buildForm({}, `${name}/a`)],
   PutUser: (name) => ['PUT', `/v1/users/${name}`, '{"roles":["own"]}'],
 } satisfies Record<string, (name: string) => Request>;
 
@@ -51,11 +51,11 @@ function buildPolicy(Principal: string, bucket: string): string {
 async function sendWithRevocation(
   name: string,
   operation: keyof typeof REQUESTS,
-  revoked: Revocation,
+  revocation: Revocation,
 ): Promise<boolean> {
   const saveUser = (permissions: readonly UserPermission[], roles: readonly Role[] = []): Promise<void> =>
     gateway.identities.saveUser(
-      // `rights` is the API's field name for permissions.
+      // In the API, `rights` means permissions and the role "own" means admin.
       { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles },
       'any',
     );
@@ -63,8 +63,8 @@ async function sendWithRevocation(
   const credential = await gateway.addUser(name);
   await gateway.send('PUT', `/${name}`);
   await gateway.send('PUT', `/${name}/a`, { body: 'original' });
-  if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
-  else await saveUser(initialPermissions, revoked === 'role' ? ['own'] : []);
+  if (revocation === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
+  else await saveUser(initialPermissions, revocation === 'role' ? ['own'] : []);
 
   const [method, target, body] = REQUESTS[operation](name);
   const [path = '', query = ''] = target.split('?');
@@ -88,9 +88,9 @@ async function sendWithRevocation(
   });
   pendingRequest.write(body.slice(0, -1));
   await sleep(500);
-  if (revoked === 'key') await gateway.identities.deleteKey(credential.id);
-  else if (revoked === 'policy') await gateway.send('DELETE', `/${name}?policy`);
-  else await saveUser(revoked === 'grant' ? ['read'] : [...initialPermissions, 'read']);
+  if (revocation === 'key') await gateway.identities.deleteKey(credential.id);
+  else if (revocation === 'policy') await gateway.send('DELETE', `/${name}?policy`);
+  else await saveUser(revocation === 'grant' ? ['read'] : [...initialPermissions, 'read']);
   await Promise.race([outcome, sleep(5_000)]);
   pendingRequest.end(body.slice(-1));
   return await outcome;
@@ -100,14 +100,14 @@ test('an in-flight request succeeds only if its access was not revoked', async (
   const operations = (Object.keys(REQUESTS) as (keyof typeof REQUESTS)[]).filter((name) => name !== 'PutUser');
   const cases = [
     ...operations.flatMap((operation) =>
-      (['key', 'grant', 'policy', 'none'] as const).map((revoked) => [operation, revoked] as const),
+      (['key', 'grant', 'policy', 'none'] as const).map((revocation) => [operation, revocation] as const),
     ),
     ['PutUser', 'role'] as const,
   ];
   const outcomes = await Promise.all(
-    cases.map(([operation, revoked], i) => sendWithRevocation(`case${i}`, operation, revoked)),
+    cases.map(([operation, revocation], i) => sendWithRevocation(`case${i}`, operation, revocation)),
   );
-  expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revoked]) => revoked === 'none'));
+  expect(cases.filter((_, i) => outcomes[i])).toEqual(cases.filter(([, revocation]) => revocation === 'none'));
 }, 30_000);
 
 test('a queued DeleteObjects does not block other users, and fails if its grant is revoked', async () => {
@@ -168,7 +168,11 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
   const gate = Promise.withResolvers<void>();
   let queuedCount = 0;
   const run = Object.getOwnPropertyDescriptor(FairSemaphore.prototype, 'run')?.value as FairSemaphore['run'];
-  const list = async (name: string, target: string, revoked: Revocation): Promise<() => Promise<boolean>> => {
+  const prepareListing = async (
+    name: string,
+    target: string,
+    revocation: Revocation,
+  ): Promise<() => Promise<boolean>> => {
     const saveUser = (permissions: readonly UserPermission[]): Promise<void> =>
       gateway.identities.saveUser(
         { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles: [] },
@@ -177,21 +181,25 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
     const credential = await gateway.addUser(name);
     await gateway.send('PUT', `/${name}`);
     await gateway.send('POST', `/${name}/a?uploads`);
-    if (revoked === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
+    if (revocation === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
     else await saveUser(['list', 'read']);
     return async () => {
       const response = gateway.send('GET', target.replace('NAME', name), { credential }).catch(() => null);
       while (queuedCount < cases.length) await sleep(10);
-      if (revoked === 'key') await gateway.identities.deleteKey(credential.id);
-      if (revoked === 'grant') await saveUser(['read']);
-      if (revoked === 'policy') await gateway.send('DELETE', `/${name}?policy`);
+      if (revocation === 'key') await gateway.identities.deleteKey(credential.id);
+      if (revocation === 'grant') await saveUser(['read']);
+      if (revocation === 'policy') await gateway.send('DELETE', `/${name}?policy`);
       return (await response)?.status === 200;
     };
   };
   const cases = ['/NAME', '/NAME?versions', '/NAME?uploads', '/v1/objects?prefix=NAME%2F', '/', '/v1/buckets']
-    .flatMap((target) => (['none', 'key', 'grant', 'policy'] as const).map((revoked) => ({ target, revoked })))
-    .filter(({ target, revoked }) => target.includes('NAME') || revoked !== 'policy');
-  const starts = await Promise.all(cases.map(({ target, revoked }, i) => list(`listing${i}`, target, revoked)));
+    .flatMap((target) =>
+      (['none', 'key', 'grant', 'policy'] as const).map((revocation) => ({ target, revoked: revocation })),
+    )
+    .filter(({ target, revoked: revocation }) => target.includes('NAME') || revocation !== 'policy');
+  const listingStarters = await Promise.all(
+    cases.map(({ target, revoked: revocation }, i) => prepareListing(`listing${i}`, target, revocation)),
+  );
   const spy = jest.spyOn(FairSemaphore.prototype, 'run').mockImplementation(async function (
     this: FairSemaphore,
     ...args
@@ -200,11 +208,13 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
     await gate.promise;
     return await run.apply(this, args);
   });
-  const outcomes = Promise.all(starts.map((start) => start()));
+  const outcomes = Promise.all(listingStarters.map((start) => start()));
   while (queuedCount < cases.length) await sleep(10);
   await sleep(2_500);
   spy.mockRestore();
   gate.resolve();
   const succeeded = await outcomes;
-  expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revoked }) => revoked === 'none'));
+  expect(cases.filter((_, i) => succeeded[i])).toEqual(
+    cases.filter(({ revoked: revocation }) => revocation === 'none'),
+  );
 }, 30_000);

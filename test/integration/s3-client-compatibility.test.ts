@@ -1,4 +1,6 @@
-/** AWS behavior that minio-go's functional tests and the differential test against MinIO depend on. */
+/**
+ * Tests the AWS behavior that minio-go's functional tests and the MinIO comparison test rely on. /v1 is the native API.
+ */
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
@@ -16,7 +18,7 @@ async function sendForVersionId(method: string, path: string): Promise<string> {
   return String((await gateway.send(method, path)).headers['x-amz-version-id']);
 }
 
-test('a copy of an object without a checksum gets a CRC64NVME', async () => {
+test('a copy of an object without a checksum gets a CRC64NVME checksum', async () => {
   await gateway.send('PUT', '/data/a', { body: '123456789' });
   const { text } = await gateway.send('PUT', '/data/b', { headers: { 'x-amz-copy-source': '/data/a' } });
   expect(text).toContain('<ChecksumCRC64NVME>rosUhgp5mIg=<');
@@ -38,9 +40,9 @@ test('copying an object onto itself can change its checksum algorithm or remove 
 });
 
 test('errors distinguish a delete marker from a missing version', async () => {
-  const missing = await sendForVersionId('PUT', '/data/a');
-  const marker = await sendForVersionId('DELETE', '/data/a');
-  await gateway.send('DELETE', `/data/a?versionId=${missing}`);
+  const missingVersionId = await sendForVersionId('PUT', '/data/a');
+  const deleteMarkerId = await sendForVersionId('DELETE', '/data/a');
+  await gateway.send('DELETE', `/data/a?versionId=${missingVersionId}`);
   const getErrorCodes = async (versionId: string): Promise<unknown[]> => {
     const headers = { 'x-amz-copy-source': `/data/a?versionId=${versionId}` };
     return [
@@ -48,8 +50,8 @@ test('errors distinguish a delete marker from a missing version', async () => {
       (await gateway.send('DELETE', `/data/a?tagging&versionId=${versionId}`)).code,
     ];
   };
-  expect(await getErrorCodes(missing)).toEqual(['NoSuchVersion', 'NoSuchVersion']);
-  expect(await getErrorCodes(marker)).toEqual(['InvalidRequest', 'MethodNotAllowed']);
+  expect(await getErrorCodes(missingVersionId)).toEqual(['NoSuchVersion', 'NoSuchVersion']);
+  expect(await getErrorCodes(deleteMarkerId)).toEqual(['InvalidRequest', 'MethodNotAllowed']);
 });
 
 test('a legal hold that is OFF is reported, and does not prevent deletion', async () => {
@@ -58,7 +60,7 @@ test('a legal hold that is OFF is reported, and does not prevent deletion', asyn
   expect((await gateway.send('DELETE', `/data/a?versionId=${String(headers['x-amz-version-id'])}`)).status).toBe(204);
 });
 
-test("re-creating one's own bucket succeeds only in us-east-1", async () => {
+test('CreateBucket on a bucket that the caller already owns succeeds only in us-east-1', async () => {
   const body =
     '<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint></CreateBucketConfiguration>';
   await gateway.send('PUT', '/again');

@@ -23,7 +23,7 @@ const REPOSITORY_PATH = /(?<![\w.@/<*$}{-])(?:src|test|docs|charts|loadtest|k8s|
 const FILE = /(?<![\w.@/<*$}{-])(?:\.{0,2}\/)?(?:[\w.-]+\/)*[\w.-]+\.(?:ts|md)(?![\w*/-])/g;
 const LINK = /\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)/g;
 
-interface Text {
+interface TextFile {
   readonly file: string;
   readonly text: string;
 }
@@ -66,14 +66,14 @@ const pathExists = (repositoryPath: string): boolean =>
   FILES.some(
     (file) => file === repositoryPath || file.startsWith(`${repositoryPath}/`) || file.startsWith(`${repositoryPath}.`),
   );
-const readTexts = (directories: readonly string[], extension: string): readonly Text[] =>
+const readTexts = (directories: readonly string[], extension: string): readonly TextFile[] =>
   FILES.filter((file) => directories.some((directory) => file.startsWith(directory)) && file.endsWith(extension)).map(
     (file) => ({
       file,
       text: read(file),
     }),
   );
-const CODE = readTexts(['src/', 'test/', 'loadtest/'], '.ts').filter(
+const SOURCE_FILES = readTexts(['src/', 'test/', 'loadtest/'], '.ts').filter(
   ({ file }) => !import.meta.filename.endsWith(file),
 );
 const DOCUMENTS = readTexts([''], '.md');
@@ -119,24 +119,24 @@ function findMissingFiles(text: string): string[] {
 function findBrokenLinks(text: string, file: string): string[] {
   return [...text.matchAll(LINK)].flatMap(([, target = '', anchor]) => {
     const targetFile = target === '' ? file : path.posix.join(path.posix.dirname(file), target);
-    const isAnchored =
+    const hasValidAnchor =
       anchor === undefined ||
       !targetFile.endsWith('.md') ||
       (pathExists(targetFile) && extractAnchors(read(targetFile)).has(anchor));
-    return pathExists(targetFile) && isAnchored ? [] : [`${target}#${anchor ?? ''}`];
+    return pathExists(targetFile) && hasValidAnchor ? [] : [`${target}#${anchor ?? ''}`];
   });
 }
 
-const collectProblems = (texts: readonly Text[], check: (text: string, file: string) => string[]): string[] =>
+const collectProblems = (texts: readonly TextFile[], check: (text: string, file: string) => string[]): string[] =>
   texts.flatMap(({ file, text }) => check(text, file).map((problem) => `${file}: ${problem}`));
 
 describe('citations', () => {
   test('every cited rule, section, invariant and paper exists', () => {
-    expect(collectProblems([...CODE, ...DOCUMENTS], findBrokenCitations)).toEqual([]);
+    expect(collectProblems([...SOURCE_FILES, ...DOCUMENTS], findBrokenCitations)).toEqual([]);
   });
 
   test('every protocol rule and every listed paper is cited', () => {
-    const comments = CODE.map(({ text }) => extractComments(text)).join('\n');
+    const comments = SOURCE_FILES.map(({ text }) => extractComments(text)).join('\n');
     const cited = new Set(findMatches(comments, RULE).map((rule) => rule.toLowerCase()));
     const rules = [...PROTOCOL_ANCHORS].filter((anchor) => /^[rl]\d+$/.test(anchor));
     expect(rules.length).toBeGreaterThanOrEqual(28);
@@ -146,7 +146,7 @@ describe('citations', () => {
   });
 
   test('every mentioned file and link target exists', () => {
-    expect(collectProblems(CODE, (text) => findMissingFiles(extractComments(text)))).toEqual([]);
+    expect(collectProblems(SOURCE_FILES, (text) => findMissingFiles(extractComments(text)))).toEqual([]);
     expect(collectProblems(DOCUMENTS, (text) => findMissingFiles(text.replaceAll(CODE_BLOCK, '')))).toEqual([]);
     expect(collectProblems(DOCUMENTS, findBrokenLinks)).toEqual([]);
   });
@@ -165,7 +165,7 @@ describe('citations', () => {
 });
 
 describe('the rules in docs/internals/protocol.md', () => {
-  /** Rows of the must-fail table, which maps rule flags to tests. */
+  /** Rows of the table that maps each rule flag to the tests that must fail when the rule is disabled. */
   const rows = read('test/simulation/must-fail/README.md')
     .split('\n')
     .filter((line) => line.startsWith('| '))

@@ -8,19 +8,19 @@ const MIN_INTERVAL_MS = 50;
  * stale.
  */
 export function coalesce<T>(clock: Clock, compute: () => T | Promise<T>): () => Promise<T> {
-  let ready: Promise<void> = Promise.resolve();
-  let next: Promise<T> | null = null;
+  let cooldown: Promise<void> = Promise.resolve();
+  let nextRun: Promise<T> | null = null;
   const delay = (): Promise<void> =>
     new Promise((resolve) => {
       clock.after(MIN_INTERVAL_MS, resolve);
     });
   return () => {
-    if (next !== null) return next;
-    next = ready.then(() => {
-      next = null;
+    if (nextRun !== null) return nextRun;
+    nextRun = cooldown.then(() => {
+      nextRun = null;
       return compute();
     });
-    ready = next.then(delay, delay);
-    return next;
+    cooldown = nextRun.then(delay, delay);
+    return nextRun;
   };
 }

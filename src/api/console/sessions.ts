@@ -26,7 +26,7 @@ export interface SessionsDeps {
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
   readonly findKey: (id: string) => Promise<ResolvedAccessKey | null>;
-  /** Whether authentication is disabled. If so, an invalid cookie is not audited as a denied request. */
+  /** Whether authentication is disabled ("open" mode). If so, an invalid cookie is not audited as a denied request. */
   readonly isOpen: () => boolean;
   readonly throttle?: SignInThrottle | undefined;
 }
@@ -68,16 +68,16 @@ export class Sessions {
     return key;
   }
 
-  /** Like `authenticate`, for a request in flight. Leaves its audit entry unchanged. */
+  /** Like `authenticate`, but for a request that is already in flight. Does not change the request's audit entry. */
   recheck(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
     return this.#findSessionKey(req, this.#deps.findKey);
   }
 
   async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['findKey']): Promise<ResolvedAccessKey | null> {
-    const verified = await this.#verifyCookie(req, findKey);
-    if (verified === null) return null;
-    const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + verified.key.id);
-    return document !== null && isRevoked(document.value as RevocationList, verified.session) ? null : verified.key;
+    const cookie = await this.#verifyCookie(req, findKey);
+    if (cookie === null) return null;
+    const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + cookie.key.id);
+    return document !== null && isRevoked(document.value as RevocationList, cookie.session) ? null : cookie.key;
   }
 
   /**
@@ -99,13 +99,13 @@ export class Sessions {
    * @throws DhtError if the revocation may not have been stored.
    */
   async revoke(req: IncomingMessage): Promise<ResolvedAccessKey | null> {
-    const verified = await this.#verifyCookie(req, (id) => this.#findAndAuditKey(req, id));
-    if (verified === null) {
+    const cookie = await this.#verifyCookie(req, (id) => this.#findAndAuditKey(req, id));
+    if (cookie === null) {
       this.#auditInvalidCookie(req);
       return null;
     }
     const { documents, clock } = this.#deps;
-    const { key, session } = verified;
+    const { key, session } = cookie;
     const name = REVOKED_SESSIONS_PREFIX + key.id;
     const initialList: RevocationList = { revokedThroughMs: 0, sessions: [session] };
     for (;;) {
@@ -153,7 +153,7 @@ export class Sessions {
     if (getCookieValue(req.headers) !== '' && !this.#deps.isOpen()) getAudit(req)?.recordInvalidSession();
   }
 
-  /** A throttled attempt is audited as a denial. */
+  /** Applies the sign-in rate limit. A throttled attempt is audited as a denial. */
   async #throttle(req: IncomingMessage, attempt: Parameters<SignInThrottle['check']>[1]): Promise<void> {
     try {
       await this.#deps.throttle?.check(req, attempt);
@@ -186,7 +186,10 @@ function isRevoked({ revokedThroughMs, sessions }: RevocationList, session: Sess
   return session.expiresMs <= revokedThroughMs || sessions.some(({ id }) => id === session.id);
 }
 
-/** Returns null if the session is already revoked. Pruning never revives a session, regardless of clock skew. */
+/**
+ * Adds the session and prunes the list. Returns null if the session is already revoked. Pruned sessions stay revoked
+ * through `revokedThroughMs`, regardless of clock skew.
+ */
 function addRevocation(list: RevocationList, session: Session, nowMs: number): RevocationList | null {
   if (isRevoked(list, session)) return null;
   const newestFirst = [...list.sessions, session].toSorted((a, b) => b.expiresMs - a.expiresMs);

@@ -41,17 +41,16 @@ import { maybeSigned, parseSignature, type Payload, type Signature } from './sig
 
 /**
  * The role that a route requires, by its public name: "see" (viewer) for status, "run" (operator) for membership
- * changes, and "own" (admin) for users and keys. "open" routes expose no user or object data and need no role.
+ * changes, and "own" (admin) for users and keys. "open" means that the route needs no role.
  */
 export type RequiredRole = 'see' | 'run' | 'own' | 'open';
 
 export interface AuthenticatorOptions {
   readonly hosts: HostNames;
-  /** Whether authentication is disabled. */
   readonly isOpen: () => boolean;
   /**
-   * Returns null if `isOpen` is already accurate. Otherwise returns a promise that resolves once it is, or rejects with
-   * a DhtError.
+   * Determines whether authentication is enabled. Returns null if that is already known, and otherwise a promise that
+   * resolves once it is known or rejects with a DhtError.
    */
   readonly resolveAuthMode?: () => Promise<void> | null;
   /** Returns the current contents of the tokens file. */
@@ -100,19 +99,18 @@ export class Authenticator {
   readonly #log: Log;
   readonly #options: AuthenticatorOptions;
   readonly #preAuthenticated = new WeakMap<IncomingMessage, { readonly user: User; readonly reload: LoadUser }>();
-  readonly #exposed = new WeakSet<IncomingMessage>();
+  readonly #externalRequests = new WeakSet<IncomingMessage>();
 
   constructor(log: Log, options: AuthenticatorOptions) {
     this.#log = log;
     this.#options = options;
   }
 
-  /** Starts the request's audit, if it has none yet. Returns undefined if auditing is off. */
+  /** Starts the request's audit entry, unless one exists. Returns undefined if auditing is off. */
   beginAudit(req: IncomingMessage): RequestAudit | undefined {
     return this.#options.audit?.begin(req);
   }
 
-  /** Whether authentication is disabled. */
   get isOpen(): boolean {
     return this.#options.isOpen();
   }
@@ -128,7 +126,7 @@ export class Authenticator {
 
   /** Marks a request forwarded from an externally reachable port. It is treated as if the admin port were exposed. */
   markExposed(req: IncomingMessage): void {
-    this.#exposed.add(req);
+    this.#externalRequests.add(req);
   }
 
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
@@ -171,13 +169,13 @@ export class Authenticator {
         'DHT_ERR_UNAUTHORIZED',
         new S3Error('AccessDenied', 'The request is signed for a bucket.'),
       );
-    // Health and status must be available before the cluster is readable.
+    // Only admin routes wait for `resolveAuthMode`: health and status must work before the cluster is readable.
     const result = await (role === 'own'
       ? this.authenticate(req, requestId)
       : this.#authenticateAndAudit(req, requestId));
     const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
     if (result.kind === 'rejected' && (role !== 'open' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
-    const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#exposed.has(req));
+    const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#externalRequests.has(req));
     const hasRequiredRole = principal !== OPEN_ACCESS_USER && hasRole(principal, role === 'open' ? 'see' : role);
     const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
     if (hasRequiredRole || (isOpen() && !isOperatorNeeded)) return allowDecision;
@@ -298,19 +296,19 @@ export class Authenticator {
     if (expectedOperatorToken !== null && isSameToken(token, expectedOperatorToken))
       return { user: adminUser(OPERATOR), keyId: '' };
     // A secret key must be sent as "ID:SECRET". For a token from the tokens file, the "ID:" prefix is optional.
-    const at = name === null ? token.indexOf(':') : -1;
-    const id = name ?? token.slice(0, Math.max(at, 0));
-    const secret = token.slice(at + 1);
+    const colonIndex = name === null ? token.indexOf(':') : -1;
+    const id = name ?? token.slice(0, Math.max(colonIndex, 0));
+    const secret = token.slice(colonIndex + 1);
     const fileTokenName = findTokenName(secret, gatewayTokens());
-    if (fileTokenName !== null && (at < 0 || fileTokenName === id))
-      return { user: createTokenUser(fileTokenName), keyId: at < 0 ? '' : id };
+    if (fileTokenName !== null && (colonIndex < 0 || fileTokenName === id))
+      return { user: createTokenUser(fileTokenName), keyId: colonIndex < 0 ? '' : id };
     const key = id === '' ? null : await findKey(id);
     if (key === null) return { user: null, keyId: '' };
     return { user: isSameToken(secret, key.secret) ? key.user : null, keyId: id };
   }
 }
 
-/** Looks up the access key that a client names, and records its ID in the request's audit. */
+/** Looks up the access key that a client presents, and records the key ID in the request's audit entry. */
 export async function findAndAuditKey(
   req: IncomingMessage,
   id: string,

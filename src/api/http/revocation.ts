@@ -1,6 +1,6 @@
 /**
- * Closes requests whose access is revoked while they are in flight. A client decides when its body ends, so it could
- * otherwise start a request, stretch the body over days and still have it take effect.
+ * Closes requests whose access is revoked while they are in flight. Otherwise a client could start an upload, send the
+ * body slowly for days, and complete the write long after losing access.
  *
  * @see docs/guides/authorization.md
  */
@@ -9,7 +9,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { getAudit } from './audit-log.ts';
 
 /** Resolves to false if the access has been revoked. */
-type Check = () => Promise<boolean>;
+type AccessCheck = () => Promise<boolean>;
 
 export const RECHECK_INTERVAL_MS = 2_000;
 /**
@@ -18,7 +18,7 @@ export const RECHECK_INTERVAL_MS = 2_000;
  */
 const MAX_FAILED_RECHECKS = 15;
 
-const checksByRequest = new WeakMap<IncomingMessage, Map<string, Check>>();
+const checksByRequest = new WeakMap<IncomingMessage, Map<string, AccessCheck>>();
 
 /** Periodically reruns the request's access checks while `isInFlight` returns true. Call it before authentication. */
 export function closeOnRevocation(
@@ -28,7 +28,7 @@ export function closeOnRevocation(
   isInFlight = (): boolean => !req.complete,
 ): void {
   if (res.closed) return;
-  const checks = new Map<string, Check>();
+  const checks = new Map<string, AccessCheck>();
   checksByRequest.set(req, checks);
   let failures = 0;
   const recheck = async (): Promise<void> => {
@@ -60,9 +60,9 @@ export async function withRechecks(req: IncomingMessage, handle: () => Promise<v
 }
 
 /**
- * Repeats the request's checks once, and closes the connection if its access has been revoked.
+ * Reruns the request's access checks once, and closes the connection if access has been revoked.
  *
- * @returns False if it has been revoked. Rejects if that cannot be determined.
+ * @returns False if access has been revoked. Rejects if a check fails with an error.
  */
 export async function recheckNow(req: IncomingMessage): Promise<boolean> {
   const results = await Promise.all([...(checksByRequest.get(req)?.values() ?? [])].map((check) => check()));
@@ -73,6 +73,6 @@ export async function recheckNow(req: IncomingMessage): Promise<boolean> {
 }
 
 /** Registers a named access check. Has no effect unless `closeOnRevocation` or `withRechecks` was called first. */
-export function recheckInFlight(req: IncomingMessage, name: string, check: Check): void {
+export function recheckInFlight(req: IncomingMessage, name: string, check: AccessCheck): void {
   checksByRequest.get(req)?.set(name, check);
 }

@@ -1,9 +1,10 @@
 /**
  * Verifies AWS Signature Version 4 and Version 2 in headers, presigned URLs and POST forms. The caller looks up the
- * secret, and the body is verified where it is read.
+ * secret key. The payload hash is verified later, when the body is read.
  *
- * Invariants: the work is linear in the size of the request head, and no x-amz-* header or subresource takes effect
- * unless the signature covers it.
+ * Invariants: CPU time is linear in the size of the request line and headers, and no x-amz-* header or subresource
+ * takes effect unless the signature covers it.
+ *
  * Source: [S3] "Authenticating Requests (AWS Signature Version 4)", "Signing and authenticating REST requests".
  */
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
@@ -75,7 +76,7 @@ const MAX_REGION_LENGTH = 64;
 const MAX_SIGNING_KEYS = 1024;
 const signingKeys = new Map<string, Buffer>();
 
-/** A cheap filter: false means that the request is certainly unsigned. */
+/** A cheap pre-check. Returns false only if the request is unsigned. */
 export function maybeSigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
   return headers.authorization?.startsWith('AWS') === true || url.includes('Signature=');
 }
@@ -133,8 +134,8 @@ function parseV4Header(
     .split(',')
     .filter((field) => field.includes('='))
     .map((field) => {
-      const at = field.indexOf('=');
-      return [field.slice(0, at).trim(), field.slice(at + 1).trim()] as const;
+      const equalsIndex = field.indexOf('=');
+      return [field.slice(0, equalsIndex).trim(), field.slice(equalsIndex + 1).trim()] as const;
     });
   const fields = new Map(entries);
   const scope = parseScope(fields.get('Credential') ?? '');
@@ -148,9 +149,10 @@ function parseV4Header(
     );
   const { headers } = request;
   const timestamp = getRequestTimestamp(headers);
-  const atMs = parseTimestamp(timestamp);
-  if (atMs === null) throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
-  checkSkew(atMs, nowMs);
+  const requestTimeMs = parseTimestamp(timestamp);
+  if (requestTimeMs === null)
+    throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
+  checkSkew(requestTimeMs, nowMs);
   checkScopeDate(scope, timestamp);
   const hasBody = headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0';
   const payloadHash = getHeader(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
@@ -166,21 +168,21 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   const invalid = (detail: string): S3Error => new S3Error('AuthorizationQueryParametersError', detail);
   const scope = parseScope(field('x-amz-credential'));
   const timestamp = field('x-amz-date');
-  const atMs = parseTimestamp(timestamp);
+  const requestTimeMs = parseTimestamp(timestamp);
   const seconds = /^\d{1,9}$/.test(field('x-amz-expires')) ? Number(field('x-amz-expires')) : NaN;
   if (field('x-amz-algorithm') !== ALGORITHM) throw invalid(`X-Amz-Algorithm only supports "${ALGORITHM}".`);
   if (scope === null) throw invalid('X-Amz-Credential must be KEY/DATE/REGION/s3/aws4_request.');
-  if (atMs === null) throw invalid('X-Amz-Date must be a timestamp such as 20261231T235959Z.');
+  if (requestTimeMs === null) throw invalid('X-Amz-Date must be a timestamp such as 20261231T235959Z.');
   if (!(seconds > 0 && seconds <= MAX_PRESIGNED_SECONDS))
     throw new S3Error('AccessDenied', `X-Amz-Expires must be between 1 and ${MAX_PRESIGNED_SECONDS} seconds.`);
-  if (atMs - nowMs > MAX_SKEW_MS) throw new S3Error('AccessDenied', 'The request is not valid yet.');
-  if (atMs + seconds * 1000 < nowMs) throw new S3Error('AccessDenied', 'The request has expired.');
+  if (requestTimeMs - nowMs > MAX_SKEW_MS) throw new S3Error('AccessDenied', 'The request is not valid yet.');
+  if (requestTimeMs + seconds * 1000 < nowMs) throw new S3Error('AccessDenied', 'The request has expired.');
   checkScopeDate(scope, timestamp);
   const signedHeaders = parseSignedHeaders(field('x-amz-signedheaders'));
   if (signedHeaders === null) throw invalid('X-Amz-SignedHeaders must include host and have no duplicates.');
   const { headers } = request;
   const headerHash = getHeader(headers, 'x-amz-content-sha256');
-  // A signed x-amz-content-sha256 header must agree with the query parameter. An unsigned one cannot override it.
+  // If the x-amz-content-sha256 header is signed, it must match the query parameter. Otherwise the parameter wins.
   const signedHeaderHash = signedHeaders.includes('x-amz-content-sha256') ? headerHash : null;
   const payloadHash = field('x-amz-content-sha256') || (headerHash ?? UNSIGNED);
   if (signedHeaderHash !== null && signedHeaderHash !== payloadHash)
@@ -228,15 +230,15 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
 }
 
 /**
- * Yields the canonical requests that clients compute for this request, the most common first. Some sign the target as
- * they send it and others as RFC 3986 encodes it; some collapse tabs as well as spaces.
+ * Yields each canonical request that a client might have signed, the most common first. Some clients sign the path and
+ * query as sent, while others re-encode them per RFC 3986. Some collapse tabs as well as spaces.
  */
 function* generateCanonicalRequests(
   { method, path, headers }: SignedRequest,
   parameters: readonly Parameter[],
   { signedHeaders, payloadHash }: V4Fields,
 ): Generator<Buffer> {
-  // Proxies respond to Expect themselves and remove it, but some clients sign it. It has only one defined value.
+  // Some clients sign the Expect header, but proxies strip it. Restore its only defined value.
   const getHeaderValue = (name: string): string =>
     getHeader(headers, name) ?? (name === 'expect' ? '100-continue' : '');
   const headerLines = signedHeaders.map((name) => `${name}:${getHeaderValue(name)}\n`).join('');
@@ -264,7 +266,7 @@ function buildCanonicalQuery(parameters: readonly Parameter[], encode: (text: st
     .join('&');
 }
 
-/** Re-encodes byte by byte as RFC 3986 does, so that two different byte strings never get the same encoding. */
+/** Re-encodes each byte per RFC 3986. Two different byte strings never get the same encoding. */
 function normalizeEncoding(encoded: string): string {
   return encoded.replace(/%[\da-f]{2}|[^\w.~%-]/gi, (match) => {
     const byte = match.length === 1 ? match.charCodeAt(0) : parseInt(match.slice(1), 16);
@@ -294,7 +296,9 @@ function rejectUnsignedHeaders(
   if (conflictingName !== undefined) throw conflictingValuesError(conflictingName);
 }
 
-/** Returns null without "host", or with a duplicate, which would make the canonical request quadratic in size. */
+/**
+ * Returns null if the list lacks "host" or has duplicates, which could make the canonical request quadratic in size.
+ */
 function parseSignedHeaders(text: string): readonly string[] | null {
   const names = text.toLowerCase().split(';');
   const unique = new Set(names);
@@ -369,8 +373,8 @@ export function buildPresignedQuery(
 // ---------------------------------------------------------------------------------------------------------- version 2
 
 /**
- * The query parameters that version 2 must sign: every parameter that selects an operation or its target, or overrides
- * a response header. Old SDKs do not sign the newer ones, and need version 4 for those operations.
+ * The query parameters that a Version 2 signature must cover: those that select an operation or its target, or override
+ * a response header. Old SDKs do not sign recently added parameters, so they must use Version 4 for those operations.
  */
 const V2_SUBRESOURCES: ReadonlySet<string> = new Set(
   (
@@ -405,9 +409,10 @@ function parseV2Header(
   const amzDate = getHeader(request.headers, 'x-amz-date');
   // Some clients write GMT as an offset.
   const effectiveDate = (amzDate ?? date).replace(/ [+-]0000$/, ' GMT');
-  const atMs = parseHttpDate(effectiveDate) ?? parseTimestamp(effectiveDate);
-  if (atMs === null) throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
-  checkSkew(atMs, nowMs);
+  const requestTimeMs = parseHttpDate(effectiveDate) ?? parseTimestamp(effectiveDate);
+  if (requestTimeMs === null)
+    throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
+  checkSkew(requestTimeMs, nowMs);
   const fields = { keyId, signature, date: amzDate === null ? date : '', isPresigned: false };
   return createV2Signature(request, parameters, fields);
 }
@@ -467,7 +472,8 @@ function buildCanonicalSubresources(parameters: readonly Parameter[]): string {
     .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   for (const [i, { name, value }] of subresources.entries()) {
     if (name === subresources[i - 1]?.name && value !== subresources[i - 1]?.value) throw conflictingValuesError(name);
-    // Values are signed decoded, so "partNumber=1%26uploadId=x" would reuse the signature of two parameters.
+    // Values are decoded before signing, so "partNumber=1%26uploadId=x" would have the same signature as two
+    // parameters.
     const embedded = value.split('&').slice(1);
     if (embedded.some((part) => V2_SUBRESOURCES.has(part.split('=', 1)[0] ?? '')))
       throw new S3Error('AccessDenied', `The value of ${name} is ambiguous in Signature Version 2. Use Version 4.`);
@@ -487,7 +493,7 @@ function buildCanonicalSubresources(parameters: readonly Parameter[]): string {
  */
 export function parseFormSignature(field: (name: string) => string | null): Pick<Signature, 'keyId' | 'verify'> | null {
   const policy = field('policy') ?? '';
-  const payloadIf = (isValid: boolean): Payload | null => (isValid ? { kind: 'unsigned' } : null);
+  const toUnsignedPayloadIfValid = (isValid: boolean): Payload | null => (isValid ? { kind: 'unsigned' } : null);
   const isV2 = field('awsaccesskeyid') !== null || field('signature') !== null;
   const isV4 = field('x-amz-credential') !== null || field('x-amz-signature') !== null;
   if (isV2 && isV4) throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed in a form.');
@@ -498,14 +504,17 @@ export function parseFormSignature(field: (name: string) => string | null): Pick
     const keyId = field('awsaccesskeyid');
     if (keyId === null) throw new S3Error('InvalidArgument', 'The form has a signature but no AWSAccessKeyId.');
     const sign = (secret: string): string => createHmac('sha1', secret).update(policy).digest('base64');
-    return { keyId, verify: (secret) => payloadIf(constantTimeEqual(sign(secret), signature)) };
+    return { keyId, verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)) };
   }
   const scope = parseScope(field('x-amz-credential') ?? '');
   if (scope === null || field('x-amz-algorithm') !== ALGORITHM)
     throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
   const sign = (secret: string): string =>
     createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');
-  return { keyId: scope.keyId, verify: (secret) => payloadIf(constantTimeEqual(sign(secret), signature)) };
+  return {
+    keyId: scope.keyId,
+    verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)),
+  };
 }
 
 // ------------------------------------------------------------------------------------------------------------- shared
@@ -524,8 +533,8 @@ const EMPTY_BODY_CHECKSUMS = new Map(
 );
 
 /**
- * Adds the headers that were sent as signed query parameters. The AWS SDK for JavaScript presigns uploads with the
- * checksum of an empty body, because it has not seen the real one. That placeholder is left out.
+ * Adds the headers that were sent as signed query parameters. Omits the placeholder checksum (that of an empty body)
+ * which the AWS SDK for JavaScript adds to presigned uploads.
  */
 function addQueryHeaders(headers: IncomingHttpHeaders, queryHeaders: IncomingHttpHeaders): IncomingHttpHeaders {
   const isPlaceholder = (name: string, value: string): boolean =>
@@ -539,9 +548,9 @@ function parseParameters(query: string): readonly Parameter[] {
     .split('&')
     .filter((parameter) => parameter !== '')
     .map((parameter) => {
-      const at = parameter.indexOf('=');
-      const rawName = at < 0 ? parameter : parameter.slice(0, at);
-      const rawValue = at < 0 ? '' : parameter.slice(at + 1);
+      const equalsIndex = parameter.indexOf('=');
+      const rawName = equalsIndex < 0 ? parameter : parameter.slice(0, equalsIndex);
+      const rawValue = equalsIndex < 0 ? '' : parameter.slice(equalsIndex + 1);
       return { name: decode(rawName), value: decode(rawValue), rawName, rawValue };
     });
 }
@@ -567,7 +576,7 @@ function conflictingValuesError(name: string): S3Error {
   });
 }
 
-/** Invalid escapes become U+FFFD or stay as they are. The route rejects such a query later. */
+/** Percent-decodes leniently: invalid escapes become U+FFFD or are kept. The handler rejects such a query later. */
 function decode(text: string): string {
   return text
     .replaceAll('+', ' ')
@@ -581,8 +590,8 @@ function getHeader(headers: IncomingHttpHeaders, name: string): string | null {
 
 function getRequestTimestamp(headers: IncomingHttpHeaders): string {
   const headerValue = getHeader(headers, 'x-amz-date') ?? headers.date ?? '';
-  const atMs = TIMESTAMP.test(headerValue) ? null : parseHttpDate(headerValue);
-  return atMs === null ? headerValue : formatTimestamp(atMs);
+  const requestTimeMs = TIMESTAMP.test(headerValue) ? null : parseHttpDate(headerValue);
+  return requestTimeMs === null ? headerValue : formatTimestamp(requestTimeMs);
 }
 
 function formatTimestamp(ms: number): string {
@@ -597,13 +606,13 @@ function parseTimestamp(text: string): number | null {
   return Number.isNaN(ms) ? null : ms;
 }
 
-function checkSkew(atMs: number, nowMs: number): void {
-  if (Math.abs(atMs - nowMs) <= MAX_SKEW_MS) return;
+function checkSkew(requestTimeMs: number, nowMs: number): void {
+  if (Math.abs(requestTimeMs - nowMs) <= MAX_SKEW_MS) return;
   throw new S3Error(
     'RequestTimeTooSkewed',
     "The difference between the request's time and the server's is too large.",
     {
-      details: { RequestTime: new Date(atMs).toISOString(), ServerTime: new Date(nowMs).toISOString() },
+      details: { RequestTime: new Date(requestTimeMs).toISOString(), ServerTime: new Date(nowMs).toISOString() },
     },
   );
 }

@@ -7,8 +7,8 @@ import type { XmlElement, XmlNode } from './xml.ts';
 
 export const MAX_CONFIGURATION_BODY_BYTES = 1024 * 1024;
 /**
- * Limits the combined JSON size of lifecycle rules, CORS rules and tags. All bucket settings share one size-limited
- * record, and this leaves room for a policy and an ACL.
+ * Limit on the combined JSON size of lifecycle rules, CORS rules and tags. All bucket settings share one size-limited
+ * record, so the limit leaves space in that record for a policy and an ACL.
  */
 const MAX_RULES_AND_TAGS_BYTES = 64 * 1024;
 
@@ -50,9 +50,9 @@ function sendConfiguration(
 }
 
 export const createGetHandler =
-  (node: (bucket: Bucket) => XmlNode, notFound: readonly [S3Code, string] | null = null): ResourceHandler =>
+  (toXml: (bucket: Bucket) => XmlNode, notFound: readonly [S3Code, string] | null = null): ResourceHandler =>
   (request, _authz, bucket) =>
-    sendConfiguration(request, node(bucket), notFound);
+    sendConfiguration(request, toXml(bucket), notFound);
 
 export const createDeleteHandler =
   (settings: Partial<BucketSettings>): ResourceHandler =>
@@ -63,10 +63,11 @@ export const createDeleteHandler =
 export function createSizeLimitedChange(
   settings: Partial<BucketSettings>,
 ): (bucket: Bucket) => Partial<BucketSettings> {
-  const measure = ({ lifecycle, cors, tags }: BucketSettings): number =>
+  const getJsonSize = ({ lifecycle, cors, tags }: BucketSettings): number =>
     Buffer.byteLength(JSON.stringify([lifecycle, cors, tags]));
   return (bucket) => {
-    if (measure({ ...bucket, ...settings }) <= Math.max(MAX_RULES_AND_TAGS_BYTES, measure(bucket))) return settings;
+    if (getJsonSize({ ...bucket, ...settings }) <= Math.max(MAX_RULES_AND_TAGS_BYTES, getJsonSize(bucket)))
+      return settings;
     throw new S3Error(
       'MaxMessageLengthExceeded',
       `The lifecycle rules, CORS rules and tags of a bucket are limited to ${MAX_RULES_AND_TAGS_BYTES} bytes in total.`,

@@ -66,7 +66,7 @@ import { uploadPart } from './operations/upload-part.ts';
 export type Handler =
   /** Needs no existing bucket. */
   | { readonly scope: 'service'; readonly action: Action; readonly handle: (request: S3Request) => Promise<void> }
-  /** Runs after the action is authorized on the bucket or object in the request's address. */
+  /** Runs after the action is authorized on the bucket or object that the URL identifies. */
   | { readonly scope: 'resource'; readonly action: Action; readonly handle: ResourceHandler }
   /** Performs its own authorization, because the keys or the credentials are in the body. */
   | { readonly scope: 'body'; readonly handle: (request: S3Request, bucket: Bucket) => Promise<void> | void };
@@ -74,24 +74,27 @@ export type Handler =
 export interface Operation {
   /** As in the S3 API Reference. */
   readonly name: string;
-  /** "METHOD /BUCKET/KEY?subresource", followed by "with INPUT" if that input distinguishes two operations. */
+  /**
+   * For example "GET /BUCKET/KEY?acl". If two operations share a route, a suffix such as " with x-amz-copy-source"
+   * names the header or parameter that selects this one.
+   */
   readonly route: string;
   readonly isWrite: boolean;
   readonly handler: Handler;
   readonly inputs: InputSet;
 }
 
-const COMMON = ['host', 'origin', 'x-amz-expected-bucket-owner', 'x-amz-content-sha256'];
-const VERSION = '?versionId';
-const BYPASS = 'x-amz-bypass-governance-retention';
+const COMMON_INPUTS = ['host', 'origin', 'x-amz-expected-bucket-owner', 'x-amz-content-sha256'];
+const VERSION_ID = '?versionId';
+const BYPASS_GOVERNANCE = 'x-amz-bypass-governance-retention';
 const SSE = 'x-amz-server-side-encryption';
 const SSE_C = `${SSE}-customer-*`;
 const ACL = ['x-amz-acl', 'x-amz-grant-*'];
-const LISTING = ['?prefix', '?delimiter', '?encoding-type'];
+const LISTING_PARAMS = ['?prefix', '?delimiter', '?encoding-type'];
 const WRITE_CONDITIONS = ['if-match', 'if-none-match'];
 const READ_CONDITIONS = [...WRITE_CONDITIONS, 'if-modified-since', 'if-unmodified-since'];
-const READ = [
-  VERSION,
+const READ_INPUTS = [
+  VERSION_ID,
   SSE,
   SSE_C,
   ...READ_CONDITIONS,
@@ -101,7 +104,7 @@ const READ = [
   '?response-*',
   'x-amz-checksum-mode',
 ];
-const BODY = [
+const BODY_HEADERS = [
   'content-length',
   'content-encoding',
   'content-md5',
@@ -110,7 +113,7 @@ const BODY = [
   'x-amz-decoded-content-length',
   'x-amz-trailer',
 ];
-const NEW_OBJECT = [
+const NEW_OBJECT_HEADERS = [
   ...ACL,
   ...['cache-control', 'content-disposition', 'content-encoding', 'content-language', 'content-type', 'expires'],
   ...['x-amz-meta-*', 'x-amz-storage-class', 'x-amz-tagging', 'x-amz-website-redirect-location'],
@@ -126,14 +129,14 @@ const COPY_SOURCE = [
 
 /** The form fields of POST Object that correspond to PutObject headers. */
 const POST_FIELDS = new InputSet([
-  ...NEW_OBJECT,
+  ...NEW_OBJECT_HEADERS,
   'content-md5',
   'x-amz-checksum-*',
   'x-amz-sdk-checksum-algorithm',
   'x-amz-expected-bucket-owner',
 ]);
 
-const requires = (action: Action, handle: ResourceHandler): Handler => ({ scope: 'resource', action, handle });
+const onResource = (action: Action, handle: ResourceHandler): Handler => ({ scope: 'resource', action, handle });
 const onService = (action: Action, handle: (request: S3Request) => Promise<void>): Handler => ({
   scope: 'service',
   action,
@@ -143,7 +146,7 @@ const selfAuthorized = (handle: Extract<Handler, { scope: 'body' }>['handle']): 
 
 function define(name: string, route: string, handler: Handler, inputs: readonly string[] = []): Operation {
   const subresource = /\?\S+/.exec(route)?.[0];
-  const allInputs = [...COMMON, ...inputs, ...(subresource === undefined ? [] : [subresource])];
+  const allInputs = [...COMMON_INPUTS, ...inputs, ...(subresource === undefined ? [] : [subresource])];
   return { name, route, isWrite: /^(?:PUT|POST|DELETE)/.test(route), handler, inputs: new InputSet(allInputs) };
 }
 
@@ -156,189 +159,193 @@ export const OPERATIONS: readonly Operation[] = [
     '?bucket-region',
   ]),
   define('CreateBucket', 'PUT /BUCKET', onService('s3:CreateBucket', createBucket), [
-    ...BODY,
+    ...BODY_HEADERS,
     ...ACL,
     'x-amz-bucket-object-lock-enabled',
     'x-amz-object-ownership',
     'x-amz-bucket-namespace',
   ]),
-  define('HeadBucket', 'HEAD /BUCKET', requires('s3:ListBucket', headBucket)),
-  define('DeleteBucket', 'DELETE /BUCKET', requires('s3:DeleteBucket', deleteBucket)),
-  define('GetBucketLocation', 'GET /BUCKET?location', requires('s3:GetBucketLocation', getBucketLocation)),
+  define('HeadBucket', 'HEAD /BUCKET', onResource('s3:ListBucket', headBucket)),
+  define('DeleteBucket', 'DELETE /BUCKET', onResource('s3:DeleteBucket', deleteBucket)),
+  define('GetBucketLocation', 'GET /BUCKET?location', onResource('s3:GetBucketLocation', getBucketLocation)),
 
   // Listings.
-  define('ListObjects', 'GET /BUCKET', requires('s3:ListBucket', listObjects), [...LISTING, '?max-keys', '?marker']),
-  define('ListObjectsV2', 'GET /BUCKET with ?list-type', requires('s3:ListBucket', listObjectsV2), [
-    ...LISTING,
+  define('ListObjects', 'GET /BUCKET', onResource('s3:ListBucket', listObjects), [
+    ...LISTING_PARAMS,
+    '?max-keys',
+    '?marker',
+  ]),
+  define('ListObjectsV2', 'GET /BUCKET with ?list-type', onResource('s3:ListBucket', listObjectsV2), [
+    ...LISTING_PARAMS,
     '?max-keys',
     '?continuation-token',
     '?fetch-owner',
     '?start-after',
     '?list-type',
   ]),
-  define('ListObjectVersions', 'GET /BUCKET?versions', requires('s3:ListBucketVersions', listObjectVersions), [
-    ...LISTING,
+  define('ListObjectVersions', 'GET /BUCKET?versions', onResource('s3:ListBucketVersions', listObjectVersions), [
+    ...LISTING_PARAMS,
     '?max-keys',
     '?key-marker',
     '?version-id-marker',
   ]),
 
   // Bucket configuration.
-  define('GetBucketVersioning', 'GET /BUCKET?versioning', requires('s3:GetBucketVersioning', getBucketVersioning)),
+  define('GetBucketVersioning', 'GET /BUCKET?versioning', onResource('s3:GetBucketVersioning', getBucketVersioning)),
   define(
     'PutBucketVersioning',
     'PUT /BUCKET?versioning',
-    requires('s3:PutBucketVersioning', putBucketVersioning),
-    BODY,
+    onResource('s3:PutBucketVersioning', putBucketVersioning),
+    BODY_HEADERS,
   ),
   define(
     'GetObjectLockConfiguration',
     'GET /BUCKET?object-lock',
-    requires('s3:GetBucketObjectLockConfiguration', getObjectLockConfiguration),
+    onResource('s3:GetBucketObjectLockConfiguration', getObjectLockConfiguration),
   ),
   define(
     'PutObjectLockConfiguration',
     'PUT /BUCKET?object-lock',
-    requires('s3:PutBucketObjectLockConfiguration', putObjectLockConfiguration),
-    BODY,
+    onResource('s3:PutBucketObjectLockConfiguration', putObjectLockConfiguration),
+    BODY_HEADERS,
   ),
-  define('GetBucketAcl', 'GET /BUCKET?acl', requires('s3:GetBucketAcl', getBucketAcl)),
-  define('PutBucketAcl', 'PUT /BUCKET?acl', requires('s3:PutBucketAcl', putBucketAcl), [...BODY, ...ACL]),
-  define('GetBucketPolicy', 'GET /BUCKET?policy', requires('s3:GetBucketPolicy', getBucketPolicy)),
-  define('PutBucketPolicy', 'PUT /BUCKET?policy', requires('s3:PutBucketPolicy', putBucketPolicy), BODY),
-  define('DeleteBucketPolicy', 'DELETE /BUCKET?policy', requires('s3:DeleteBucketPolicy', deleteBucketPolicy)),
+  define('GetBucketAcl', 'GET /BUCKET?acl', onResource('s3:GetBucketAcl', getBucketAcl)),
+  define('PutBucketAcl', 'PUT /BUCKET?acl', onResource('s3:PutBucketAcl', putBucketAcl), [...BODY_HEADERS, ...ACL]),
+  define('GetBucketPolicy', 'GET /BUCKET?policy', onResource('s3:GetBucketPolicy', getBucketPolicy)),
+  define('PutBucketPolicy', 'PUT /BUCKET?policy', onResource('s3:PutBucketPolicy', putBucketPolicy), BODY_HEADERS),
+  define('DeleteBucketPolicy', 'DELETE /BUCKET?policy', onResource('s3:DeleteBucketPolicy', deleteBucketPolicy)),
   define(
     'GetBucketPolicyStatus',
     'GET /BUCKET?policyStatus',
-    requires('s3:GetBucketPolicyStatus', getBucketPolicyStatus),
+    onResource('s3:GetBucketPolicyStatus', getBucketPolicyStatus),
   ),
   define(
     'GetPublicAccessBlock',
     'GET /BUCKET?publicAccessBlock',
-    requires('s3:GetBucketPublicAccessBlock', getPublicAccessBlock),
+    onResource('s3:GetBucketPublicAccessBlock', getPublicAccessBlock),
   ),
   define(
     'PutPublicAccessBlock',
     'PUT /BUCKET?publicAccessBlock',
-    requires('s3:PutBucketPublicAccessBlock', putPublicAccessBlock),
-    BODY,
+    onResource('s3:PutBucketPublicAccessBlock', putPublicAccessBlock),
+    BODY_HEADERS,
   ),
   define(
     'DeletePublicAccessBlock',
     'DELETE /BUCKET?publicAccessBlock',
-    requires('s3:PutBucketPublicAccessBlock', deletePublicAccessBlock),
+    onResource('s3:PutBucketPublicAccessBlock', deletePublicAccessBlock),
   ),
   define(
     'GetBucketOwnershipControls',
     'GET /BUCKET?ownershipControls',
-    requires('s3:GetBucketOwnershipControls', getBucketOwnershipControls),
+    onResource('s3:GetBucketOwnershipControls', getBucketOwnershipControls),
   ),
   define(
     'PutBucketOwnershipControls',
     'PUT /BUCKET?ownershipControls',
-    requires('s3:PutBucketOwnershipControls', putBucketOwnershipControls),
-    BODY,
+    onResource('s3:PutBucketOwnershipControls', putBucketOwnershipControls),
+    BODY_HEADERS,
   ),
   define(
     'DeleteBucketOwnershipControls',
     'DELETE /BUCKET?ownershipControls',
-    requires('s3:PutBucketOwnershipControls', deleteBucketOwnershipControls),
+    onResource('s3:PutBucketOwnershipControls', deleteBucketOwnershipControls),
   ),
-  define('GetBucketCors', 'GET /BUCKET?cors', requires('s3:GetBucketCORS', getBucketCors)),
-  define('PutBucketCors', 'PUT /BUCKET?cors', requires('s3:PutBucketCORS', putBucketCors), BODY),
-  define('DeleteBucketCors', 'DELETE /BUCKET?cors', requires('s3:PutBucketCORS', deleteBucketCors)),
+  define('GetBucketCors', 'GET /BUCKET?cors', onResource('s3:GetBucketCORS', getBucketCors)),
+  define('PutBucketCors', 'PUT /BUCKET?cors', onResource('s3:PutBucketCORS', putBucketCors), BODY_HEADERS),
+  define('DeleteBucketCors', 'DELETE /BUCKET?cors', onResource('s3:PutBucketCORS', deleteBucketCors)),
   define(
     'GetBucketLifecycleConfiguration',
     'GET /BUCKET?lifecycle',
-    requires('s3:GetLifecycleConfiguration', getBucketLifecycleConfiguration),
+    onResource('s3:GetLifecycleConfiguration', getBucketLifecycleConfiguration),
   ),
   define(
     'PutBucketLifecycleConfiguration',
     'PUT /BUCKET?lifecycle',
-    requires('s3:PutLifecycleConfiguration', putBucketLifecycleConfiguration),
-    [...BODY, 'x-amz-transition-default-minimum-object-size'],
+    onResource('s3:PutLifecycleConfiguration', putBucketLifecycleConfiguration),
+    [...BODY_HEADERS, 'x-amz-transition-default-minimum-object-size'],
   ),
   define(
     'DeleteBucketLifecycle',
     'DELETE /BUCKET?lifecycle',
-    requires('s3:PutLifecycleConfiguration', deleteBucketLifecycle),
+    onResource('s3:PutLifecycleConfiguration', deleteBucketLifecycle),
   ),
-  define('GetBucketTagging', 'GET /BUCKET?tagging', requires('s3:GetBucketTagging', getBucketTagging)),
-  define('PutBucketTagging', 'PUT /BUCKET?tagging', requires('s3:PutBucketTagging', putBucketTagging), BODY),
-  define('DeleteBucketTagging', 'DELETE /BUCKET?tagging', requires('s3:PutBucketTagging', deleteBucketTagging)),
+  define('GetBucketTagging', 'GET /BUCKET?tagging', onResource('s3:GetBucketTagging', getBucketTagging)),
+  define('PutBucketTagging', 'PUT /BUCKET?tagging', onResource('s3:PutBucketTagging', putBucketTagging), BODY_HEADERS),
+  define('DeleteBucketTagging', 'DELETE /BUCKET?tagging', onResource('s3:PutBucketTagging', deleteBucketTagging)),
   define(
     'GetBucketEncryption',
     'GET /BUCKET?encryption',
-    requires('s3:GetEncryptionConfiguration', getBucketEncryption),
+    onResource('s3:GetEncryptionConfiguration', getBucketEncryption),
   ),
   define(
     'PutBucketEncryption',
     'PUT /BUCKET?encryption',
-    requires('s3:PutEncryptionConfiguration', putBucketEncryption),
-    BODY,
+    onResource('s3:PutEncryptionConfiguration', putBucketEncryption),
+    BODY_HEADERS,
   ),
   define(
     'DeleteBucketEncryption',
     'DELETE /BUCKET?encryption',
-    requires('s3:PutEncryptionConfiguration', deleteBucketEncryption),
+    onResource('s3:PutEncryptionConfiguration', deleteBucketEncryption),
   ),
 
   // Configuration that cannot be set. Clients read it at startup, so these return the defaults of a new bucket.
   define(
     'GetBucketAccelerateConfiguration',
     'GET /BUCKET?accelerate',
-    requires('s3:GetAccelerateConfiguration', UNIMPLEMENTED_CONFIGURATION.accelerate),
+    onResource('s3:GetAccelerateConfiguration', UNIMPLEMENTED_CONFIGURATION.accelerate),
   ),
   define(
     'GetBucketLogging',
     'GET /BUCKET?logging',
-    requires('s3:GetBucketLogging', UNIMPLEMENTED_CONFIGURATION.logging),
+    onResource('s3:GetBucketLogging', UNIMPLEMENTED_CONFIGURATION.logging),
   ),
   define(
     'GetBucketNotificationConfiguration',
     'GET /BUCKET?notification',
-    requires('s3:GetBucketNotification', UNIMPLEMENTED_CONFIGURATION.notification),
+    onResource('s3:GetBucketNotification', UNIMPLEMENTED_CONFIGURATION.notification),
   ),
   define(
     'GetBucketReplication',
     'GET /BUCKET?replication',
-    requires('s3:GetReplicationConfiguration', UNIMPLEMENTED_CONFIGURATION.replication),
+    onResource('s3:GetReplicationConfiguration', UNIMPLEMENTED_CONFIGURATION.replication),
   ),
   define(
     'GetBucketRequestPayment',
     'GET /BUCKET?requestPayment',
-    requires('s3:GetBucketRequestPayment', UNIMPLEMENTED_CONFIGURATION.requestPayment),
+    onResource('s3:GetBucketRequestPayment', UNIMPLEMENTED_CONFIGURATION.requestPayment),
   ),
   define(
     'GetBucketWebsite',
     'GET /BUCKET?website',
-    requires('s3:GetBucketWebsite', UNIMPLEMENTED_CONFIGURATION.website),
+    onResource('s3:GetBucketWebsite', UNIMPLEMENTED_CONFIGURATION.website),
   ),
 
   // Objects.
-  define('GetObject', 'GET /BUCKET/KEY', requires('s3:GetObject', getObject), READ),
-  define('HeadObject', 'HEAD /BUCKET/KEY', requires('s3:GetObject', getObject), READ),
-  define('PutObject', 'PUT /BUCKET/KEY', requires('s3:PutObject', putObject), [
-    ...BODY,
-    ...NEW_OBJECT,
+  define('GetObject', 'GET /BUCKET/KEY', onResource('s3:GetObject', getObject), READ_INPUTS),
+  define('HeadObject', 'HEAD /BUCKET/KEY', onResource('s3:GetObject', getObject), READ_INPUTS),
+  define('PutObject', 'PUT /BUCKET/KEY', onResource('s3:PutObject', putObject), [
+    ...BODY_HEADERS,
+    ...NEW_OBJECT_HEADERS,
     ...WRITE_CONDITIONS,
   ]),
-  define('CopyObject', 'PUT /BUCKET/KEY with x-amz-copy-source', requires('s3:PutObject', copyObject), [
+  define('CopyObject', 'PUT /BUCKET/KEY with x-amz-copy-source', onResource('s3:PutObject', copyObject), [
     ...COPY_SOURCE,
-    ...NEW_OBJECT,
+    ...NEW_OBJECT_HEADERS,
     ...WRITE_CONDITIONS,
     'x-amz-checksum-algorithm',
     'x-amz-metadata-directive',
     'x-amz-tagging-directive',
   ]),
-  define('DeleteObject', 'DELETE /BUCKET/KEY', requires('s3:DeleteObject', deleteObject), [
-    VERSION,
-    BYPASS,
+  define('DeleteObject', 'DELETE /BUCKET/KEY', onResource('s3:DeleteObject', deleteObject), [
+    VERSION_ID,
+    BYPASS_GOVERNANCE,
     'if-match',
     'x-amz-if-match-last-modified-time',
     'x-amz-if-match-size',
   ]),
-  define('DeleteObjects', 'POST /BUCKET?delete', selfAuthorized(deleteObjects), [...BODY, BYPASS]),
+  define('DeleteObjects', 'POST /BUCKET?delete', selfAuthorized(deleteObjects), [...BODY_HEADERS, BYPASS_GOVERNANCE]),
   define(
     'PostObject',
     'POST /BUCKET',
@@ -348,60 +355,67 @@ export const OPERATIONS: readonly Operation[] = [
   define('PreflightRequest', 'OPTIONS /BUCKET/KEY', selfAuthorized(handlePreflight), ['access-control-request-*']),
 
   // Object subresources.
-  define('GetObjectAttributes', 'GET /BUCKET/KEY?attributes', requires('s3:GetObjectAttributes', getObjectAttributes), [
-    VERSION,
-    SSE_C,
-    ...READ_CONDITIONS,
-    'x-amz-object-attributes',
-    'x-amz-max-parts',
-    'x-amz-part-number-marker',
+  define(
+    'GetObjectAttributes',
+    'GET /BUCKET/KEY?attributes',
+    onResource('s3:GetObjectAttributes', getObjectAttributes),
+    [VERSION_ID, SSE_C, ...READ_CONDITIONS, 'x-amz-object-attributes', 'x-amz-max-parts', 'x-amz-part-number-marker'],
+  ),
+  define('GetObjectTagging', 'GET /BUCKET/KEY?tagging', onResource('s3:GetObjectTagging', getObjectTagging), [
+    VERSION_ID,
   ]),
-  define('GetObjectTagging', 'GET /BUCKET/KEY?tagging', requires('s3:GetObjectTagging', getObjectTagging), [VERSION]),
-  define('PutObjectTagging', 'PUT /BUCKET/KEY?tagging', requires('s3:PutObjectTagging', putObjectTagging), [
-    VERSION,
-    ...BODY,
+  define('PutObjectTagging', 'PUT /BUCKET/KEY?tagging', onResource('s3:PutObjectTagging', putObjectTagging), [
+    VERSION_ID,
+    ...BODY_HEADERS,
   ]),
-  define('DeleteObjectTagging', 'DELETE /BUCKET/KEY?tagging', requires('s3:DeleteObjectTagging', deleteObjectTagging), [
-    VERSION,
+  define(
+    'DeleteObjectTagging',
+    'DELETE /BUCKET/KEY?tagging',
+    onResource('s3:DeleteObjectTagging', deleteObjectTagging),
+    [VERSION_ID],
+  ),
+  define('GetObjectAcl', 'GET /BUCKET/KEY?acl', onResource('s3:GetObjectAcl', getObjectAcl), [VERSION_ID]),
+  define('PutObjectAcl', 'PUT /BUCKET/KEY?acl', onResource('s3:PutObjectAcl', putObjectAcl), [
+    VERSION_ID,
+    ...BODY_HEADERS,
+    ...ACL,
   ]),
-  define('GetObjectAcl', 'GET /BUCKET/KEY?acl', requires('s3:GetObjectAcl', getObjectAcl), [VERSION]),
-  define('PutObjectAcl', 'PUT /BUCKET/KEY?acl', requires('s3:PutObjectAcl', putObjectAcl), [VERSION, ...BODY, ...ACL]),
-  define('GetObjectRetention', 'GET /BUCKET/KEY?retention', requires('s3:GetObjectRetention', getObjectRetention), [
-    VERSION,
+  define('GetObjectRetention', 'GET /BUCKET/KEY?retention', onResource('s3:GetObjectRetention', getObjectRetention), [
+    VERSION_ID,
   ]),
-  define('PutObjectRetention', 'PUT /BUCKET/KEY?retention', requires('s3:PutObjectRetention', putObjectRetention), [
-    VERSION,
-    ...BODY,
-    BYPASS,
+  define('PutObjectRetention', 'PUT /BUCKET/KEY?retention', onResource('s3:PutObjectRetention', putObjectRetention), [
+    VERSION_ID,
+    ...BODY_HEADERS,
+    BYPASS_GOVERNANCE,
   ]),
-  define('GetObjectLegalHold', 'GET /BUCKET/KEY?legal-hold', requires('s3:GetObjectLegalHold', getObjectLegalHold), [
-    VERSION,
+  define('GetObjectLegalHold', 'GET /BUCKET/KEY?legal-hold', onResource('s3:GetObjectLegalHold', getObjectLegalHold), [
+    VERSION_ID,
   ]),
-  define('PutObjectLegalHold', 'PUT /BUCKET/KEY?legal-hold', requires('s3:PutObjectLegalHold', putObjectLegalHold), [
-    VERSION,
-    ...BODY,
+  define('PutObjectLegalHold', 'PUT /BUCKET/KEY?legal-hold', onResource('s3:PutObjectLegalHold', putObjectLegalHold), [
+    VERSION_ID,
+    ...BODY_HEADERS,
   ]),
 
   // Multipart uploads.
-  define('CreateMultipartUpload', 'POST /BUCKET/KEY?uploads', requires('s3:PutObject', createMultipartUpload), [
-    ...NEW_OBJECT,
+  define('CreateMultipartUpload', 'POST /BUCKET/KEY?uploads', onResource('s3:PutObject', createMultipartUpload), [
+    ...NEW_OBJECT_HEADERS,
     ...WRITE_CONDITIONS,
     'x-amz-checksum-algorithm',
     'x-amz-checksum-type',
   ]),
-  define('UploadPart', 'PUT /BUCKET/KEY?uploadId', requires('s3:PutObject', uploadPart), [
+  define('UploadPart', 'PUT /BUCKET/KEY?uploadId', onResource('s3:PutObject', uploadPart), [
     '?partNumber',
-    ...BODY,
+    ...BODY_HEADERS,
     SSE_C,
   ]),
   define(
     'UploadPartCopy',
     'PUT /BUCKET/KEY?uploadId with x-amz-copy-source',
-    requires('s3:PutObject', uploadPartCopy),
+    onResource('s3:PutObject', uploadPartCopy),
     ['?partNumber', ...COPY_SOURCE, 'x-amz-copy-source-range', SSE_C],
   ),
-  define('CompleteMultipartUpload', 'POST /BUCKET/KEY?uploadId', requires('s3:PutObject', completeMultipartUpload), [
-    ...BODY,
+  define('CompleteMultipartUpload', 'POST /BUCKET/KEY?uploadId', onResource('s3:PutObject', completeMultipartUpload), [
+    ...BODY_HEADERS,
     ...WRITE_CONDITIONS,
     SSE_C,
     'x-amz-mp-object-size',
@@ -409,10 +423,10 @@ export const OPERATIONS: readonly Operation[] = [
   define(
     'AbortMultipartUpload',
     'DELETE /BUCKET/KEY?uploadId',
-    requires('s3:AbortMultipartUpload', abortMultipartUpload),
+    onResource('s3:AbortMultipartUpload', abortMultipartUpload),
     ['x-amz-if-match-initiated-time'],
   ),
-  define('ListParts', 'GET /BUCKET/KEY?uploadId', requires('s3:ListMultipartUploadParts', listParts), [
+  define('ListParts', 'GET /BUCKET/KEY?uploadId', onResource('s3:ListMultipartUploadParts', listParts), [
     '?max-parts',
     '?part-number-marker',
     SSE_C,
@@ -420,8 +434,8 @@ export const OPERATIONS: readonly Operation[] = [
   define(
     'ListMultipartUploads',
     'GET /BUCKET?uploads',
-    requires('s3:ListBucketMultipartUploads', listMultipartUploads),
-    [...LISTING, '?key-marker', '?upload-id-marker', '?max-uploads'],
+    onResource('s3:ListBucketMultipartUploads', listMultipartUploads),
+    [...LISTING_PARAMS, '?key-marker', '?upload-id-marker', '?max-uploads'],
   ),
 ];
 
@@ -435,13 +449,13 @@ const UNIMPLEMENTED_SUBRESOURCES = {
   '/BUCKET/KEY': ['annotation', 'encryption', 'part', 'renameObject', 'restore', 'select', 'torrent'],
 };
 
-const BY_ROUTE = new Map(OPERATIONS.map((operation) => [operation.route, operation]));
-const UNIMPLEMENTED = new Set(
+const OPERATIONS_BY_ROUTE = new Map(OPERATIONS.map((operation) => [operation.route, operation]));
+const UNIMPLEMENTED_PATHS = new Set(
   Object.entries(UNIMPLEMENTED_SUBRESOURCES).flatMap(([path, names]) => names.map((name) => `${path}?${name}`)),
 );
 /** "/BUCKET?acl", "/BUCKET/KEY?tagging" and so on. */
 const SUBRESOURCE_PATHS = new Set([
-  ...UNIMPLEMENTED,
+  ...UNIMPLEMENTED_PATHS,
   ...OPERATIONS.flatMap(({ route }) => /\/\S+\?\S+/.exec(route) ?? []),
 ]);
 const SUBRESOURCES = new Set([...SUBRESOURCE_PATHS].map((path) => path.slice(path.indexOf('?') + 1)));
@@ -465,17 +479,19 @@ export function findOperation(method: string, address: Address, { headers, query
   const target = subresources[0] === undefined ? path : `${path}?${subresources[0]}`;
   const route = `${method} ${target}`;
   const operation =
-    (headers['x-amz-copy-source'] === undefined ? undefined : BY_ROUTE.get(`${route} with x-amz-copy-source`)) ??
-    ((query.get('list-type') ?? '1') === '1' ? undefined : BY_ROUTE.get(`${route} with ?list-type`)) ??
-    BY_ROUTE.get(route);
+    (headers['x-amz-copy-source'] === undefined
+      ? undefined
+      : OPERATIONS_BY_ROUTE.get(`${route} with x-amz-copy-source`)) ??
+    ((query.get('list-type') ?? '1') === '1' ? undefined : OPERATIONS_BY_ROUTE.get(`${route} with ?list-type`)) ??
+    OPERATIONS_BY_ROUTE.get(route);
   if (operation !== undefined) return operation;
-  if (UNIMPLEMENTED.has(target) || (subresources[0] !== undefined && !SUBRESOURCES.has(subresources[0])))
+  if (UNIMPLEMENTED_PATHS.has(target) || (subresources[0] !== undefined && !SUBRESOURCES.has(subresources[0])))
     throw new S3Error('NotImplemented', 'This S3 operation is not implemented.');
   throw new S3Error('MethodNotAllowed', 'The specified method is not allowed against this resource.');
 }
 
 function findSubresources(method: string, path: string, query: RequestInputs['query']): readonly string[] {
-  // A preflight request repeats the query of the request that it precedes.
+  // A CORS preflight request repeats the query of the actual request.
   if (query.size === 0 || method === 'OPTIONS' || method === 'HEAD') return [];
   const parameters = [...query];
   const recognized = parameters.filter(

@@ -63,7 +63,9 @@ function setting<T, Default extends T | null>(
 /** Parses the text of each setting. An absent setting gets its default, which is null if it is optional. */
 export const settingsSchema = z.object({
   host: setting(HOST, 'localhost', {
-    help: "Host name of this node. Together with --port, it determines the node's name, ring key and directory.",
+    help:
+      "Host name of this node. Together with --port, it determines the node's name, hash ring position and " +
+      'directory.',
   }),
   port: setting(PORT, 7400, { help: 'Port for connections from other nodes.' }),
   advertise: setting(ADDRESS, null, {
@@ -114,7 +116,7 @@ export const settingsSchema = z.object({
     help: "Replication factor. Applies only at bootstrap; a joining node adopts the cluster's value.",
   }),
   keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'M'), MAX_KEY_BITS, {
-    help: 'Size of the key space in bits; the ring has 2^M positions. Applies only at bootstrap.',
+    help: 'Size of the hash space in bits (M); the hash ring has 2^M positions. Applies only at bootstrap.',
   }),
   tokens: setting(integer(1, 256), 16, {
     help:
@@ -127,7 +129,7 @@ export const settingsSchema = z.object({
       'bootstrap.',
   }),
   zone: setting(matching('NAME', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), '', {
-    help: 'Failure domain of this node. Replicas are placed in different zones if there are enough.',
+    help: 'Failure domain of this node. Replicas are placed in different zones if there are enough zones.',
   }),
   outAfter: setting(seconds(0, MONTH_SECONDS), 600, {
     help:
@@ -175,8 +177,9 @@ export const settingsSchema = z.object({
   }),
   usersFile: setting(FILE, null, {
     help:
-      'File of users to create at startup if they do not exist: a JSON array of {"name", "grants": [{"resource": ' +
-      '"photos/", "rights": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}.',
+      'File of users to create at startup if they do not exist: a JSON array of {"name", "grants": ' +
+      '[{"resource": "photos/", "rights": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}. "rights" ' +
+      'lists the permissions.',
   }),
   rootKeyFile: setting(FILE, null, {
     help: 'File containing ACCESS_KEY:SECRET_KEY, as an alternative to DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY.',
@@ -228,18 +231,18 @@ export const settingsSchema = z.object({
   kubernetesTokens: setting(BOOLEAN, false, {
     help:
       'Read the gateway tokens from the "tokens" entry of --kubernetes-secret until --gateway-tokens-file is ' +
-      'mounted. If the entry is empty, a node generates an initial token, or writes "anonymous" (no ' +
-      'authentication) for an existing cluster that was bootstrapped without tokens.',
+      'mounted. If the entry is empty, a node fills it with a generated token. For an existing cluster that was ' +
+      'bootstrapped without tokens, the node writes "anonymous" instead, which disables authentication.',
   }),
   leavePolicy: setting(oneOf('POLICY', ['auto', 'never', 'always']), 'never', {
     help:
       'Whether the node leaves the cluster on a stop signal. "never" keeps its membership for a restart. "auto" ' +
-      'leaves only if its StatefulSet was scaled down past its ordinal. "always" leaves whenever that is safe.',
+      'leaves only if a StatefulSet scale-down removed its pod. "always" leaves whenever that is safe.',
   }),
   reapAfter: setting(seconds(60, MONTH_SECONDS), 600, {
     help:
-      "Time that a member whose ordinal is beyond the StatefulSet's replica count may be down before it is " +
-      'removed.',
+      'Time after which a member is removed from the cluster if a StatefulSet scale-down deleted its pod before ' +
+      'it could leave.',
   }),
   drainDelay: setting(seconds(0, 300), 0, {
     help:

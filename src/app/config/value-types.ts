@@ -7,7 +7,7 @@ import { isHost } from './host-name.ts';
 
 export interface ValueType<T> {
   readonly schema: z.ZodType<T, string>;
-  /** Represents the value in the help. Empty for a boolean flag. */
+  /** Name of the value in `--help`, such as PORT. Empty for a boolean flag. */
   readonly placeholder: string;
   /** Describes the valid values. Completes the phrase "expected ..." in errors. */
   readonly allowed: string;

@@ -17,33 +17,33 @@ export function registerBucketCommands(program: Command, context: CommandContext
     const names = await fetchBucketNames(new NodeClient(context));
     printResult(context, names, names);
   };
-  const callBucket = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
+  const sendBucketRequest = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
     await new NodeClient(context).callGateway(method, `/${encodeURIComponent(name)}`);
   };
   // Options are declared on the parent command so that they are accepted before and after the subcommand.
   const bucket = program
     .command('bucket')
     .description('manage buckets and quotas')
-    .option('--size <size>', 'with quota, the maximum total size, such as 10GiB', parseByteSize)
+    .option('--size <size>', 'for the quota subcommand: maximum total size, such as 10GiB', parseByteSize)
     .option(
       '--objects <count>',
-      'with quota, the maximum number of objects',
+      'for the quota subcommand: maximum number of objects',
       createIntegerParser(0, Number.MAX_SAFE_INTEGER),
     )
-    .option('--clear', 'with quota, remove the quota')
+    .option('--clear', 'for the quota subcommand: remove the quota')
     .action(list);
   bucket.command('list').description('list the buckets that you can access').action(list);
   bucket
     .command('add <name>')
     .description('create a bucket')
-    .action((name: string) => callBucket('PUT', name));
+    .action((name: string) => sendBucketRequest('PUT', name));
   bucket
     .command('remove <name>')
     .description('delete an empty bucket')
-    .action((name: string) => callBucket('DELETE', name));
+    .action((name: string) => sendBucketRequest('DELETE', name));
   bucket
     .command('quota <name>')
-    .description('show or replace the quota; an omitted limit is unlimited')
+    .description('show or replace the quota; omitting --size or --objects removes that limit')
     .action((name: string) => runQuota(context, name, bucket.opts<QuotaFlags>()));
 }
 
@@ -66,6 +66,7 @@ async function runQuota(context: CommandContext, bucket: string, { size, objects
   printResult(context, quota, [formatQuota(quota)]);
 }
 
+/** `used.counted` is the API's field name for the time at which usage was measured. */
 function formatQuota({ bytes, objects, used }: QuotaJson): string {
   if (bytes === null && objects === null) return 'no quota';
   return [

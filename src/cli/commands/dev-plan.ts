@@ -5,7 +5,7 @@ import { MAX_PORT } from './option-parsers.ts';
 
 export const MAX_DEV_NODES = 50;
 
-/** Each port is that of the first node. The other nodes use consecutive ports. */
+/** The port flags apply to the first node. The other nodes use consecutive ports. */
 export interface DevFlags {
   readonly nodes: number;
   readonly port: number;
@@ -87,8 +87,8 @@ export async function findPreviousPorts({ deps: { files }, dev }: DevContext): P
 }
 
 /**
- * Classifies the cluster members that are not in `nodes`. A member is startable if its data is local and its ports are
- * free and continue the planned ranges. It is absent if it is neither startable nor already running.
+ * Classifies the cluster members that are not in `nodes`. A member is `startable` if its data is in the data directory
+ * and its ports are free and follow the planned port ranges. It is `absent` if it is neither startable nor running.
  */
 export async function findExtraMembers(
   context: DevContext,
@@ -109,13 +109,12 @@ export async function findExtraMembers(
   return { startable, absent: [...absent] };
 }
 
-/** Plans enough nodes to include the named members where possible. */
+/** Returns a plan with enough nodes to include the named members, or an empty plan if their ports would overlap. */
 function extendPlan(context: DevContext, names: readonly string[]): readonly DevNode[] {
   const counts = names.map((name) => Number(/^localhost:(\d+)$/.exec(name)?.[1] ?? 0) - context.dev.port + 1);
   try {
     return planNodes(context, Math.max(0, ...counts.filter((count) => count <= MAX_DEV_NODES)));
   } catch (error) {
-    // The extended port ranges would overlap.
     if (error instanceof CommandFailure) return [];
     throw error;
   }

@@ -37,17 +37,17 @@ export interface DownloadDeps {
   readonly clock: Clock;
   /** Receives the object size in bytes for each response. */
   readonly onTotal?: (bytes: number) => void;
-  /** Reports progress. The count is negative when the download restarts. */
+  /** Reports newly received bytes. A restart reports a negative count, which resets the progress. */
   readonly onBytes: (bytes: number) => void;
 }
 
-/** Consecutive attempts without progress. */
+/** The download fails after this many consecutive attempts without progress. */
 const MAX_ATTEMPTS = 3;
 const RETRY_DELAY_MS = 1000;
 
 export class Download {
   readonly #deps: DownloadDeps;
-  readonly #name: string;
+  readonly #key: string;
   readonly #sink: DownloadSink;
   #etag = '';
   #offset = 0;
@@ -57,7 +57,7 @@ export class Download {
 
   constructor(deps: DownloadDeps, name: string, sink: DownloadSink) {
     this.#deps = deps;
-    this.#name = name;
+    this.#key = name;
     this.#sink = sink;
   }
 
@@ -98,7 +98,7 @@ export class Download {
     let response: HttpDownload;
     try {
       response = await this.#deps.client.get(
-        this.#name,
+        this.#key,
         this.#offset === 0 ? {} : { range: `bytes=${this.#offset}-`, 'if-range': this.#etag },
       );
     } catch (error) {
@@ -115,10 +115,10 @@ export class Download {
     }
     const etag = response.headers.get('etag') ?? '';
     const digest = /sha-256=:([^:]+):/.exec(response.headers.get('repr-digest') ?? '')?.[1];
-    // Multipart and encrypted objects have no full-object digest, but nodes always send the version header.
+    // Verify that the response is from a dht node. Multipart and encrypted objects have a version header but no digest.
     if (digest === undefined && !response.headers.has('x-dht-version')) {
       response.body.cancel();
-      throw new CommandFailure(EXIT.ERROR, `${this.#name}: the response did not come from a dht node; check the URL`);
+      throw new CommandFailure(EXIT.ERROR, `${this.#key}: the response did not come from a dht node; check the URL`);
     }
     const isContinuation =
       response.status === 206 &&
@@ -128,7 +128,7 @@ export class Download {
       if (response.status === 206) {
         response.body.cancel();
         if (this.#offset > 0) return this.#restart();
-        throw new CommandFailure(EXIT.ERROR, `${this.#name}: unexpected 206 response to a request without Range`);
+        throw new CommandFailure(EXIT.ERROR, `${this.#key}: unexpected 206 response to a request without Range`);
       }
       if (this.#offset > 0) this.#restart();
       this.#etag = etag;
@@ -140,7 +140,7 @@ export class Download {
     const actual = this.#hash.copy().digest('base64');
     if (digest === undefined || digest === actual) return 'done';
     if (this.#isResumed) return this.#restart();
-    throw new ChecksumMismatchError(EXIT.ERROR, `${this.#name}: checksum mismatch; expected ${digest}, got ${actual}`);
+    throw new ChecksumMismatchError(EXIT.ERROR, `${this.#key}: checksum mismatch; expected ${digest}, got ${actual}`);
   }
 
   async #receive({ body }: HttpDownload): Promise<CommandFailure | null> {

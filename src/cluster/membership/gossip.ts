@@ -1,11 +1,13 @@
 /**
- * Builds the gossip piggybacked on pings and applies the gossip received.
+ * Builds the SWIM gossip that is piggybacked on pings, and applies received gossip.
  *
- * In addition to queued updates, a ping carries the current suspicions, starting with any about its receiver. A
- * dropped message therefore cannot lose a suspicion, and a false suspicion is refuted in the next reply.
+ * Besides queued updates, each ping repeats the current suspicions, starting with any suspicion of its receiver. A
+ * dropped message therefore cannot lose a suspicion, and the receiver can refute a false one in its reply.
  *
  * A node never accepts gossip about itself. Unless it is shutting down, it refutes with a higher incarnation.
+ *
  * Cost: each node sends an update about 4 log10(n) times, and a ping carries at most about 50 entries.
+ *
  * Source: [SWIM] "Infection-Style Dissemination Component"; protocol#liveness.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -92,8 +94,7 @@ export class Gossip {
   }
 
   /**
-   * Applies received gossip. Returns the nodes about which the sender has stale state, so that the reply can correct
-   * it.
+   * Applies received gossip. Returns the nodes whose state the sender has wrong, so that the reply can correct them.
    */
   apply(entries: readonly GossipEntry[], now: MonotonicMs): readonly NodeId[] {
     const { self, table } = this.#deps;
@@ -104,12 +105,13 @@ export class Gossip {
         continue;
       }
       const previousState = table.state(entry.nodeId);
-      const previousBoot = table.boot(entry.nodeId);
+      const previousBootCount = table.boot(entry.nodeId);
       const outcome = table.merge(entry, now);
       if (outcome === 'correction') corrections.push(entry.nodeId);
       if (outcome !== 'updated') continue;
       this.#queue.push(entry.nodeId);
-      if (previousBoot !== 0 && table.boot(entry.nodeId) !== previousBoot) this.#events.onRestarted(entry.nodeId);
+      if (previousBootCount !== 0 && table.boot(entry.nodeId) !== previousBootCount)
+        this.#events.onRestarted(entry.nodeId);
       const newState = table.state(entry.nodeId);
       if (newState === 'alive') this.#events.onRefuted(entry.nodeId);
       if (newState !== previousState)
@@ -126,10 +128,10 @@ export class Gossip {
    * Selects the entries for a ping: this node, any suspicion of the receiver, corrections, queued updates, and a
    * rotating sample of other unhealthy members.
    */
-  selectEntries(to: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
+  selectEntries(receiverId: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
     const { self, table } = this.#deps;
     const selected = new Set<NodeId>();
-    if (to !== null && table.state(to) !== 'alive') selected.add(to);
+    if (receiverId !== null && table.state(receiverId) !== 'alive') selected.add(receiverId);
     for (const nodeId of corrections) selected.add(nodeId);
     for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.others.length + 1)) selected.add(nodeId);
     const { unhealthy } = table;

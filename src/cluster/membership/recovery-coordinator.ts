@@ -33,9 +33,9 @@ import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /**
- * A recovery raises the epoch by this plus a random amount, to exceed any epoch that the lost members may have decided
- * and to avoid colliding with another recovery. After MAX_RECOVERIES such jumps, the epoch still fits in the 32 bits
- * that the storage index has for it.
+ * A recovery raises the layout epoch by this value plus a random amount. The new epoch thus exceeds any that the lost
+ * members may have reached, and is unlikely to equal that of another recovery. After MAX_RECOVERIES such jumps, the
+ * epoch still fits in the storage index's 32-bit field.
  */
 const MIN_EPOCH_JUMP = 2 ** 16;
 const EPOCH_JUMP_RANGE = 2 ** 25;
@@ -65,7 +65,7 @@ interface Attempt {
 export class RecoveryCoordinator {
   readonly #deps: RecoveryCoordinatorDeps;
   #attempt: Attempt | null = null;
-  #rounds = 0;
+  #lastRound = 0;
   /**
    * The latest recovery ballot that this node has promised, possibly its own. A recovery ballot's `hlc` field holds a
    * round number, not a timestamp.
@@ -109,13 +109,13 @@ export class RecoveryCoordinator {
       return this.#reject(`this cluster has reached the limit of ${MAX_RECOVERIES} recoveries; create a new cluster`);
     if (!acceptDataLoss) return this.#reject(`acceptDataLoss is missing. ${describeRecoveryCost(layout, lostIds)}`);
     const others = layout.members.filter((member) => !lostIds.has(member.nodeId) && member.nodeId !== self.nodeId);
-    this.#rounds += 1;
+    this.#lastRound += 1;
     const ballot: Ballot = {
       epoch: layout.epoch + 1,
-      hlc: Math.max(this.#rounds, (this.#promise?.ballot.hlc ?? 0) + 1),
+      hlc: Math.max(this.#lastRound, (this.#promise?.ballot.hlc ?? 0) + 1),
       nodeId: self.nodeId,
     };
-    this.#rounds = ballot.hlc;
+    this.#lastRound = ballot.hlc;
     this.#promise = { ballot, at: now };
     const hasPendingVote = hasVoterQuorum && layoutState.slot.accepted !== null;
     const attempt: Attempt = {
@@ -164,16 +164,16 @@ export class RecoveryCoordinator {
     const { layout, lostIds } = attempt;
     const lost = layout.members.filter((member) => lostIds.has(member.nodeId)).map((member) => member.advertise);
     const epoch = layout.epoch + MIN_EPOCH_JUMP + random.below(EPOCH_JUMP_RANGE);
-    const recovered = buildRecoveryLayout(
+    const recoveryLayout = buildRecoveryLayout(
       layout,
       lostIds,
       { epoch, fromEpoch: layout.epoch, atMs: attempt.atMs, by: self.name, lost },
       this.#deps.rules,
     );
     attempt.outstanding = attempt.others.length;
-    if (attempt.outstanding === 0) return this.#onDecided(attempt, recovered, now);
+    if (attempt.outstanding === 0) return this.#onDecided(attempt, recoveryLayout, now);
     for (const member of attempt.others) {
-      const request: RecoverAdoptRequest = { kind: 'recover-adopt', layout: recovered, ballot: attempt.ballot };
+      const request: RecoverAdoptRequest = { kind: 'recover-adopt', layout: recoveryLayout, ballot: attempt.ballot };
       exchange.request<'recover-adopt'>(member, request, times.recoveryTimeoutMs, (result, at) => {
         if (this.#attempt !== attempt) return;
         if (result.kind === 'none')
@@ -183,22 +183,22 @@ export class RecoveryCoordinator {
           );
         if (result.reply.state === 'rejected') return this.#reject(`${member.name}: ${result.reply.detail}`);
         attempt.outstanding -= 1;
-        if (attempt.outstanding === 0) this.#onDecided(attempt, recovered, at);
+        if (attempt.outstanding === 0) this.#onDecided(attempt, recoveryLayout, at);
       });
     }
   }
 
-  #onDecided(attempt: Attempt, recovered: Layout, now: MonotonicMs): void {
+  #onDecided(attempt: Attempt, recoveryLayout: Layout, now: MonotonicMs): void {
     const { exchange, layoutState } = this.#deps;
     if (layoutState.layout === attempt.layout && !layoutState.isChanging && !this.#isPromised(attempt.ballot, now))
-      return this.#reject('this node has since promised another recovery');
-    layoutState.offer(recovered, this.#deps.self.nodeId);
+      return this.#reject('this node has promised a ballot to a newer recovery');
+    layoutState.offer(recoveryLayout, this.#deps.self.nodeId);
     const isQueued = layoutState.runAfterAdoption(() => {
       this.#attempt = null;
-      if (layoutState.layout === null || layoutState.layout.epoch < recovered.epoch)
+      if (layoutState.layout === null || layoutState.layout.epoch < recoveryLayout.epoch)
         return this.#reject('another layout was adopted first; check dht status');
       this.#log('Cluster recovered without the lost members', attempt);
-      exchange.emit({ kind: 'recovered', layout: recovered });
+      exchange.emit({ kind: 'recovered', layout: recoveryLayout });
     }, now);
     if (!isQueued) this.#reject('too many requests are waiting for a layout change');
   }

@@ -4,11 +4,14 @@
  *
  * A failed precondition or a no-op delete skips the ACCEPT phase if the current value is already chosen.
  *
- * Invariants: every proposal is based on the highest accepted value among a quorum of promises, and every reported
- * result is based on a chosen value. Once the operation has sent an ACCEPT, it reports "not applied" only after a later
- * ballot is chosen, because a replica outside the quorum may hold the earlier proposal. A write that the client may be
- * retrying is applied only if the key's operation history reaches back to the client's first attempt. Source:
- * [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
+ * Every proposal is based on the highest accepted value among a quorum of promises, and every result is based on a
+ * chosen value. After sending an ACCEPT, the operation reports "not applied" only once a later ballot is chosen,
+ * because a replica outside the quorum may hold the earlier proposal.
+ *
+ * Each record lists the key's recent operations (its "history") to deduplicate retries. A possible retry is applied
+ * only if that history reaches back to the client's first attempt.
+ *
+ * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -28,7 +31,10 @@ import { getBodyId, type AcceptedValue } from './read-decision.ts';
 import { findLongestHistory } from './operation-history.ts';
 import { decideRetry, checkEarlierAttempt, isHistoryFull, type SentProposal } from './retry-decision.ts';
 
-/** A replica's reply to PREPARE. */
+/**
+ * A replica's reply to PREPARE. `watermark` is the highest ballot among the tombstones that the replica has purged.
+ * `isStaged` is true if the replica has already received the new object's body.
+ */
 export interface PromiseReport {
   readonly state: 'promised' | 'rejected';
   readonly promised: Ballot;
@@ -51,7 +57,7 @@ export type WriteResult =
 
 export type WriteStep =
   | { readonly kind: 'wait' }
-  /** Send ACCEPT to all replicas. */
+  /** Send ACCEPT to all replicas. `holders` are the replicas that already have the record's body. */
   | { readonly kind: 'accept'; readonly record: ObjectRecord; readonly holders: readonly NodeId[] }
   /** The record's history is too short. Fetch the replicas' longer histories, then call `onHistories`. */
   | { readonly kind: 'fetch-history' }
@@ -73,7 +79,7 @@ export interface FirstSent {
   readonly isCertain: boolean;
 }
 
-interface Holder {
+interface ReplicaReport {
   readonly nodeId: NodeId;
   readonly accepted: AcceptedValue | null;
   readonly isStaged: boolean;
@@ -90,11 +96,11 @@ export class WriteOperation {
   #promises!: JointQuorum;
   #accepts!: JointQuorum;
   #highestValueQuorum!: JointQuorum;
-  #sets!: ReplicaSets;
-  #highest: AcceptedValue | null = null;
+  #replicaSets!: ReplicaSets;
+  #highestAccepted: AcceptedValue | null = null;
   #watermark: Ballot = ZERO_BALLOT;
   #conflictingBallot: Ballot = ZERO_BALLOT;
-  #holders: Holder[] = [];
+  #replicaReports: ReplicaReport[] = [];
   #sentProposal: SentProposal | null = null;
   #resultWhenChosen: WriteResult | null = null;
 
@@ -117,7 +123,8 @@ export class WriteOperation {
    * Starts a round. The caller then sends PREPARE to all replicas.
    *
    * @param suspected - Nodes that are probably down. After a rejection, the round does not wait for them.
-   * @param firstSent - Null if the write was sent only to this node. `ballot.hlc` must not be below it.
+   * @param firstSent - Null if the write was sent only to this node. Otherwise `ballot.hlc` must be at least
+   *   `firstSent.hlc`.
    */
   begin(ballot: Ballot, sets: ReplicaSets, suspected: ReadonlySet<NodeId>, firstSent: FirstSent | null = null): void {
     this.#phase = 'preparing';
@@ -125,26 +132,26 @@ export class WriteOperation {
     this.#suspected = suspected;
     this.#firstSent = firstSent;
     this.#histories = null;
-    this.#sets = getVotingSets(sets, this.#rules);
-    this.#promises = new JointQuorum(this.#sets);
-    this.#accepts = new JointQuorum(this.#sets);
-    this.#highestValueQuorum = new JointQuorum(this.#sets);
-    this.#highest = null;
+    this.#replicaSets = getVotingSets(sets, this.#rules);
+    this.#promises = new JointQuorum(this.#replicaSets);
+    this.#accepts = new JointQuorum(this.#replicaSets);
+    this.#highestValueQuorum = new JointQuorum(this.#replicaSets);
+    this.#highestAccepted = null;
     this.#watermark = ZERO_BALLOT;
     this.#conflictingBallot = ZERO_BALLOT;
-    this.#holders = [];
+    this.#replicaReports = [];
     this.#resultWhenChosen = null;
   }
 
   onPrepareReply(nodeId: NodeId, report: PromiseReport): WriteStep {
     if (this.#phase !== 'preparing') return WAIT;
-    this.#holders.push({ nodeId, accepted: report.accepted, isStaged: report.isStaged });
+    this.#replicaReports.push({ nodeId, accepted: report.accepted, isStaged: report.isStaged });
     if (report.state === 'rejected') return this.#recordFailure(this.#promises, nodeId, report.promised);
     this.#watermark = maxBallot(this.#watermark, report.watermark);
-    const order = compareBallots(report.accepted?.ballot ?? ZERO_BALLOT, this.#highest?.ballot ?? ZERO_BALLOT);
+    const order = compareBallots(report.accepted?.ballot ?? ZERO_BALLOT, this.#highestAccepted?.ballot ?? ZERO_BALLOT);
     if (order > 0) {
-      this.#highest = report.accepted;
-      this.#highestValueQuorum = new JointQuorum(this.#sets);
+      this.#highestAccepted = report.accepted;
+      this.#highestValueQuorum = new JointQuorum(this.#replicaSets);
     }
     if (order >= 0) this.#highestValueQuorum.add(nodeId);
     this.#promises.add(nodeId);
@@ -191,10 +198,10 @@ export class WriteOperation {
 
   #decide(): WriteStep {
     const { intent } = this;
-    const current = this.#highest?.record ?? null;
+    const current = this.#highestAccepted?.record ?? null;
     switch (intent.kind) {
       case 'identity':
-        return this.#finishOnceChosen({ kind: 'unchanged', current: this.#highest, holders: [] }, true);
+        return this.#finishOnceChosen({ kind: 'unchanged', current: this.#highestAccepted, holders: [] }, true);
       case 'put':
       case 'delete':
         return this.#decideChange(intent, current);
@@ -208,8 +215,8 @@ export class WriteOperation {
     if (this.#rules.idempotentRetry) {
       const existingOp = ops.find((op) => op.opId === intent.opId || op.opId === intent.opIdInVersion1);
       if (existingOp !== undefined) {
-        // The match may come from an earlier request with the same operation ID. Treat it as this operation's own
-        // proposal.
+        // An earlier request with the same operation ID may have made this proposal. Treat it as made by this
+        // operation.
         this.#sentProposal ??= { firstBallot: existingOp.version, baseVersion: null };
         return this.#finishOnceChosen({ kind: 'applied', op: existingOp }, false);
       }
@@ -234,7 +241,7 @@ export class WriteOperation {
     }
     // Replicas reject an ACCEPT for an absent key at or below the tombstone GC watermark (R6), which a skewed clock may
     // have raised. Retrying now costs one round, whereas a rejected ACCEPT could make the outcome unknown (R9).
-    if (this.#highest === null && compareBallots(this.#watermark, this.#ballot) >= 0) {
+    if (this.#highestAccepted === null && compareBallots(this.#watermark, this.#ballot) >= 0) {
       this.#phase = 'idle';
       return { kind: 'retry', conflictingBallot: this.#watermark };
     }
@@ -243,9 +250,9 @@ export class WriteOperation {
       this.#phase = 'idle';
       return { kind: 'retry', conflictingBallot: current.version };
     }
-    const live = current?.kind === 'object' ? current : null;
-    if (intent.onReplace?.(live) === false)
-      return this.#finishOnceChosen({ kind: 'precondition-failed', current: live?.version ?? null }, false);
+    const currentObject = current?.kind === 'object' ? current : null;
+    if (intent.onReplace?.(currentObject) === false)
+      return this.#finishOnceChosen({ kind: 'precondition-failed', current: currentObject?.version ?? null }, false);
     const record = buildRecord(intent, current, this.#ballot, this.#watermark);
     this.#sentProposal = {
       firstBallot: this.#sentProposal?.firstBallot ?? this.#ballot,
@@ -254,12 +261,16 @@ export class WriteOperation {
     const op = findOp(record, intent.opId);
     if (op === null) return this.#finish({ kind: 'unknown' });
     const bodyId = getBodyId(record);
-    const hasBody = ({ isStaged, accepted }: Holder): boolean => isStaged || getBodyId(accepted?.record) === bodyId;
-    const holders = bodyId === null ? [] : this.#holders.filter(hasBody).map((h) => h.nodeId);
+    const hasBody = ({ isStaged, accepted }: ReplicaReport): boolean =>
+      isStaged || getBodyId(accepted?.record) === bodyId;
+    const holders = bodyId === null ? [] : this.#replicaReports.filter(hasBody).map((h) => h.nodeId);
     return this.#propose(record, holders, { kind: 'applied', op });
   }
 
-  /** Handles an operation missing from `ops`. Returns null if there is no sign that an earlier attempt was applied. */
+  /**
+   * Checks whether a write that is missing from `ops` may have been applied earlier. Returns null if it is safe to
+   * apply.
+   */
   #checkForEarlierAttempt(
     intent: PutIntent | DeleteIntent,
     { hlc, isCertain }: FirstSent,
@@ -279,19 +290,18 @@ export class WriteOperation {
     return state === 'none' ? null : this.#finish({ kind: 'earlier-attempt-unknown' });
   }
 
-  /**
-   * Finishes with `result` once the highest value is chosen. Writes that value back first unless a quorum already holds
-   * it.
-   */
+  /** Finishes with `result` once the highest accepted value is chosen, writing it back first if no quorum holds it. */
   #finishOnceChosen(result: WriteResult, forceWriteBack: boolean): WriteStep {
-    const highest = this.#highest;
+    const highest = this.#highestAccepted;
     // A quorum has no value, so none is chosen. An earlier ACCEPT of this operation may still exist on another replica.
     if (highest === null) return this.#finish(this.#sentProposal === null ? result : { kind: 'unknown' });
-    const isSettled = this.#highestValueQuorum.isMet && (this.#sentProposal === null || result.kind === 'applied');
-    if (isSettled && !forceWriteBack) return this.#finish(result);
+    const isChosen = this.#highestValueQuorum.isMet && (this.#sentProposal === null || result.kind === 'applied');
+    if (isChosen && !forceWriteBack) return this.#finish(result);
     const bodyId = getBodyId(highest.record);
     const holders =
-      bodyId === null ? [] : this.#holders.filter((h) => getBodyId(h.accepted?.record) === bodyId).map((h) => h.nodeId);
+      bodyId === null
+        ? []
+        : this.#replicaReports.filter((h) => getBodyId(h.accepted?.record) === bodyId).map((h) => h.nodeId);
     const chosen = { ballot: this.#ballot, record: highest.record };
     return this.#propose(
       highest.record,

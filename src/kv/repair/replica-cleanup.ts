@@ -3,12 +3,12 @@
  * only after all current replicas acknowledge that they durably hold its record or a newer one, with the body.
  * Otherwise the key is retried later, so an incomplete cleanup wastes space but never loses data.
  *
- * A replica may instead report the key as purged by tombstone GC (R13). For a tombstone, that counts as an
- * acknowledgment. For a live object, it counts only if all replicas report it, because purges are tracked per hash
- * bucket and the report may be caused by another key.
+ * A replica may instead report that tombstone GC purged the key (R13). If the local record is a tombstone, that report
+ * counts as an acknowledgment. For a live object, all replicas must report the purge, because purges are tracked per
+ * hash bucket and a single report may refer to another key.
  *
- * If all replicas reply but no majority holds the record, minority-record.ts resolves it. A leaving node exits once
- * cleanup is complete. Source: protocol#cleanup, R15, I19.
+ * A record that no majority holds even though all replicas replied is a "minority record"; minority-record.ts resolves
+ * it. A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
  */
 import { isZeroBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -54,7 +54,7 @@ type AckStatus = 'all' | 'minority' | 'pending';
 export class ReplicaCleanup {
   readonly #deps: ReplicaCleanupDeps;
   readonly #options: ReplicaCleanupOptions;
-  #generation = 0;
+  #passId = 0;
   #retryTimer: Timer | null = null;
   #writeBacksLeft = 0;
   #keysLeft = 0;
@@ -80,31 +80,30 @@ export class ReplicaCleanup {
   onLayout(layout: Layout): void {
     this.stop();
     this.#isDone = false;
-    if (layout.phase === 'stable') this.#begin(this.#generation, layout);
+    if (layout.phase === 'stable') this.#startPass(this.#passId, layout);
   }
 
   stop(): void {
-    this.#generation += 1;
+    this.#passId += 1;
     this.#retryTimer?.cancel();
     this.#retryTimer = null;
   }
 
-  #begin(generation: number, layout: Layout): void {
-    this.#runPass(generation, layout).catch((error: unknown) => {
-      // A store error may be transient, such as a full disk, so retry. The store itself terminates the node on a fatal
-      // one.
+  #startPass(passId: number, layout: Layout): void {
+    this.#runPass(passId, layout).catch((error: unknown) => {
+      // Retry, because a store error such as a full disk may be transient. Fatal store errors terminate the node.
       if (!(error instanceof DhtError)) throw error;
-      if (generation === this.#generation) this.#scheduleRetry(generation, layout);
+      if (passId === this.#passId) this.#scheduleRetry(passId, layout);
     });
   }
 
-  #scheduleRetry(generation: number, layout: Layout): void {
+  #scheduleRetry(passId: number, layout: Layout): void {
     this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
-      this.#begin(generation, layout);
+      this.#startPass(passId, layout);
     });
   }
 
-  async #runPass(generation: number, layout: Layout): Promise<void> {
+  async #runPass(passId: number, layout: Layout): Promise<void> {
     const self = this.#deps.views.current()?.self;
     let keysLeft = 0;
     this.#writeBacksLeft = this.#options.minorityRecordsMax;
@@ -113,30 +112,30 @@ export class ReplicaCleanup {
     for (const range of getAllReplicaSets(layout)) {
       if (self === undefined || range.new.includes(self)) continue;
       for (const subrange of splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits)) {
-        const counts = await this.#cleanUpRange(generation, layout, range, subrange);
+        const counts = await this.#cleanUpRange(passId, layout, range, subrange);
         if (counts === null) return;
         keysLeft += counts.keys;
         bytesLeft += counts.bytes;
         released += counts.released;
       }
     }
-    if (generation !== this.#generation) return;
+    if (passId !== this.#passId) return;
     this.#keysLeft = keysLeft;
     this.#bytesLeft = bytesLeft;
     if (released > 0)
-      this.#deps.log.info('Cleaned up registers that this node no longer replicates', {
+      this.#deps.log.info('Cleaned up keys that this node no longer replicates', {
         released,
         keysLeft,
         epoch: layout.epoch,
       });
     this.#isDone = keysLeft === 0;
     if (this.#isDone) this.#deps.onDone();
-    else this.#scheduleRetry(generation, layout);
+    else this.#scheduleRetry(passId, layout);
   }
 
   /** Resolves to null if a newer layout superseded the pass. */
   async #cleanUpRange(
-    generation: number,
+    passId: number,
     layout: Layout,
     range: ReplicaSets,
     subrange: TokenRange,
@@ -145,14 +144,14 @@ export class ReplicaCleanup {
     const counts = { keys: 0, bytes: 0, released: 0 };
     let after: ObjectKey | null = null;
     for (;;) {
-      if (generation !== this.#generation) return null;
+      if (passId !== this.#passId) return null;
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
         const ackStatuses = await this.#collectAcks(layout, range, entries);
         const isDeletable = ackStatuses.map((status) => status === 'all' || !this.#deps.rules.cleanupRequiresAllAcks);
-        const isKept = await this.#settleMinority(layout, entries, ackStatuses, isDeletable);
+        const isKept = await this.#resolveMinorityRecords(layout, entries, ackStatuses, isDeletable);
         // A newer layout may have made this node a replica of these keys again.
-        if (generation !== this.#generation) return null;
+        if (passId !== this.#passId) return null;
         const deletable = entries.filter((_, i) => isDeletable[i] === true);
         if (deletable.length > 0) await store.release(deletable.map(({ key, accepted }) => ({ key, accepted })));
         counts.released += deletable.length;
@@ -172,7 +171,7 @@ export class ReplicaCleanup {
    *
    * @returns For each entry, whether it is retained permanently without blocking cleanup.
    */
-  async #settleMinority(
+  async #resolveMinorityRecords(
     layout: Layout,
     entries: readonly ScanEntry[],
     ackStatuses: readonly AckStatus[],
@@ -198,12 +197,12 @@ export class ReplicaCleanup {
   }
 
   /**
-   * Requests acknowledgments. An entry that has only a promise and no record needs none, because this node no longer
-   * votes.
+   * Requests acknowledgments from the current replicas (the `receipts` RPC). An entry with a Paxos promise but no
+   * record needs no acknowledgment, because this node no longer votes on that key.
    */
   async #collectAcks(layout: Layout, range: ReplicaSets, entries: readonly ScanEntry[]): Promise<readonly AckStatus[]> {
     const acceptedEntries = entries.filter((e) => !isZeroBallot(e.accepted));
-    const heldCounts = new Map<ObjectKey, number>();
+    const ackCounts = new Map<ObjectKey, number>();
     const purgedCounts = new Map<ObjectKey, number>();
     let replyCount = 0;
     if (acceptedEntries.length > 0) {
@@ -229,7 +228,7 @@ export class ReplicaCleanup {
           for (const [i, state] of outcome.reply.states.entries()) {
             const key = acceptedEntries[i]?.key;
             if (key === undefined || state === 'missing') continue;
-            const counts = state === 'held' ? heldCounts : purgedCounts;
+            const counts = state === 'held' ? ackCounts : purgedCounts;
             counts.set(key, (counts.get(key) ?? 0) + 1);
           }
         }),
@@ -237,16 +236,16 @@ export class ReplicaCleanup {
     }
     return entries.map(({ key, kind, accepted }) => {
       if (isZeroBallot(accepted)) return 'all';
-      const [heldCount, purgedCount] = [heldCounts.get(key) ?? 0, purgedCounts.get(key) ?? 0];
+      const [ackCount, purgedCount] = [ackCounts.get(key) ?? 0, purgedCounts.get(key) ?? 0];
       const replicaCount = range.new.length;
       if (
-        heldCount === replicaCount ||
+        ackCount === replicaCount ||
         purgedCount === replicaCount ||
-        (kind === 'tombstone' && heldCount + purgedCount === replicaCount)
+        (kind === 'tombstone' && ackCount + purgedCount === replicaCount)
       )
         return 'all';
       // If a majority holds the record, the rebalance copied it, and the remaining replicas will catch up.
-      return replyCount === replicaCount && heldCount < majoritySize(replicaCount) ? 'minority' : 'pending';
+      return replyCount === replicaCount && ackCount < majoritySize(replicaCount) ? 'minority' : 'pending';
     });
   }
 }

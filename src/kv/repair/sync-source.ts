@@ -1,8 +1,9 @@
 /**
  * Serves the requests of replicas that are repairing their data: pages of keys and ballots, full records, and
- * acknowledgments. Repair is pull-only and confined to one epoch, because a previous replica that pushed its data could
- * resurrect deleted objects. Each reply waits until all earlier changes are durable (R1). Source: protocol#cleanup, R1,
- * R3, R15; [Dynamo07] "Adding/Removing Storage Nodes".
+ * acknowledgments. Repair is pull-only and confined to one layout epoch, because a previous replica that pushed its
+ * data could resurrect deleted objects. Each reply waits until all earlier changes are durable.
+ *
+ * Source: protocol#cleanup, R1, R3, R15; [Dynamo07] "Adding/Removing Storage Nodes".
  */
 import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
@@ -54,27 +55,27 @@ export class SyncSource {
     this.#options = options;
   }
 
-  /** Returns a page of a token range's registers in key order, or `stale-epoch` if the epochs differ. */
+  /** Returns a page of a token range's keys and their Paxos ballots, or `stale-epoch` if the layout epochs differ. */
   async page(request: PageRequest): Promise<PageReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const stale = checkEpochFence(views, request.epoch, rules);
-    if (stale !== null) return stale;
+    const staleEpochReply = checkEpochFence(views, request.epoch, rules);
+    if (staleEpochReply !== null) return staleEpochReply;
     const range = { from: request.from, to: request.to };
     const { entries, isLast } = store.scan(
       range,
       request.after,
       Math.min(Math.max(request.limit, 1), this.#options.pageEntriesMax),
     );
-    const isMoving = views.current()?.layout.phase === 'moving';
+    const isRebalancing = views.current()?.layout.phase === 'moving';
     const reply: PageReply = {
       kind: 'page-reply',
       epoch: request.epoch,
       entries: entries.map((e) => ({ key: e.key, promised: e.promised, accepted: e.accepted, size: e.size })),
       isLast,
-      // New replicas must also honor promises that this node lost in a crash. `recoveredPromiseCeiling` is an upper
-      // bound on those (R11).
-      watermark: maxBallot(store.getRangeWatermark(range), isMoving ? store.recoveredPromiseCeiling : ZERO_BALLOT),
+      // New replicas must also honor any Paxos promises that this node lost in a crash. `recoveredPromiseCeiling` is an
+      // upper bound on the ballots of those promises (R11).
+      watermark: maxBallot(store.getRangeWatermark(range), isRebalancing ? store.recoveredPromiseCeiling : ZERO_BALLOT),
     };
     await store.flushed();
     return reply;
@@ -84,12 +85,12 @@ export class SyncSource {
   async records(request: RecordsRequest): Promise<RecordsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const stale = checkEpochFence(views, request.epoch, rules);
-    if (stale !== null) return stale;
+    const staleEpochReply = checkEpochFence(views, request.epoch, rules);
+    if (staleEpochReply !== null) return staleEpochReply;
     const records: TransferredRecord[] = [];
     const bodies: Buffer[] = [];
     let processedCount = 0;
-    let headBytes = 0;
+    let headerBytes = 0;
     let bodyBytes = 0;
     let isFull = false;
     while (!isFull && processedCount < request.keys.length) {
@@ -98,9 +99,9 @@ export class SyncSource {
         if (stored !== null) {
           const { bytes, ...record } = stored;
           const item: TransferredRecord = { ...record, bodyOffset: bodyBytes, bodyLength: bytes.length };
-          headBytes += measureTransferredRecord(item);
+          headerBytes += measureTransferredRecord(item);
           isFull =
-            headBytes > MAX_RECORDS_HEAD_BYTES ||
+            headerBytes > MAX_RECORDS_HEAD_BYTES ||
             (bodyBytes + bytes.length > MAX_FRAME_BODY_BYTES && records.length > 0);
           if (isFull) break;
           records.push(item);
@@ -110,7 +111,7 @@ export class SyncSource {
         processedCount += 1;
       }
     }
-    await this.#deps.throttle(bodyBytes + headBytes);
+    await this.#deps.throttle(bodyBytes + headerBytes);
     await store.flushed();
     const staleAfterRead = checkEpochFence(views, request.epoch, rules);
     if (staleAfterRead !== null) return staleAfterRead;
@@ -125,19 +126,19 @@ export class SyncSource {
   }
 
   /**
-   * Reports for each key whether this node durably holds the given record or a newer one, with its body, or has purged
-   * it. `receipts` is the protocol's name for these acknowledgments.
+   * Reports for each key whether this node durably stores the given record or a newer one with its body (`held`), or
+   * has purged its tombstone. `receipts` is the protocol's name for these acknowledgments.
    */
   async confirm(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const stale = checkEpochFence(views, request.epoch, rules);
-    if (stale !== null) return stale;
+    const staleEpochReply = checkEpochFence(views, request.epoch, rules);
+    if (staleEpochReply !== null) return staleEpochReply;
     const states = request.entries.map(({ key, accepted }): ReceiptsReply['states'][number] => {
-      const head = store.head(key);
-      if (head !== null && head.kind !== 'none') {
-        const hasBody = head.bodyId === null || store.hasBody(key, head.bodyId);
-        return hasBody && compareBallots(head.accepted, accepted) >= 0 ? 'held' : 'missing';
+      const indexEntry = store.head(key);
+      if (indexEntry !== null && indexEntry.kind !== 'none') {
+        const hasBody = indexEntry.bodyId === null || store.hasBody(key, indexEntry.bodyId);
+        return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'held' : 'missing';
       }
       return compareBallots(store.watermark(key), accepted) >= 0 ? 'purged' : 'missing';
     });
@@ -148,12 +149,12 @@ export class SyncSource {
   /** Reads the accepted record and its inline body. Resolves to null if there is none. */
   async #read(key: ObjectKey): Promise<StoredRecord | null> {
     const { store } = this.#deps;
-    const head = store.head(key);
-    const loaded = head === null || head.kind === 'none' ? null : await store.load(key, head);
-    if (head === null || loaded === null) return null;
+    const indexEntry = store.head(key);
+    const loaded = indexEntry === null || indexEntry.kind === 'none' ? null : await store.load(key, indexEntry);
+    if (indexEntry === null || loaded === null) return null;
     const { name, record } = loaded;
     const isInline = record.kind === 'object' && record.body.where === 'inline';
     const stored = isInline ? await store.readBody(key, record.body.bodyId, 0, record.body.size) : null;
-    return { key, name, ballot: head.accepted, record, bytes: stored?.bytes ?? NO_BYTES };
+    return { key, name, ballot: indexEntry.accepted, record, bytes: stored?.bytes ?? NO_BYTES };
   }
 }

@@ -17,31 +17,31 @@ export class HotKeyHistory {
   readonly #options: HotKeyHistoryOptions;
   /** Least recently written key first. */
   readonly #histories = new Map<string, OpResult[]>();
-  #total = 0;
+  #totalOperations = 0;
 
   constructor(options: HotKeyHistoryOptions) {
     this.#options = options;
   }
 
   /** Records the operations of a newly accepted record. */
-  add(name: string, ops: readonly OpResult[]): void {
+  add(key: string, ops: readonly OpResult[]): void {
     if (ops.length < MAX_OP_HISTORY) return;
-    const history = this.#histories.get(name) ?? [];
-    this.#histories.delete(name);
-    this.#histories.set(name, history);
-    this.#total += appendOperations(history, ops);
+    const history = this.#histories.get(key) ?? [];
+    this.#histories.delete(key);
+    this.#histories.set(key, history);
+    this.#totalOperations += appendOperations(history, ops);
     // Trim in blocks, because shifting the array on every write would cost more than the write itself.
     if (history.length >= 2 * this.#options.entriesPerKeyMax)
-      this.#total -= history.splice(0, this.#options.entriesPerKeyMax).length;
-    for (const [oldest, { length }] of this.#histories) {
-      if (this.#total <= this.#options.totalMax) break;
-      this.#histories.delete(oldest);
-      this.#total -= length;
+      this.#totalOperations -= history.splice(0, this.#options.entriesPerKeyMax).length;
+    for (const [oldestKey, { length }] of this.#histories) {
+      if (this.#totalOperations <= this.#options.totalMax) break;
+      this.#histories.delete(oldestKey);
+      this.#totalOperations -= length;
     }
   }
 
   /** Returns the key's recent operations, oldest first and without gaps. Empty unless the key is hot. */
-  getHistory(name: string): readonly OpResult[] {
-    return this.#histories.get(name)?.slice(-this.#options.entriesPerKeyMax) ?? [];
+  getHistory(key: string): readonly OpResult[] {
+    return this.#histories.get(key)?.slice(-this.#options.entriesPerKeyMax) ?? [];
   }
 }

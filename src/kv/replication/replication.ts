@@ -69,15 +69,15 @@ export type ReplicationRequest = RequestOf<
 export class Replication {
   readonly coordinator: Coordinator;
   readonly #replica: Replica;
-  readonly #staging: UploadSessions;
-  readonly #lists: ListSource;
+  readonly #uploadSessions: UploadSessions;
+  readonly #listSource: ListSource;
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
     const { clock, random, meter, rules, caller, store, views, operations, transfers, repair } = deps;
     const { bodies, transferTimeoutMs } = options;
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
-      help: 'Replica rounds retried by operations that this node coordinated.',
+      help: 'Read and write rounds that this node retried as the coordinator.',
       labelNames: ['op'],
       initial: RETRIED_OPS.map((op) => ({ op })),
     });
@@ -89,7 +89,7 @@ export class Replication {
       labelNames: ['result'],
       initial: WRITE_COUNTS.map((result) => ({ result })),
     });
-    this.#staging = new UploadSessions(
+    this.#uploadSessions = new UploadSessions(
       { store, views, sleeper: transfers.sleeper },
       { ...options.staging, chunkBytes: bodies.chunkBytes, progressTimeoutMs: bodies.progressTimeoutMs },
     );
@@ -100,7 +100,7 @@ export class Replication {
         caller,
         rules,
         sleeper: transfers.sleeper,
-        staging: this.#staging,
+        staging: this.#uploadSessions,
         downloads: transfers.downloads,
         operations,
         onMissingBody: (name) => {
@@ -139,7 +139,7 @@ export class Replication {
       },
       { ...options.operations, operationDeadlineMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.streams },
     );
-    this.#lists = new ListSource({ store, views, operations }, options.listing);
+    this.#listSource = new ListSource({ store, views, operations }, options.listing);
   }
 
   handle(request: ReplicationRequest, remainingMs: number): PeerReply | Promise<PeerReply> {
@@ -159,15 +159,15 @@ export class Replication {
       case 'inspect':
         return this.#replica.inspect(request, remainingMs);
       case 'stage':
-        return this.#staging.stage(request);
+        return this.#uploadSessions.stage(request);
       case 'stage-end':
-        return this.#staging.stageEnd(request);
+        return this.#uploadSessions.stageEnd(request);
       case 'stage-abort':
-        return this.#staging.stageAbort(request);
+        return this.#uploadSessions.stageAbort(request);
       case 'list':
-        return this.#lists.list(request);
+        return this.#listSource.list(request);
       case 'describe':
-        return this.#lists.describe(request);
+        return this.#listSource.describe(request);
       default:
         return assertNever(request);
     }
@@ -180,6 +180,6 @@ export class Replication {
 
   /** Closes all upload sessions and waits for their pending writes. */
   close(): Promise<void> {
-    return this.#staging.stop();
+    return this.#uploadSessions.stop();
   }
 }

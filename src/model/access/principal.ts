@@ -3,7 +3,7 @@ import type { UserPermission } from './actions.ts';
 
 /**
  * Permissions on every object whose "bucket/key" starts with `resource`, such as "photos/2026/", or "" for all.
- * `rights` is the stored and public field name.
+ * `rights` is the stored and public field name for the permissions.
  */
 export interface Grant {
   readonly resource: string;

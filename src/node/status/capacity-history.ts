@@ -12,7 +12,7 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 
-/** Keeps one sample per `stepMs` up to the age `ageMs`. Each step must be a multiple of the previous one. */
+/** Samples younger than `ageMs` are kept at one per `stepMs`. Each step must be a multiple of the previous step. */
 const TIERS = [
   { ageMs: 3 * HOUR_MS, stepMs: 5 * MINUTE_MS },
   { ageMs: 4 * DAY_MS, stepMs: HOUR_MS },
@@ -51,9 +51,9 @@ export interface CapacityHistoryDeps {
 export class CapacityHistory {
   readonly #deps: CapacityHistoryDeps;
   #samples: readonly CapacitySample[] = [];
-  #loaded: Promise<void> | null = null;
+  #loadPromise: Promise<void> | null = null;
   #savedAtMs: number;
-  #saving: Promise<void> = Promise.resolve();
+  #savePromise: Promise<void> = Promise.resolve();
 
   constructor(deps: CapacityHistoryDeps) {
     this.#deps = deps;
@@ -68,7 +68,7 @@ export class CapacityHistory {
     this.#samples = downsample([...this.#samples, { atMs: nowMs, ...this.#deps.measure() }], nowMs);
     if (Math.abs(nowMs - this.#savedAtMs) < HOUR_MS) return;
     this.#savedAtMs = nowMs;
-    this.#saving = this.#saving
+    this.#savePromise = this.#savePromise
       .then(() => this.samples())
       .then((samples) => this.#save(samples))
       .catch(() => undefined);
@@ -76,12 +76,12 @@ export class CapacityHistory {
 
   /** Resolves when any pending save has finished. */
   close(): Promise<void> {
-    return this.#saving;
+    return this.#savePromise;
   }
 
   /** Returns the samples, oldest first. */
   async samples(): Promise<readonly CapacitySample[]> {
-    await (this.#loaded ??= this.#load());
+    await (this.#loadPromise ??= this.#load());
     return this.#samples;
   }
 

@@ -19,11 +19,13 @@ export interface MessageEntry<M> {
   readonly headBytesMax: number;
   readonly bodyBytesMax: number;
   /**
-   * If set, the receiver frees the body buffer explicitly. It frees a request's body after sending any reply except
-   * `fault`, and a reply's body after using it.
+   * If set, the receiver frees the body buffer instead of waiting for garbage collection. A request's body is freed
+   * after the reply is sent, unless the reply is an error (`fault`). A reply's body is freed after use.
    */
   readonly freesBody?: true;
-  /** Writes the message's small fields (the frame head) and returns the frame body. */
+  /**
+   * Writes the message's fields to the frame header (`head`) and returns its bulk data, which becomes the frame body.
+   */
   readonly write: (head: BinaryWriter, message: M) => Uint8Array;
   /**
    * Decodes the message, which may retain `body`.
@@ -35,7 +37,7 @@ export interface MessageEntry<M> {
 
 export interface RequestEntry<M, R extends { readonly kind: string }> extends MessageEntry<M> {
   readonly channel: Channel;
-  /** The allowed reply kinds, in addition to `fault`. */
+  /** The allowed reply kinds. The error reply, `fault`, is always allowed. */
   readonly replies: { readonly [K in R['kind']]: true };
   /** Returns an ordering key. Requests with the same key share a connection and arrive in call order. */
   readonly orderingKey?: (message: M) => string;

@@ -1,8 +1,8 @@
 /**
  * Encoders and decoders for fields that several messages share.
  *
- * A message's small fields (the frame head) have a fixed order. Newer builds may append fields, which older readers
- * ignore. Any other change requires a new protocol version.
+ * A frame has a header with the message's fields in a fixed order, and a body with bulk data. Newer builds may append
+ * fields, which older readers ignore. Any other change requires a new protocol version.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
@@ -15,13 +15,14 @@ import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 
+/** Identifies a node. `advertise` is the `host:port` that peers connect to. */
 export interface NodeRef {
   readonly nodeId: NodeId;
   readonly name: string;
   readonly advertise: string;
 }
 
-/** A node's incarnation (`boot`) and fsynced log position (R16). */
+/** A node's boot counter and the offset up to which its log is fsynced. Peers use them to detect a rollback (R16). */
 export interface BootPosition {
   readonly boot: number;
   readonly position: number;
@@ -134,7 +135,7 @@ export function readEnum<T extends string>(reader: BinaryReader, values: readonl
   return value;
 }
 
-/** Writes a flag to the head that distinguishes an absent body from an empty one, and returns the frame body. */
+/** Writes a header flag that distinguishes an absent body from an empty body, and returns the frame body. */
 export function writeBodyPresence(writer: BinaryWriter, body: Buffer | null): Uint8Array {
   writer.bool(body !== null);
   return body ?? NO_BODY;

@@ -3,8 +3,7 @@
  * has not been emitted is about to change, it is emitted immediately. No bucket is copied twice, and only modified
  * buckets are buffered.
  *
- * An exact snapshot was chosen over a fuzzy one that log replay repairs, because tests can compare it with the state at
- * its log position.
+ * The snapshot is point-in-time rather than fuzzy, so that tests can compare it with the result of replaying the log.
  *
  * Source: protocol#checkpoints.
  */
@@ -17,14 +16,14 @@ export class IndexSnapshot {
   /** `entries` is valid only during the call. */
   readonly #emit: (bucket: number, entries: BucketEntries) => void;
   /** All buckets below this one have been emitted. */
-  #next = 0;
+  #nextBucket = 0;
   readonly #emittedEarly = new Set<number>();
 
   constructor(index: KeyIndex, emit: (bucket: number, entries: BucketEntries) => void) {
     this.#index = index;
     this.#emit = emit;
     index.watch((bucket) => {
-      if (bucket < this.#next || this.#emittedEarly.has(bucket)) return;
+      if (bucket < this.#nextBucket || this.#emittedEarly.has(bucket)) return;
       this.#emittedEarly.add(bucket);
       this.#emitBucket(bucket);
     });
@@ -34,8 +33,8 @@ export class IndexSnapshot {
   advance(maxBytes: number): 'more' | 'end' {
     let bytes = 0;
     while (bytes < maxBytes) {
-      const bucket = this.#index.nextBucket(this.#next);
-      this.#next = bucket + 1;
+      const bucket = this.#index.nextBucket(this.#nextBucket);
+      this.#nextBucket = bucket + 1;
       if (bucket >= BUCKET_COUNT) {
         this.end();
         return 'end';
@@ -48,7 +47,7 @@ export class IndexSnapshot {
 
   /** Stops emitting and detaches from the index. */
   end(): void {
-    this.#next = BUCKET_COUNT;
+    this.#nextBucket = BUCKET_COUNT;
     this.#emittedEarly.clear();
     this.#index.watch(null);
   }

@@ -1,7 +1,7 @@
 /**
  * Interns node IDs as 16-bit numbers, which shrinks the Paxos ballots in the key index. Number 0 is reserved for the
- * zero ballot. New IDs appear only when a node is added or wiped, so 65,535 is ample. Overflow is fatal, since reusing
- * a number would corrupt ballots.
+ * node ID of ZERO_BALLOT ("no ballot"). New IDs appear only when a node is added or wiped, so 65,535 is ample. Overflow
+ * is fatal, since reusing a number would corrupt ballots.
  */
 import { assert, must } from '../../common/domain/assert.ts';
 import { ZERO_BALLOT } from '../../common/domain/ballot.ts';

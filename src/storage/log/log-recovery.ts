@@ -1,21 +1,21 @@
 /**
- * Replays the log at startup and distinguishes a torn tail from corruption.
+ * Replays the log at startup and distinguishes a torn tail from corruption. A "position" is a byte offset in the whole
+ * log, across segments.
  *
- * A batch is written only after the previous one is durable, and it records that durable position. After a crash, the
- * last valid batch is therefore followed by zeros or by one torn, unacknowledged batch, which is truncated. If a later
- * batch or segment proves that the invalid data was once durable, acknowledged data is corrupt: recovery fails and
- * leaves the disk unmodified. Corruption of the final batch is indistinguishable from a torn write. Peers detect that
- * case because they track this node's log position (R16).
+ * A batch is written only after the previous batch is durable, and its header records that durable position. After a
+ * crash, the last valid batch is therefore followed by zeros or by one torn, unacknowledged batch, which is truncated.
+ * If a later batch or segment proves that the invalid data was once durable, acknowledged data is corrupt: recovery
+ * fails and leaves the disk unmodified. Corruption of the final batch is indistinguishable from a torn write. Peers
+ * detect that case because they track this node's log position (R16).
  *
- * State is derived from records only, so a corrupt body in a durable batch is reported but does not fail recovery.
+ * A corrupt object body in a durable batch is reported but does not fail recovery, which needs only the metadata.
  *
  * With a checkpoint, only later batches are replayed. Earlier segments are opened but not scanned, and their contents
- * are verified on use. The checkpoint records where each one starts, so their headers are not required.
+ * are verified on use. The checkpoint records where each segment starts, so their headers are not required.
  *
  * A valid final batch may exist only in the page cache, if the process was killed or a failed fsync marked its pages
- * clean. Its contents are about to become visible to peers, so the caller rewrites it durably.
- *
- * This module only reads. The caller truncates and rewrites the tail after all checks have passed.
+ * clean. The caller must rewrite that batch durably before serving it. This module only reads: the caller also
+ * truncates the torn tail.
  *
  * Source: protocol#log-recovery; [ProtocolAware18] "Crash-corruption disentanglement"; [FsyncFailures] "Can
  * applications recover from fsync failures?".
@@ -77,7 +77,8 @@ export interface RecoveredLog {
   /** Log positions of replayed bodies with a checksum mismatch. */
   readonly corruptBodies: ReadonlySet<number>;
   /**
-   * Segment files to delete: a last segment whose header never became durable, and deleted ones that a crash restored.
+   * Segment files to delete: a last segment whose header never became durable, and segments whose deletion was undone
+   * by a crash.
    */
   readonly leftovers: readonly string[];
 }
@@ -123,7 +124,7 @@ class LogRecovery {
   readonly #options: LogRecoveryOptions;
   readonly #apply: ApplyRecord;
   readonly segments: { number: number; position: number; end: number | null; file: DiskFile }[] = [];
-  readonly #leftovers: string[] = [];
+  readonly #orphanedFiles: string[] = [];
   readonly #corruptBodies = new Set<number>();
 
   constructor(deps: LogRecoveryDeps, options: LogRecoveryOptions, apply: ApplyRecord) {
@@ -139,27 +140,31 @@ class LogRecovery {
       .filter((number) => number !== null)
       .sort((a, b) => a - b);
     const extents = new Map(start?.segments.map((extent) => [extent.number, extent]));
-    const first = start?.segments.at(-1)?.number ?? 1;
-    for (const number of numbers.filter((number) => number < first)) {
+    const firstSegment = start?.segments.at(-1)?.number ?? 1;
+    for (const number of numbers.filter((number) => number < firstSegment)) {
       const extent = extents.get(number);
       if (extent === undefined) {
-        this.#leftovers.push(this.#path(number));
+        this.#orphanedFiles.push(this.#path(number));
         continue;
       }
       const opened = await this.#open(number, extent);
       if (opened.kind !== 'opened') return opened;
-      // If the file was truncated, the missing positions must not resolve to this segment.
+      // If the file is shorter than the checkpoint records, end the segment at the actual end of the file.
       const dataBytes = Math.max(0, opened.source.size - SEGMENT_HEADER_BYTES);
       must(this.segments.at(-1), 'opened segment').end = Math.min(extent.end, extent.position + dataBytes);
     }
     return this.#replay(
-      numbers.filter((number) => number >= first),
-      first,
+      numbers.filter((number) => number >= firstSegment),
+      firstSegment,
       start,
     );
   }
 
-  async #replay(numbers: readonly number[], first: number, start: ReplayStart | null): Promise<LogRecoveryOutcome> {
+  async #replay(
+    numbers: readonly number[],
+    firstSegment: number,
+    start: ReplayStart | null,
+  ): Promise<LogRecoveryOutcome> {
     const { salt } = this.#options;
     let end: LogEnd = { position: start?.position ?? 0, sequence: start?.sequence ?? 1, fileBytes: 0 };
     let truncateTo: number | null = null;
@@ -171,20 +176,21 @@ class LogRecovery {
       truncateTo,
       lastBatch,
       corruptBodies: this.#corruptBodies,
-      leftovers: this.#leftovers,
+      leftovers: this.#orphanedFiles,
     });
-    if (numbers.length === 0 && start !== null) return this.#toCorruption(first, 0, `segment ${first} is missing`);
+    if (numbers.length === 0 && start !== null)
+      return this.#toCorruption(firstSegment, 0, `segment ${firstSegment} is missing`);
     for (const [index, number] of numbers.entries()) {
       const toCorruption = (offset: number, detail: string): LogCorruption =>
         this.#toCorruption(number, offset, detail);
-      if (number !== first + index) return toCorruption(0, `segment ${first + index} is missing`);
+      if (number !== firstSegment + index) return toCorruption(0, `segment ${firstSegment + index} is missing`);
       const isLast = index === numbers.length - 1;
       const extent = index === 0 ? (start?.segments.at(-1) ?? null) : null;
       const opened = await this.#open(number, extent);
       if (opened.kind !== 'opened') return opened;
       const { source, header } = opened;
-      const begin = extent ?? header;
-      if (begin === null) {
+      const segmentStart = extent ?? header;
+      if (segmentStart === null) {
         // A segment is created only after all earlier data is durable, so a torn batch before it means corruption.
         const isUninitialized =
           isLast &&
@@ -192,18 +198,18 @@ class LogRecovery {
           (await classifyTail(source, SEGMENT_HEADER_BYTES, salt, end.position)) === 'zeros';
         if (!isUninitialized) return toCorruption(0, 'invalid segment header');
         await this.segments.pop()?.file.close();
-        this.#leftovers.push(this.#path(number));
+        this.#orphanedFiles.push(this.#path(number));
         return buildResult();
       }
-      if (extent === null && (begin.position !== end.position || header?.sequence !== end.sequence)) {
+      if (extent === null && (segmentStart.position !== end.position || header?.sequence !== end.sequence)) {
         return toCorruption(
           0,
-          `the segment starts at position ${begin.position}, but the previous one ends at ${end.position}`,
+          `the segment starts at position ${segmentStart.position}, but the previous one ends at ${end.position}`,
         );
       }
       const previous = this.segments.at(-2);
-      if (previous !== undefined && extent === null) previous.end = begin.position;
-      const from = SEGMENT_HEADER_BYTES + end.position - begin.position;
+      if (previous !== undefined && extent === null) previous.end = segmentStart.position;
+      const from = SEGMENT_HEADER_BYTES + end.position - segmentStart.position;
       if (from > source.size)
         return toCorruption(source.size, `the log ends before the checkpoint position ${end.position}`);
       const task: ReplayTask = { segment: number, isLast, from: { ...end, offset: from }, salt };

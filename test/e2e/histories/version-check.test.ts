@@ -38,11 +38,15 @@ const list = (...ids: string[]): Step => [
     versions: ids.map((versionId, i) => ({ versionId, isMarker: versionId.startsWith('M'), isLatest: i === 0 })),
   },
 ];
-const unknown = ([call]: Step): Step => [call, null];
-const asAudit = ([call, result]: Step): Step => [call, result, AUDITOR];
+const withUnknownOutcome = ([call]: Step): Step => [call, null];
+/** Attributes the step to the final verification pass, which runs after all clients have stopped. */
+const asFinalRead = ([call, result]: Step): Step => [call, result, AUDITOR];
 
-/** Runs the groups one after the other; the steps of a group overlap. */
-function check(...groups: readonly (readonly Step[])[]): string {
+/**
+ * Builds a history in which the groups run sequentially and the steps within a group run concurrently, and returns its
+ * violations. In the history format, `f` is the operation name, as in Jepsen.
+ */
+function findViolations(...groups: readonly (readonly Step[])[]): string {
   const lines: HistoryLine[] = [
     { type: 'head', format: HISTORY_FORMAT, version: 1, api: 's3', seed: 1, startedAt: '' },
   ];
@@ -60,12 +64,12 @@ function check(...groups: readonly (readonly Step[])[]): string {
   return checkHistory(lines).violations.join('\n');
 }
 
-const checkSequence = (steps: readonly Step[]): string => check(...steps.map((step) => [step]));
+const checkSequence = (steps: readonly Step[]): string => findViolations(...steps.map((step) => [step]));
 
 describe('the version checker accepts', () => {
   test.each<[string, Step[]]>([
     [
-      'promotion of the previous version',
+      'the previous version becoming current after a version delete',
       [put('a'), put('b'), deleteVersion('B'), get('A'), getVersion('B', toReadResult(null))],
     ],
     [
@@ -73,42 +77,66 @@ describe('the version checker accepts', () => {
       [put('a'), addDeleteMarker('M'), get('M'), list('M', 'A'), deleteVersion('M'), get('A')],
     ],
     ['If-None-Match over a delete marker', [put('a'), addDeleteMarker('M'), put('b', { kind: 'absent' })]],
-    ['an unknown put that never applies', [put('a'), unknown(put('b')), get('A'), asAudit(list('A'))]],
-    ['an unknown put that applies late', [unknown(put('a')), put('b'), get('B'), get('A'), asAudit(list('A', 'B'))]],
-    ['an unknown delete that applies', [put('a'), unknown(addDeleteMarker('M')), get('M'), asAudit(list('M', 'A'))]],
+    [
+      'a put with an unknown outcome that is never applied',
+      [put('a'), withUnknownOutcome(put('b')), get('A'), asFinalRead(list('A'))],
+    ],
+    [
+      'a put with an unknown outcome that is applied late',
+      [withUnknownOutcome(put('a')), put('b'), get('B'), get('A'), asFinalRead(list('A', 'B'))],
+    ],
+    [
+      'a delete with an unknown outcome that is applied',
+      [put('a'), withUnknownOutcome(addDeleteMarker('M')), get('M'), asFinalRead(list('M', 'A'))],
+    ],
     [
       'a version delete with an unknown outcome that is applied late',
-      [put('a'), unknown(deleteVersion('A')), get('A'), get(null), list()],
+      [put('a'), withUnknownOutcome(deleteVersion('A')), get('A'), get(null), list()],
     ],
-    ['an unknown version delete that never applies', [put('a'), unknown(deleteVersion('A')), asAudit(list('A'))]],
+    [
+      'a version delete with an unknown outcome that is never applied',
+      [put('a'), withUnknownOutcome(deleteVersion('A')), asFinalRead(list('A'))],
+    ],
   ])('%s', (_name, steps) => {
     expect(checkSequence(steps)).toBe('');
   });
 
   test('either order of concurrent writes, and a listing with or without them', () => {
-    expect(check([put('a'), put('b'), list()], [list('A', 'B')], [get('A')])).toBe('');
-    expect(check([put('a'), put('b'), list('A')], [list('B', 'A')], [get('B')])).toBe('');
+    expect(findViolations([put('a'), put('b'), list()], [list('A', 'B')], [get('A')])).toBe('');
+    expect(findViolations([put('a'), put('b'), list('A')], [list('B', 'A')], [get('B')])).toBe('');
   });
 });
 
 describe('the version checker reports', () => {
-  const linearizability = /is not linearizable/;
+  const notLinearizable = /is not linearizable/;
   test.each<[string, Step[], RegExp]>([
-    ['a stale read', [put('a'), put('b'), get('A')], linearizability],
-    ['a lost noncurrent version', [put('a'), put('b'), getVersion('A', toReadResult(null))], linearizability],
-    ['a lost delete marker', [put('a'), addDeleteMarker('M'), get('A')], linearizability],
-    ['a resurrected version', [put('a'), put('b'), deleteVersion('A'), getVersion('A')], linearizability],
+    ['a stale read', [put('a'), put('b'), get('A')], notLinearizable],
+    ['a lost noncurrent version', [put('a'), put('b'), getVersion('A', toReadResult(null))], notLinearizable],
+    ['a lost delete marker', [put('a'), addDeleteMarker('M'), get('A')], notLinearizable],
+    ['a resurrected version', [put('a'), put('b'), deleteVersion('A'), getVersion('A')], notLinearizable],
     [
-      'promotion of a deleted version',
+      'a deleted version becoming current',
       [put('a'), put('b'), deleteVersion('A'), deleteVersion('B'), get('A')],
-      linearizability,
+      notLinearizable,
     ],
-    ['an ignored If-Match', [put('a'), put('b'), put('c', { kind: 'tag', tag: 'a' })], linearizability],
-    ['an ignored If-None-Match', [put('a'), put('b', { kind: 'absent' })], linearizability],
-    ['a false 412', [[put('a', { kind: 'absent' })[0], { kind: 'precondition-failed' }]], linearizability],
-    ['a version that was never written', [get('A')], linearizability],
-    ['an unknown put that applies and vanishes', [unknown(put('a')), get('A'), get(null)], linearizability],
-    ['an unknown delete that is undone', [put('a'), unknown(deleteVersion('A')), get(null), get('A')], linearizability],
+    ['an ignored If-Match', [put('a'), put('b'), put('c', { kind: 'tag', tag: 'a' })], notLinearizable],
+    ['an ignored If-None-Match', [put('a'), put('b', { kind: 'absent' })], notLinearizable],
+    [
+      'a spurious precondition failure',
+      [[put('a', { kind: 'absent' })[0], { kind: 'precondition-failed' }]],
+      notLinearizable,
+    ],
+    ['a version that was never written', [get('A')], notLinearizable],
+    [
+      'a put with an unknown outcome that is read and then lost',
+      [withUnknownOutcome(put('a')), get('A'), get(null)],
+      notLinearizable,
+    ],
+    [
+      'a delete with an unknown outcome that is observed and then undone',
+      [put('a'), withUnknownOutcome(deleteVersion('A')), get(null), get('A')],
+      notLinearizable,
+    ],
     ['a changed version', [put('a'), getVersion('A', { kind: 'value', value: 'b', versionId: 'A' })], /changed/],
     [
       'a truncated version',
@@ -119,7 +147,7 @@ describe('the version checker reports', () => {
     ['a write without a version ID', [[put('a')[0], { kind: 'stored' }]], /no version ID/],
     [
       'a delete marker that was never created',
-      [unknown(addDeleteMarker('M1')), list('M2', 'M1')],
+      [withUnknownOutcome(addDeleteMarker('M1')), list('M2', 'M1')],
       /more delete markers/,
     ],
     ['a listing that omits a version', [put('a'), put('b'), list('B')], /omits version A/],
@@ -136,11 +164,15 @@ describe('the version checker reports', () => {
   });
 
   test('a listing that contradicts the order observed by reads', () => {
-    expect(check([put('a'), put('b')], [list('A', 'B')], [get('B')])).toMatch(linearizability);
+    expect(findViolations([put('a'), put('b')], [list('A', 'B')], [get('B')])).toMatch(notLinearizable);
   });
 
   test('a lost write among many writes with unknown outcomes, within the search budget', () => {
-    const unknowns = Array.from({ length: 60 }, (_, i) => unknown(i % 2 === 0 ? put(`u${i}`) : addDeleteMarker('M')));
-    expect(checkSequence([put('a'), ...unknowns, get(null), asAudit(list('A'))])).toMatch(linearizability);
+    const unknownOutcomeSteps = Array.from({ length: 60 }, (_, i) =>
+      withUnknownOutcome(i % 2 === 0 ? put(`u${i}`) : addDeleteMarker('M')),
+    );
+    expect(checkSequence([put('a'), ...unknownOutcomeSteps, get(null), asFinalRead(list('A'))])).toMatch(
+      notLinearizable,
+    );
   });
 });

@@ -37,7 +37,7 @@ describe.each(disks)('%s', (_name, open) => {
     await file.close();
   });
 
-  test('writeDurably is visible through the same handle', async () => {
+  test('data written with writeDurably is readable through the same handle', async () => {
     const file = await disk.open(`${directory}/a`, 'create');
     await file.write(0, [Buffer.from('plain')]);
     await file.writeDurably(5, [Buffer.from(' and'), Buffer.alloc(0), Buffer.from(' durable')]);

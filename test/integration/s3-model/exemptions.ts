@@ -1,13 +1,13 @@
 /**
- * Members of the S3 model that have no observable effect here, each with the reason why that is harmless. A pattern is
- * matched against "Operation.Member.Path".
+ * Request and response fields ("members") of AWS's S3 API model that this server ignores or omits, each with the reason
+ * why that is harmless. A pattern is matched against "Operation.Member.Path".
  */
 export type Exemption = readonly [members: RegExp, reason: string];
 
 export const IGNORED_INPUTS: readonly Exemption[] = [
   [/\.RequestPayer$/, 'Requester Pays cannot be enabled, and AWS ignores the header on other buckets.'],
   [/\.MFA$/, 'MFA Delete cannot be enabled, so no operation requires a code.'],
-  [/^\w+\.BucketKeyEnabled$/, 'Bucket keys reduce calls to an external KMS. There is none.'],
+  [/^\w+\.BucketKeyEnabled$/, 'S3 Bucket Keys reduce calls to an external KMS, which this server does not use.'],
   [/\.OptionalObjectAttributes$/, 'RestoreStatus is the only value, and no object is ever archived.'],
   [/^CopyObject\.AnnotationDirective$/, 'Annotations cannot be created, so there are none to copy or to exclude.'],
   [/\.ConfirmRemoveSelfBucketAccess$/, 'The bucket owner can always replace the policy and cannot be locked out.'],
@@ -23,7 +23,7 @@ export const OMITTED_OUTPUTS: readonly Exemption[] = [
   [/\.MFADelete$/, 'MFA Delete cannot be enabled.'],
   [/\.Restore$|\.RestoreStatus\.|\.ArchiveStatus$/, 'No object is ever archived.'],
   [/\.ReplicationStatus$/, 'Bucket replication cannot be enabled.'],
-  [/\.MissingMeta$/, 'Metadata is written as headers, so all of it can be returned as headers.'],
+  [/\.MissingMeta$/, 'Metadata can only be set through headers, so all of it can be returned in headers.'],
   [/\.BucketArn$|\.BucketLocation(?:Type|Name)$|^PutObject\.Size$/, 'Returned only for directory buckets.'],
   [/\.AccessPointAlias$/, 'There are no access points. An absent header means false.'],
   [/\.Grantee\.EmailAddress$/, 'A grant by email address is returned by user ID, as on AWS.'],

@@ -1,7 +1,8 @@
 /**
- * Checks the gateway against AWS's S3 API model. Every input member of every implemented operation must change the
- * response or a subsequent read, and every output member must appear in some response, unless it is listed in
- * exemptions.ts. Upgrading the SDK therefore reveals new members.
+ * Checks the gateway against the S3 API model that ships with the AWS SDK. Every request field ("input member") of
+ * every implemented operation must change the response or a subsequent read. Every response field ("output member")
+ * must appear in some response. Exceptions are listed in exemptions.ts. An SDK upgrade that adds members fails this
+ * test.
  */
 import { S3ServiceException } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
@@ -11,7 +12,9 @@ import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './a
 import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';
 import { createFixture, completeStartedUpload, getSampleValues, getScenarios, type Invoke } from './requests.ts';
 
-const IMPLEMENTED = MODEL_OPERATIONS.filter(({ name }) => OPERATIONS.some((operation) => operation.name === name));
+const IMPLEMENTED_OPERATIONS = MODEL_OPERATIONS.filter(({ name }) =>
+  OPERATIONS.some((operation) => operation.name === name),
+);
 
 let gateway: S3Gateway;
 let s3: Invoke;
@@ -20,7 +23,7 @@ let restoreFixture: () => Promise<void>;
 const seenOutputs = new Set<string>();
 
 /** Collapses all checksum members into one name, because s3-checksums.test.ts covers each algorithm. */
-const outputName = (operation: string, path: string): string =>
+const toOutputName = (operation: string, path: string): string =>
   `${operation}.${path.replace(/Checksum(?:CRC|SHA|MD5|XXHASH)\w*$/, 'Checksum<algorithm>')}`;
 const isExempt = (exemptions: readonly Exemption[], name: string): boolean =>
   exemptions.some(([members]) => members.test(name));
@@ -31,7 +34,8 @@ beforeAll(async () => {
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
   });
-  // Corrupt the checksum that the SDK computes for ChecksumAlgorithm: only a wrong value proves that it is verified.
+  // Corrupt the checksum that the SDK computes for ChecksumAlgorithm, because only a wrong value shows that the gateway
+  // verifies checksums.
   client.middlewareStack.add(
     (next) => (context) => {
       const { headers } = context.request as { headers: Record<string, string> };
@@ -42,7 +46,7 @@ beforeAll(async () => {
   );
   s3 = async (operation, input) => {
     const output = await invoke(client, operation, input);
-    for (const path of listPaths(output)) seenOutputs.add(outputName(operation, path));
+    for (const path of listPaths(output)) seenOutputs.add(toOutputName(operation, path));
     return output;
   };
   versionId = await createFixture(s3);
@@ -57,7 +61,7 @@ beforeAll(async () => {
 afterAll(() => gateway.stop());
 
 /** Returns the output, or the error of a request that the gateway rejected. */
-async function attempt(operation: string, input: Shape): Promise<Shape> {
+async function tryOperation(operation: string, input: Shape): Promise<Shape> {
   try {
     return await s3(operation, input);
   } catch (error) {
@@ -68,38 +72,44 @@ async function attempt(operation: string, input: Shape): Promise<Shape> {
   }
 }
 
-type Prepare = ReturnType<typeof getScenarios>[number];
+type Scenario = ReturnType<typeof getScenarios>[number];
 
 /** Runs a scenario on the fixture. Returns everything observable, without IDs and times that differ between runs. */
-async function observe(operation: string, prepare: Prepare, change = (input: Shape): Shape => input): Promise<string> {
+async function runScenario(
+  operation: string,
+  prepare: Scenario,
+  change = (input: Shape): Shape => input,
+): Promise<string> {
   await restoreFixture();
   const { input: original, readBack = [] } = await prepare(s3, versionId);
   const input = change(original);
-  const output = await attempt(operation, input);
+  const output = await tryOperation(operation, input);
   if ('error' in output) return JSON.stringify(output);
-  await completeStartedUpload(attempt, operation, input, output);
+  await completeStartedUpload(tryOperation, operation, input, output);
   const observed = [output];
-  for (const [read, readInput] of readBack) observed.push(await attempt(read, readInput));
+  for (const [read, readInput] of readBack) observed.push(await tryOperation(read, readInput));
   const isVolatile = /VersionId$|UploadId|^LastModified$|^Initiated$|^CreationDate$|^AbortDate$/;
   return JSON.stringify(observed, (name, value: unknown) =>
     isVolatile.test(name) && value !== versionId ? '' : name === 'Expiration' && typeof value === 'string' ? '' : value,
   );
 }
 
-test('the model is read completely', () => {
-  expect(OPERATIONS.length - IMPLEMENTED.length).toBe(['PostObject', 'PreflightRequest'].length);
-  expect(IMPLEMENTED.find(({ name }) => name === 'DeleteObjects')?.inputs).toContain('Delete.Objects[].VersionId');
+test('the parsed model includes every implemented operation and its nested members', () => {
+  expect(OPERATIONS.length - IMPLEMENTED_OPERATIONS.length).toBe(['PostObject', 'PreflightRequest'].length);
+  expect(IMPLEMENTED_OPERATIONS.find(({ name }) => name === 'DeleteObjects')?.inputs).toContain(
+    'Delete.Objects[].VersionId',
+  );
 });
 
-test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
+test.each(IMPLEMENTED_OPERATIONS.map((operation) => [operation.name, operation] as const))(
   '%s honors or rejects every input member',
   async (operation, { inputs }) => {
-    const baselines: { prepare: Prepare; paths: readonly string[]; observed: string }[] = [];
+    const baselines: { prepare: Scenario; paths: readonly string[]; observed: string }[] = [];
     for (const prepare of getScenarios(operation)) {
-      const observed = await observe(operation, prepare);
+      const observed = await runScenario(operation, prepare);
       // A failing or nondeterministic baseline would make every member appear to be honored.
       expect(observed).not.toMatch(/^\{"error"/);
-      expect(await observe(operation, prepare)).toBe(observed);
+      expect(await runScenario(operation, prepare)).toBe(observed);
       baselines.push({ prepare, observed, paths: listPaths((await prepare(s3, versionId)).input) });
     }
     const hasEffect = async (path: string): Promise<boolean> => {
@@ -107,7 +117,8 @@ test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
       const withParent = baselines.filter(({ paths }) => paths.includes(path.replace(/\.?\w+$/, '')));
       for (const { prepare, observed } of withParent.length > 0 ? withParent : baselines)
         for (const value of getSampleValues(path, versionId))
-          if ((await observe(operation, prepare, (input) => withMember(input, path, value))) !== observed) return true;
+          if ((await runScenario(operation, prepare, (input) => withMember(input, path, value))) !== observed)
+            return true;
       return false;
     };
     const ignored: string[] = [];
@@ -118,8 +129,8 @@ test.each(IMPLEMENTED.map((operation) => [operation.name, operation] as const))(
   120_000,
 );
 
-test('the requests above returned every output member', () => {
-  const names = IMPLEMENTED.flatMap(({ name, outputs }) => outputs.map((path) => outputName(name, path)));
+test('every output member appeared in a response during the preceding tests', () => {
+  const names = IMPLEMENTED_OPERATIONS.flatMap(({ name, outputs }) => outputs.map((path) => toOutputName(name, path)));
   expect([...new Set(names)].filter((name) => !seenOutputs.has(name) && !isExempt(OMITTED_OUTPUTS, name))).toEqual([]);
 });
 
@@ -127,7 +138,9 @@ test('every exemption applies to a member of the model', () => {
   const findUnused = (exemptions: readonly Exemption[], side: 'inputs' | 'outputs'): readonly Exemption[] =>
     exemptions.filter(
       ([members]) =>
-        !IMPLEMENTED.some((operation) => operation[side].some((path) => members.test(`${operation.name}.${path}`))),
+        !IMPLEMENTED_OPERATIONS.some((operation) =>
+          operation[side].some((path) => members.test(`${operation.name}.${path}`)),
+        ),
     );
   expect([...findUnused(IGNORED_INPUTS, 'inputs'), ...findUnused(OMITTED_OUTPUTS, 'outputs')]).toEqual([]);
 });

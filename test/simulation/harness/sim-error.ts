@@ -1,4 +1,7 @@
-/** Creates an operating system error without a stack trace, which is ten times faster. Runs create thousands. */
+/**
+ * Creates a simulated OS error. Omits the stack trace, because a simulation creates thousands of errors and capturing
+ * traces is ten times slower.
+ */
 export function systemError(code: string, detail: string): Error {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;

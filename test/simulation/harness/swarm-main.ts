@@ -1,7 +1,7 @@
 /**
- * Entry point of `npm run sim:swarm`. Runs a range of seeds, each with its own fault mix, on full nodes or a single
- * component. Prints progress, failing seeds with replay commands, and counters. `--twice N` reruns every Nth full-node
- * seed and compares digests to detect nondeterminism.
+ * Entry point of `npm run sim:swarm` (swarm testing). Runs a range of seeds, each with a different mix of faults, on
+ * full nodes or on a single component. Prints progress, failing seeds with replay commands, and counters. `--twice N`
+ * reruns every Nth full-node seed and compares the trace digests to detect nondeterminism.
  */
 import { spawn } from 'node:child_process';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -20,10 +20,10 @@ import type { SwarmTotals } from './swarm-summary.ts';
 import { addRun, addTotals, NO_TOTALS, formatTotals } from './swarm-summary.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
-const PROGRESS_SEEDS = 25;
+const SEEDS_PER_PROGRESS_LINE = 25;
 /** A process stops after this many failing seeds. */
 const MAX_FAILED_SEEDS = 10;
-/** Component seeds between progress lines. */
+/** Number of seeds between progress lines when a single component is simulated. */
 const COMPONENT_BATCH_SIZE = 1_000;
 
 /** Results for a range of seeds. */
@@ -36,18 +36,18 @@ interface BatchResult {
 const EMPTY_RESULT: BatchResult = { failed: 0, totals: NO_TOTALS, component: NO_COMPONENT_TOTALS };
 
 /** Runs full-node seeds in this process. */
-async function runSeeds(from: number, seeds: number, twice: number): Promise<BatchResult> {
+async function runSeeds(from: number, seeds: number, rerunInterval: number): Promise<BatchResult> {
   let totals = NO_TOTALS;
   let failed = 0;
-  let current: WholeNodeRun | null = null;
-  process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
+  let currentRun: WholeNodeRun | null = null;
+  process.on('unhandledRejection', (error) => currentRun?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
   for (let seed = from; seed < from + seeds && failed < MAX_FAILED_SEEDS; seed++) {
-    current = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
-    const result = await current.run();
+    currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
+    const result = await currentRun.run();
     const violations = [...result.violations];
-    if (twice > 0 && seed % twice === 0) {
-      current = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
-      const rerun = await current.run();
+    if (rerunInterval > 0 && seed % rerunInterval === 0) {
+      currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
+      const rerun = await currentRun.run();
       if (rerun.digest !== result.digest)
         violations.push(`nondeterministic run: digests ${result.digest} and ${rerun.digest} differ`);
     }
@@ -60,7 +60,7 @@ async function runSeeds(from: number, seeds: number, twice: number): Promise<Bat
       );
       for (const violation of violations) console.log(`  ${violation}`);
     }
-    if (totals.seeds % PROGRESS_SEEDS === 0)
+    if (totals.seeds % SEEDS_PER_PROGRESS_LINE === 0)
       console.log(`${totals.seeds} of ${seeds} seeds from ${from} done, ${failed} failed`);
   }
   return { ...EMPTY_RESULT, totals, failed };

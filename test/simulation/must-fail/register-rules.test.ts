@@ -13,6 +13,7 @@ import { DurableReplica } from '../../support/durable-replica.ts';
 import { ballot, live, nodeId, RegisterReplica } from '../../support/register-replica.ts';
 import { createSingleRangeLayout, ReplicaRing } from '../../support/replica-ring.ts';
 
+/** Each test disables one safety rule of the per-key Paxos register and expects a consistency violation. */
 const MAX_SEEDS = 1000;
 
 describe('the register simulation finds a violation with a rule disabled:', () => {
@@ -23,10 +24,10 @@ describe('the register simulation finds a violation with a rule disabled:', () =
     ['a read does not write back the value that it returns', 'readWriteBack'],
     ['a retry is applied twice', 'idempotentRetry'],
     ['only joining nodes catch up during a rebalance', 'retainedCatchUp'],
-    ['stale registers are kept when a range is regained', 'discardsStaleRanges'],
+    ['a node keeps stale keys when it becomes a replica of a token range again', 'discardsStaleRanges'],
     ['a node does not discard stale data atomically with adopting a layout', 'discardWithLayout'],
     ['a replica accepts a record without its body', 'acceptNeedsBody'],
-    ['a replica serves requests from another epoch', 'epochFence'],
+    ['a replica serves requests from another layout epoch', 'epochFence'],
     ['a write during a rebalance needs only a quorum of the new replicas', 'jointQuorum'],
     ['a write during a rebalance needs only a quorum of the previous replicas', 'requiresNewSetQuorum'],
     ['a tombstone is purged when only a majority holds it', 'purgeRequiresAllReplicas'],
@@ -45,9 +46,12 @@ describe('the register simulation finds a violation with a rule disabled:', () =
 });
 
 /**
- * Shows why a one-round read must compare ballots instead of versions. Random search does not find this trace. Replica
- * a accepts v at ballot b1 and replica b accepts v at b3, so two replicas hold the same version although it is not
- * chosen. Meanwhile, replica c accepts x, a conditional write over the initial value w, at b2.
+ * Shows why a one-round read must compare ballots instead of versions. Random search does not find this trace. Replicas
+ * are a, b and c, ballots are b0 to b4, and values are w (initial), v and x.
+ *
+ * Replica a accepts v at b1 and replica b accepts v at b3, so two replicas hold v although it is not chosen. Meanwhile,
+ * replica c accepts x, a conditional write over w, at b2. The read decision `settled` means "return the value without a
+ * write-back"; `split` means that the replicas disagree.
  */
 function readAtTwoBallots(rules: Rules): {
   readonly decision: ReadDecision;
@@ -70,23 +74,28 @@ function readAtTwoBallots(rules: Rules): {
   const tally = new ReadTally(sets, rules);
   tally.add(nodeId('a'), a.accepted);
   const decision = tally.add(nodeId('b'), b.accepted);
-  // The next round reads A and C. x has the higher ballot and is chosen.
+  // The next round reads replicas a and c. Value x has the higher ballot and is chosen.
   a.prepare(b4);
   expect(c.prepare(b4).accepted?.record).toBe(x);
   expect([a.accept(b4, x), c.accept(b4, x)]).toEqual(['accepted', 'accepted']);
-  const entry = (
+  const historyEntry = (
     invokeAt: number,
     returnAt: number | null,
     op: ModelOp,
     result: ModelResult | null,
   ): HistoryEntry<ModelOp, ModelResult> => ({ client: 'c', key: 'k', op, invokeAt, returnAt, result });
   const history = [
-    entry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
-    entry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
-    entry(3, 20, { kind: 'put', tag: 'x', condition: { kind: 'tag', tag: 'w' } }, { kind: 'stored', isCreated: false }),
-    entry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'x' }),
+    historyEntry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
+    historyEntry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
+    historyEntry(
+      3,
+      20,
+      { kind: 'put', tag: 'x', condition: { kind: 'tag', tag: 'w' } },
+      { kind: 'stored', isCreated: false },
+    ),
+    historyEntry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'x' }),
   ];
-  if (decision === 'settled') history.push(entry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
+  if (decision === 'settled') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
   return { decision, history };
 }
 
@@ -108,7 +117,7 @@ describe('a one-round read of one version accepted at two ballots', () => {
  * b, c} to {a, c, d}. Only replica a accepts v, at ballot b1. Replicas b and c have promised b2, and only c accepts the
  * initial value w again at b2. Replica d then catches up from a and b.
  */
-function readAfterMove(rules: Rules): {
+function readAfterRebalance(rules: Rules): {
   readonly decision: string;
   readonly history: readonly HistoryEntry<ModelOp, ModelResult>[];
 } {
@@ -131,32 +140,32 @@ function readAfterMove(rules: Rules): {
   const tally = new ReadTally({ old: [nodeId('a'), nodeId('c'), nodeId('d')], new: [], isMoving: false }, rules);
   tally.add(nodeId('a'), a.accepted);
   const decision = tally.add(nodeId('d'), d.accepted);
-  // The next round reads a and c. w has the higher ballot and is chosen.
+  // The next round reads replicas a and c. Value w has the higher ballot and is chosen.
   a.prepare(b3);
   expect(c.prepare(b3).accepted?.record).toBe(w);
-  const entry = (
+  const historyEntry = (
     invokeAt: number,
     returnAt: number | null,
     op: ModelOp,
     result: ModelResult | null,
   ): HistoryEntry<ModelOp, ModelResult> => ({ client: 'c', key: 'k', op, invokeAt, returnAt, result });
   const history = [
-    entry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
-    entry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
-    entry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'w' }),
+    historyEntry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
+    historyEntry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
+    historyEntry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'w' }),
   ];
-  if (decision === 'settled') history.push(entry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
+  if (decision === 'settled') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
   return { decision: kind === 'copy' ? decision : kind, history };
 }
 
 describe("a record accepted by one replica at a ballot below the other replicas' promise", () => {
   test('is read from the new replica set and later lost if catch-up ignores promises', () => {
-    const { decision, history } = readAfterMove({ ...ALL_RULES, catchUpKeepsPromises: false });
+    const { decision, history } = readAfterRebalance({ ...ALL_RULES, catchUpKeepsPromises: false });
     expect(decision).toBe('settled');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
   test('requires a write-back with the rule enabled', () => {
-    const { decision, history } = readAfterMove(ALL_RULES);
+    const { decision, history } = readAfterRebalance(ALL_RULES);
     expect(decision).toBe('write-back');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('linearizable');
   });
@@ -167,11 +176,11 @@ describe("a record accepted by one replica at a ballot below the other replicas'
  * durable. If b then accepts the first client's ACCEPT, both creates reach a quorum: {a, b} and {b, c}.
  */
 async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp, ModelResult>[]> {
-  const ring = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
-  const replicas = ring.nodes.map((node) => new DurableReplica(ring, node, { ...rules, acceptNeedsBody: false }));
+  const cluster = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+  const replicas = cluster.nodes.map((node) => new DurableReplica(cluster, node, { ...rules, acceptNeedsBody: false }));
   const [a, b, c] = [must(replicas[0], 'a'), must(replicas[1], 'b'), must(replicas[2], 'c')];
   for (const replica of replicas) await replica.write();
-  const now = ring.clock.wallNow() * HLC_STEPS_PER_MS;
+  const now = cluster.clock.wallNow() * HLC_STEPS_PER_MS;
   const prepare = async (b1: Ballot, targets: readonly DurableReplica[]): Promise<void> => {
     const request = { kind: 'prepare', epoch: 1, name: 'n', ballot: b1, staged: null, body: null } as const;
     for (const { replica } of targets)
@@ -179,7 +188,9 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
   };
   const accept = async (b1: Ballot, targets: readonly DurableReplica[]): Promise<boolean> => {
     const request = { kind: 'accept', epoch: 1, name: 'n', ballot: b1, record: live(b1), holders: [] } as const;
-    const replies = await ring.clock.until(Promise.all(targets.map(({ replica }) => replica.accept(request, 1_000))));
+    const replies = await cluster.clock.until(
+      Promise.all(targets.map(({ replica }) => replica.accept(request, 1_000))),
+    );
     return replies.every((reply) => reply.kind === 'accept-reply' && reply.state === 'accepted');
   };
   const [first, second] = [ballot(now, 1, 'a'), ballot(now + 1, 1, 'c')];
@@ -202,7 +213,7 @@ describe('a promise lost in a crash before it was durable', () => {
     const history = await createTwice({ ...ALL_RULES, enforcesPromiseCeiling: false });
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
-  test('still prevents the second create when the rule is enabled', async () => {
+  test('does not allow a duplicate create when the rule is enabled', async () => {
     const history = await createTwice(ALL_RULES);
     expect(history.map(({ result }) => result)).toEqual([null, null]);
   });

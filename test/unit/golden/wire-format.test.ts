@@ -12,7 +12,7 @@ import type { PeerMessage } from '../../../src/rpc/protocol/message.ts';
 import { fc } from '../../support/property-testing.ts';
 import { messageByKind } from '../rpc/protocol/arbitrary-messages.ts';
 
-/** Maps each message kind, and the two handshake frames, to sample frames in hex. */
+/** Maps each message kind to sample frames in hex. `hello` and `refusal` are the handshake and its rejection. */
 const golden = JSON.parse(readFileSync(path.join(import.meta.dirname, 'wire-v1.json'), 'utf8')) as Readonly<
   Record<string, readonly string[]>
 >;

@@ -12,7 +12,7 @@ const SECTOR_BYTES = 512;
 /** Granularity at which recovery skips unreadable data. */
 const RECOVERY_SECTOR_BYTES = 4096;
 const SEGMENT_BYTES = 8192;
-const SIZE = 400;
+const BODY_BYTES = 400;
 const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: SEGMENT_BYTES,
   recordCacheBytes: 0,
@@ -55,11 +55,11 @@ class BadSectors {
   }
 }
 
-async function put(store: LocalStore, n: number, at = n): Promise<void> {
-  const bytes = Buffer.alloc(SIZE, n & 255);
-  void store.promise(keyAt(at), `name ${at}`, ballot(n), { bodyId: bodyId(n), bytes });
-  const record = liveRecord(ballot(n), bodyId(n), SIZE);
-  await store.accept(keyAt(at), `name ${at}`, ballot(n), {
+async function put(store: LocalStore, n: number, keyNumber = n): Promise<void> {
+  const bytes = Buffer.alloc(BODY_BYTES, n & 255);
+  void store.promise(keyAt(keyNumber), `name ${keyNumber}`, ballot(n), { bodyId: bodyId(n), bytes });
+  const record = liveRecord(ballot(n), bodyId(n), BODY_BYTES);
+  await store.accept(keyAt(keyNumber), `name ${keyNumber}`, ballot(n), {
     ...record,
     body: { ...record.body, sha256: hash('sha256', bytes, 'hex') },
   });
@@ -92,14 +92,14 @@ function openWithClock(disk: Disk): Promise<LocalStore> {
   return runWithClock(clock, mustOpenStore(disk, OPTIONS, { clock }));
 }
 
-describe('an unreadable sector', () => {
-  test('does not affect startup if its segment is not replayed', async () => {
+describe('unreadable sectors', () => {
+  test('a bad sector in a segment that is not replayed does not affect startup', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     let store = await mustOpenStore(disk.boot(), OPTIONS);
     for (let n = 1; n <= 60; n++) await put(store, n);
     await waitTicks(20);
-    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
+    const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 1));
     expect(position).toBeLessThan(SEGMENT_BYTES);
     await store.close();
     sectors.markBad(path, position + SECTOR_BYTES);
@@ -109,7 +109,7 @@ describe('an unreadable sector', () => {
     await store.close();
   });
 
-  test('in the newest checkpoint causes a fallback to the older one', async () => {
+  test('a bad sector in the newest checkpoint causes a fallback to the older checkpoint', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const store = await mustOpenStore(disk.boot(), OPTIONS);
@@ -125,8 +125,8 @@ describe('an unreadable sector', () => {
   });
 
   test.each([
-    ['loses nothing if the error is transient', 1, [true, true, true]],
-    ['in a replayed body loses only that body', Infinity, [false, true, true]],
+    ['a transient read error during replay loses nothing', 1, [true, true, true]],
+    ['a bad sector in a replayed body loses only that body', Infinity, [false, true, true]],
   ])('%s', async (_, errors, expectedStored) => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
@@ -141,13 +141,13 @@ describe('an unreadable sector', () => {
     await reopened.close();
   });
 
-  test('at the end of the log is not truncated as a torn write', async () => {
+  test('a bad sector at the end of the log is not truncated as a torn write', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const store = await mustOpenStore(disk.boot());
-    for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(SIZE, n));
+    for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(BODY_BYTES, n));
     await store.close();
-    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 3));
+    const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 3));
     sectors.markBad(path, position);
     const before = disk.snapshot().get(path);
     const clock = testClock();
@@ -156,7 +156,7 @@ describe('an unreadable sector', () => {
     expect(disk.snapshot().get(path)).toEqual(before);
   });
 
-  test('pins its segment during compaction and is not fatal', async () => {
+  test('compaction keeps a segment with a bad sector and continues', async () => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const failures: unknown[] = [];
@@ -166,7 +166,7 @@ describe('an unreadable sector', () => {
       onCorruption: (_, key) => corruptKeys.add(key),
     });
     await put(store, 1);
-    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 1));
+    const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 1));
     sectors.markBad(path, position);
     for (let n = 2; n <= 600; n++) await put(store, n, 2 + (n % 20));
     await waitTicks(50);
@@ -176,19 +176,19 @@ describe('an unreadable sector', () => {
     expect([...disk.snapshot().keys()]).toContain(path);
     // The data is intact once the sector becomes readable again.
     sectors.remainingErrors = 0;
-    expect((await store.readBody(keyAt(1), bodyId(1), 0, SIZE))?.bytes).toEqual(Buffer.alloc(SIZE, 1));
+    expect((await store.readBody(keyAt(1), bodyId(1), 0, BODY_BYTES))?.bytes).toEqual(Buffer.alloc(BODY_BYTES, 1));
     await store.close();
   });
 
   test.each([
-    ['is reported as corrupt if the retry fails', Infinity, false],
-    ['is ignored if the retry succeeds', 1, true],
-  ])('found by scrub %s', async (_, errors, isIntact) => {
+    ['reports corruption if the retried read also fails', Infinity, false],
+    ['ignores a read error if the retry succeeds', 1, true],
+  ])('scrub %s', async (_, errors, isIntact) => {
     const disk = testSimDisk('bad');
     const sectors = new BadSectors();
     const store = await mustOpenStore(sectors.wrap(disk.boot()), OPTIONS);
     await put(store, 7);
-    const { path, position } = findInLog(disk, Buffer.alloc(SIZE, 7));
+    const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 7));
     sectors.markBad(path, position + SECTOR_BYTES / 2);
     sectors.remainingErrors = errors;
     expect(await store.verify(keyAt(7), noDelay)).toMatchObject({ isIntact });

@@ -28,7 +28,7 @@ import {
 import { testClock, testRandom, testSimDisk, waitTicks, tick } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
-const LOG = `${DIRECTORY}/log`;
+const LOG_DIRECTORY = `${DIRECTORY}/log`;
 const NO_CHECKPOINTS: Partial<LocalStoreOptions> = {
   maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity },
 };
@@ -42,7 +42,9 @@ const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = {
 const makeKey = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.alloc((n * 37) % 300, n & 255);
 
-/** Applies random changes of every kind and returns the bodies that were staged. */
+/**
+ * Applies random changes of every kind. Returns the staged bodies: those uploaded but not yet referenced by a record.
+ */
 async function applyRandomChanges(
   store: LocalStore,
   random: Random,
@@ -68,8 +70,8 @@ async function applyRandomChanges(
         void store.raiseWatermark(tokenRange(random.below(2 ** 47), 2 ** 47 + random.below(2 ** 46)), ballot(n));
         break;
       case 4: {
-        const head = store.head(key);
-        if (head !== null) void store.release([{ key, accepted: head.accepted }]);
+        const summary = store.head(key);
+        if (summary !== null) void store.release([{ key, accepted: summary.accepted }]);
         break;
       }
       case 5:
@@ -91,7 +93,7 @@ async function applyRandomChanges(
     if (random.below(3) === 0) await store.flushed();
     if (random.below(5) === 0) await tick();
   }
-  // Peer positions are persisted only with the next batch.
+  // The log positions reported by peers are persisted only with the next batch, so force a batch.
   await store.promise(makeKey(100), 'last', ballot(from + count), null);
   await tick();
   return staged;
@@ -169,8 +171,8 @@ describe('checkpoints', () => {
   test.each([
     ['newest', [1]],
     ['older', [0]],
-    ['newest and the older', [0, 1]],
-  ])('detects and replaces corrupt checkpoints at runtime: the %s', async (_, corruptIndexes) => {
+    ['both', [0, 1]],
+  ])('detects and replaces corrupt checkpoints at runtime (%s)', async (_, corruptIndexes) => {
     const { disk, dump, staged } = await createTwoCheckpoints('verified');
     const errors: string[] = [];
     const log = { ...silentLog, error: (message: string) => errors.push(message) };
@@ -204,7 +206,7 @@ describe('checkpoints', () => {
     await store.close();
   });
 
-  test('fallback tolerates removed segments that held only expired staged bodies', async () => {
+  test('falls back to an older checkpoint that references deleted segments of expired staged bodies', async () => {
     const disk = testSimDisk('expired');
     const clock = testClock();
     const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
@@ -237,7 +239,7 @@ describe('checkpoints', () => {
   test("keeps the segment that ends at the older checkpoint's position", async () => {
     const disk = testSimDisk('end');
     let store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
-    // Promises leave no live data. Each is written as its own batch of varying size, so segments end at many positions.
+    // Paxos promises create no live data. Each is a separate batch of varying size, so segment boundaries vary.
     for (let n = 1; n <= 2000; n++) {
       await store.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
       await waitTicks(1);
@@ -261,8 +263,8 @@ describe('checkpoints', () => {
     for (const delta of [-1, -30, 1]) {
       const { disk, dump, staged } = await createTwoCheckpoints('cut');
       const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
-      const port = disk.boot();
-      const file = await port.open(newest, 'update');
+      const mountedDisk = disk.boot();
+      const file = await mountedDisk.open(newest, 'update');
       await file.truncate((await file.size()) + delta);
       await file.sync();
       await file.close();
@@ -288,9 +290,9 @@ describe('checkpoints', () => {
 
   test('fails startup if both checkpoints are missing and the log is trimmed', async () => {
     const { disk } = await createTwoCheckpoints('gone');
-    const port = disk.boot();
-    for (const path of listFiles(disk, '.ckpt')) await port.remove(path);
-    await port.syncDirectory(LOG);
+    const mountedDisk = disk.boot();
+    for (const path of listFiles(disk, '.ckpt')) await mountedDisk.remove(path);
+    await mountedDisk.syncDirectory(LOG_DIRECTORY);
     expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({
       kind: 'corrupt',
       detail: expect.stringMatching(/^segment \d+ is missing$/),
@@ -322,9 +324,9 @@ describe('checkpoints', () => {
   test('fails startup if a referenced segment is missing', async () => {
     const { disk } = await createTwoCheckpoints('segment');
     const first = listFiles(disk, '.seg').sort()[0] ?? '';
-    const port = disk.boot();
-    await port.remove(first);
-    await port.syncDirectory(LOG);
+    const mountedDisk = disk.boot();
+    await mountedDisk.remove(first);
+    await mountedDisk.syncDirectory(LOG_DIRECTORY);
     expect(await openStore(disk.boot(), FREQUENT_CHECKPOINTS)).toMatchObject({ kind: 'corrupt' });
   });
 

@@ -1,6 +1,6 @@
 /**
  * Running out of space at any operation must lose no acknowledged change, and the store must resume automatically once
- * space is freed.
+ * space is freed. The ballast is a file that reserves space; the store deletes it when the volume is full.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -20,26 +20,28 @@ import {
 } from './store-fixture.ts';
 import { testClock, testRandom } from './test-disk.ts';
 
-const INSTANT = { minMs: 0, maxMs: 0 };
+const NO_LATENCY = { minMs: 0, maxMs: 0 };
 const RETRY_MS = storeOptions.space.retryMs;
 const MIB = 2 ** 20;
 
 function createDisk(capacityBytes: number): SimDisk {
   return new SimDisk(
     { clock: testClock(), random: testRandom('disk') },
-    { capacityBytes, syncLatency: INSTANT, otherLatency: INSTANT },
+    { capacityBytes, syncLatency: NO_LATENCY, otherLatency: NO_LATENCY },
   );
 }
 
 /** Fills the remaining space with an unrelated file. */
-async function fill(port: Disk): Promise<void> {
-  const other = await port.open('/data/other', 'update').catch(() => port.open('/data/other', 'create'));
-  const { freeBytes } = await port.space('/data');
-  const size = await other.size();
-  await other.write(size, [Buffer.alloc(freeBytes)]);
-  await other.sync();
-  await expect(other.write(size + freeBytes, [Buffer.alloc(1)])).rejects.toMatchObject({ code: 'ENOSPC' });
-  await other.close();
+async function fillVolume(mountedDisk: Disk): Promise<void> {
+  const fillerFile = await mountedDisk
+    .open('/data/other', 'update')
+    .catch(() => mountedDisk.open('/data/other', 'create'));
+  const { freeBytes } = await mountedDisk.space('/data');
+  const size = await fillerFile.size();
+  await fillerFile.write(size, [Buffer.alloc(freeBytes)]);
+  await fillerFile.sync();
+  await expect(fillerFile.write(size + freeBytes, [Buffer.alloc(1)])).rejects.toMatchObject({ code: 'ENOSPC' });
+  await fillerFile.close();
 }
 
 async function flushMicrotasks(): Promise<void> {
@@ -56,7 +58,7 @@ const isStored = (store: LocalStore, n: number): boolean =>
   store.head(keyAt(n * 1000))?.kind === 'object' && store.hasBody(keyAt(n * 1000), bodyId(n));
 
 describe('a full volume', () => {
-  test('rejects bodies above 97% usage, allows deletes and promises, and recovers when space is freed', async () => {
+  test('above 97% usage, rejects object data but allows deletes and Paxos promises until space is freed', async () => {
     const clock = testClock();
     const disk = createDisk(4 * MIB);
     const store = await mustOpenStore(disk.boot(), {}, { clock });
@@ -79,7 +81,7 @@ describe('a full volume', () => {
     await store.close();
   });
 
-  test('frees the reserved space (ballast) to log a delete, and reserves it again later', async () => {
+  test('releases the ballast to log a delete, and recreates it later', async () => {
     const clock = testClock();
     const disk = createDisk(16 * MIB);
     const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };
@@ -121,7 +123,7 @@ describe('a full volume', () => {
       await flushMicrotasks();
     }
     await store.close();
-    await fill(disk.boot());
+    await fillVolume(disk.boot());
     const reopened = await mustOpenStore(disk.boot(), { space }, { clock });
     expect(isStored(reopened, 1)).toBe(true);
     await reopened.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
@@ -135,15 +137,15 @@ describe('a full volume', () => {
       segmentBytes: 4 * MIB,
     };
     const disk = createDisk(16 * MIB);
-    let port = disk.boot();
-    let store = await mustOpenStore(port, options);
+    let mountedDisk = disk.boot();
+    let store = await mustOpenStore(mountedDisk, options);
     for (const n of [1, 2, 3]) await put(store, n, 1000);
     for (const n of [1, 2, 3]) {
-      await fill(port);
+      await fillVolume(mountedDisk);
       disk.kill();
-      port = disk.boot();
-      await fill(port);
-      store = await mustOpenStore(port, options);
+      mountedDisk = disk.boot();
+      await fillVolume(mountedDisk);
+      store = await mustOpenStore(mountedDisk, options);
       await store.accept(keyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
       await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     }
@@ -158,13 +160,13 @@ describe('a full volume', () => {
       ballastDelayMs: 1e9,
     };
     const disk = createDisk(16 * MIB);
-    const port = disk.boot();
-    const store = await mustOpenStore(port, { space });
+    const mountedDisk = disk.boot();
+    const store = await mustOpenStore(mountedDisk, { space });
     await put(store, 1, 1000);
     await flushMicrotasks();
-    await fill(port);
+    await fillVolume(mountedDisk);
     const sibling = { space, directory: '/data/127.0.0.1_7002', name: '127.0.0.1:7002' };
-    await expect(mustOpenStore(port, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
+    await expect(mustOpenStore(mountedDisk, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(true);
     disk.kill();
     const reopened = await mustOpenStore(disk.boot(), sibling);
@@ -176,11 +178,11 @@ describe('a full volume', () => {
   test('rejects bodies but allows deletes when out of inodes', async () => {
     const clock = testClock();
     const disk = createDisk(2 ** 40);
-    const port = disk.boot();
-    const store = await mustOpenStore(port, {}, { clock });
+    const mountedDisk = disk.boot();
+    const store = await mustOpenStore(mountedDisk, {}, { clock });
     await put(store, 1, 1000);
     disk.totalInodes = 1000;
-    for (let n = 0; disk.space().freeInodes >= 10; n++) await (await port.open(`/data/${n}`, 'create')).close();
+    for (let n = 0; disk.space().freeInodes >= 10; n++) await (await mountedDisk.open(`/data/${n}`, 'create')).close();
     await expect(store.openBody(keyAt(2000), bodyId(2), 'sha256')).rejects.toThrow(/^the remaining 9 of 1000 inodes/);
     expect(store.spaceView().level).toBe('ample');
     expect(store.spaceView().lastRejection).toContain('inodes');
@@ -192,7 +194,7 @@ describe('a full volume', () => {
     await store.close();
   });
 
-  test('blocks the log when there is no ballast, rejects new changes, and resumes without a restart', async () => {
+  test('without a ballast, stalls log writes and rejects new changes, then resumes without a restart', async () => {
     const clock = testClock();
     const disk = createDisk(4 * MIB);
     const store = await mustOpenStore(disk.boot(), {}, { clock });

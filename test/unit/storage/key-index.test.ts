@@ -10,7 +10,7 @@ import { tokenRange, ballot, bodyId, keyAt } from './store-fixture.ts';
 
 const FULL_SPAN = { first: 0, last: 2 ** 48 - 1 };
 
-/** Generates keys from a few hash buckets and prefixes, so that keys often collide on them. */
+/** Generates keys from only a few hash buckets and hash prefixes, so that collisions are frequent. */
 const arbitraryKey = fc
   .tuple(fc.nat(2), fc.nat(2), fc.nat(9))
   .map(([bucket, head, tail]) => keyAt(bucket * 2 ** 32 + head, tail));
@@ -104,7 +104,7 @@ describe('the key index', () => {
     expect(index.allocatedBytes / count).toBeLessThan(70);
   });
 
-  test('is reproduced by loading its buckets, including full entries', () => {
+  test('is restored exactly from its serialized buckets, in both the compact and the full entry format', () => {
     fc.assert(
       fc.property(
         fc.array(fc.tuple(arbitraryKey, fc.oneof(compactEntry, arbitraryEntry)), { maxLength: 200, size: 'max' }),
@@ -142,7 +142,7 @@ describe('mapping token ranges to hash buckets', () => {
   const listPositions = (from: number, to: number): number[] =>
     Array.from({ length: 256 }, (_, x) => x).filter((x) => (from < to ? x > from && x <= to : x > from || x <= to));
 
-  test('matches a brute-force enumeration with 8 key bits', () => {
+  test('matches a brute-force enumeration of an 8-bit hash ring', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(255), fc.nat(255)), { minLength: 1, maxLength: 4 }), (pairs) => {
         const ranges = pairs.map(([from, to]) => tokenRange(from, to));

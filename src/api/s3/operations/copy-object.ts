@@ -68,12 +68,12 @@ export async function copyObject(request: S3Request, authz: Authorization, bucke
 /** Returns false, without responding, if the object changed while it was being copied onto itself. */
 async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket): Promise<boolean> {
   const { condition: requestedCondition, isMatchWanted } = parseWriteCondition(request);
-  const current = await findCurrentIfSourceIsNull(request, authz);
+  const current = await findCurrentForNullVersionCopy(request, authz);
   const source = await openCopySource(request);
-  const { found, bucket: sourceBucket, key, versionId } = source;
+  const { found: sourceObject, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
-  const isReplaceable = versionId === null || versionId === NULL_VERSION;
-  const isSelfCopy = sourceBucket.name === bucket.name && key === request.key && isReplaceable;
+  const isMutableVersion = versionId === null || versionId === NULL_VERSION;
+  const isSelfCopy = sourceBucket.name === bucket.name && key === request.key && isMutableVersion;
   const isUnchanged = directive === 'COPY' && SELF_COPY_HEADERS.every((name) => request.header(name) === null);
   if (isSelfCopy && isUnchanged && versionId === null)
     throw new S3Error(
@@ -81,9 +81,9 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
       "This copy request is illegal because it is trying to copy an object to itself without changing the object's " +
         'metadata, storage class, website redirect location or encryption attributes.',
     );
-  if (found.size > MAX_PUT_BYTES)
+  if (sourceObject.size > MAX_PUT_BYTES)
     throw new S3Error('InvalidRequest', 'The copy source is larger than 5 GiB. Use UploadPartCopy.');
-  const tags = areTagsCopied(request) ? getTags(found.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
+  const tags = areTagsCopied(request) ? getTags(sourceObject.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
   if (areTagsCopied(request) && tags.length > 0)
     await request.authorize(
       versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging',
@@ -94,24 +94,24 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
   const headers = applyMetadataDirective(
     request,
     await parseObjectHeaders(request, authz, bucket, tags),
-    found,
+    sourceObject,
     directive,
   );
   const cipher = await createObjectCipher(request, authz, bucket);
   // As on AWS, a copy always has a checksum.
   const algorithm =
     parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
-    parseChecksum(getAttribute(found.record, 'checksum'))?.algorithm ??
+    parseChecksum(getAttribute(sourceObject.record, 'checksum'))?.algorithm ??
     'CRC64NVME';
-  // Clients copy in place to change metadata. That must not restore a body that was concurrently replaced or deleted.
-  const target = current ?? found.record;
+  // A self-copy updates metadata. Make it conditional, so that it cannot undo a concurrent overwrite or delete.
+  const target = current ?? sourceObject.record;
   const condition = isSelfCopy ? ifUnchanged(target, requestedCondition) : requestedCondition;
   if (condition === null)
     throw toS3WriteError(
       { kind: 'precondition-failed', current: isDeleteMarker(target) ? null : target.version },
       isMatchWanted,
     );
-  const { outcome, etag, checksum } = await storeCopy(found, algorithm, headers, (body) =>
+  const { outcome, etag, checksum } = await storeCopy(sourceObject, algorithm, headers, (body) =>
     body.kind === 'bytes'
       ? request.store.objects.put(authz, { ...body.write, condition, cipher, body: body.bytes, opId: null })
       : request.store.objects.putStream(authz, { ...body.write, condition, cipher, opId: null }),
@@ -130,16 +130,17 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
     ...buildVersionHeader(outcome.versionId),
     ...buildSourceVersionHeader(source),
     ...buildCipherHeaders(cipher),
-    ...buildExpirationHeader(request, bucket, headers, found.size),
+    ...buildExpirationHeader(request, bucket, headers, sourceObject.size),
   ]);
   return true;
 }
 
 /**
- * If the request copies an object's null version onto the same key, returns the key's current version or delete marker.
- * Otherwise returns null. Call it before reading the source, so that any later overwrite fails the copy's precondition.
+ * If the request copies the version with ID "null" onto its own key, returns the key's current version or delete
+ * marker. Otherwise returns null. Call this before reading the source, so that a later overwrite fails the
+ * precondition.
  */
-async function findCurrentIfSourceIsNull(request: S3Request, authz: Authorization): Promise<LiveRecord | null> {
+async function findCurrentForNullVersionCopy(request: S3Request, authz: Authorization): Promise<LiveRecord | null> {
   const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   if (name !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
   const current = await request.store.objects.find(authz, null);

@@ -8,17 +8,17 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const { store, principal, query } = request;
   const limit = request.parseIntegerParameter('max-buckets', 10_000, 1, 10_000);
   const prefix = query.get('prefix') ?? '';
-  const token = query.get('continuation-token') ?? '';
+  const continuationToken = query.get('continuation-token') ?? '';
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
   const page: ReturnType<typeof summarize>[] = [];
-  let next: string | null = null;
+  let nextToken: string | null = null;
   const buckets = await store.buckets.listFor(principal, summarize, request.exchange.isClientWaiting);
   await request.exchange.recheckAccess();
   for (const bucket of buckets) {
-    if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= token) continue;
+    if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= continuationToken) continue;
     if (page.length === limit) {
-      next = page.at(-1)?.name ?? null;
+      nextToken = page.at(-1)?.name ?? null;
       break;
     }
     page.push(bucket);
@@ -39,7 +39,7 @@ export async function listBuckets(request: S3Request): Promise<void> {
         ]),
       ],
       prefix === '' ? null : ['Prefix', prefix],
-      next === null ? null : ['ContinuationToken', next],
+      nextToken === null ? null : ['ContinuationToken', nextToken],
     ],
   ]);
 }

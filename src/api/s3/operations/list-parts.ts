@@ -15,14 +15,14 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
   const upload = await store.uploads.get(authz, getUploadId(request));
   const marker = request.parseIntegerParameter('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.parseIntegerParameter('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
-  // A whole page of parts is read, whatever the limit.
+  // Reserve memory for a full page, because the store reads a full page regardless of `max-parts`.
   const { parts, isTruncated } = await request.exchange.runListing(MAX_LIST_PAGE_SIZE, () =>
     store.uploads.listParts(upload.id, Math.min(marker, MAX_PARTS), limit),
   );
   // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
-  const hidesChecksums = isCustomerKeyMissing(request, upload);
-  if (!hidesChecksums) verifyCustomerKey(upload, parseCustomerKey(request));
-  const next = parts.at(-1)?.number;
+  const shouldHideChecksums = isCustomerKeyMissing(request, upload);
+  if (!shouldHideChecksums) verifyCustomerKey(upload, parseCustomerKey(request));
+  const nextMarker = parts.at(-1)?.number;
   request.respondXml(
     [
       'ListPartsResult',
@@ -35,7 +35,7 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
         ['StorageClass', upload.storageClass ?? 'STANDARD'],
         ['PartNumberMarker', marker],
         // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
-        next === undefined ? null : ['NextPartNumberMarker', next],
+        nextMarker === undefined ? null : ['NextPartNumberMarker', nextMarker],
         ['MaxParts', limit],
         ['IsTruncated', isTruncated],
         upload.checksum === null ? null : ['ChecksumAlgorithm', upload.checksum.algorithm],
@@ -47,7 +47,7 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
             ['LastModified', formatIsoDate(part.modifiedMs)],
             ['ETag', `"${part.etag}"`],
             ['Size', part.size],
-            part.checksum === null || part.algorithm === null || upload.checksum === null || hidesChecksums
+            part.checksum === null || part.algorithm === null || upload.checksum === null || shouldHideChecksums
               ? null
               : [`Checksum${part.algorithm}`, part.checksum],
           ],

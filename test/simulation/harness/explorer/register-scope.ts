@@ -1,8 +1,9 @@
 /**
- * Defines a scope (a small, finite configuration) for the register model checker. An actor is one client operation.
+ * Defines a scope (a small, finite configuration) for the model checker of the per-key Paxos register. An actor is one
+ * client operation, and a layout is one assignment of replicas to the key.
  *
- * Each Paxos round has a fixed ballot timestamp (`hlc`, a hybrid logical clock value). Two rounds with the same
- * timestamp and node model a coordinator that restarts with its clock set back.
+ * Each Paxos round has a fixed ballot timestamp (`hlc`, a hybrid logical clock value). To model a coordinator that
+ * restarts with its clock set back, give two rounds the same timestamp and node.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
@@ -29,7 +30,7 @@ export interface ActorPlan {
 
 /** Layout i has epoch i + 1. All replicas start in the first layout. */
 export interface PlannedLayout extends ReplicaSets {
-  /** Replicas added by this layout. They must discard any data left from an earlier time as a replica. */
+  /** Nodes that become replicas in this layout. A node that was a replica before must discard its old data. */
   readonly joiningNodes: readonly NodeId[];
 }
 
@@ -39,24 +40,25 @@ export type InitialValue = 'absent' | 'value' | 'tombstone' | 'purged';
 export interface RegisterScope {
   readonly name: string;
   readonly rules: Rules;
-  /** R2: ballots compare by epoch first. If false, only the timestamp counts. */
+  /** Whether ballots are ordered by layout epoch first (protocol rule R2). If false, only the timestamp counts. */
   readonly isEpochInBallot: boolean;
   readonly replicas: number;
   readonly layouts: readonly PlannedLayout[];
   readonly initial: InitialValue;
-  /** Nodes that start with a stale value from an earlier time as a replica. */
+  /** Previous replicas that still hold a stale value at the start. */
   readonly staleNodes: readonly NodeId[];
   readonly actors: readonly ActorPlan[];
   /** Maximum number of anti-entropy transfers. */
   readonly maxRepairs: number;
   readonly hasTombstoneGc: boolean;
-  /** Each replica may crash and lose a promise. */
+  /** Whether a replica may crash and lose a Paxos promise. */
   readonly hasCrashes: boolean;
 }
 
+/** A tag is a short label that identifies a value. It is stored in place of the body's SHA-256. */
 export const OLD_TAG = 'old';
 export const FIRST_TAG = 'first';
-const OLD_BALLOT: Ballot = { epoch: 1, hlc: 1, nodeId: toNodeId('0') };
+const STALE_BALLOT: Ballot = { epoch: 1, hlc: 1, nodeId: toNodeId('0') };
 export const FIRST_BALLOT: Ballot = { epoch: 1, hlc: 2, nodeId: toNodeId('0') };
 
 export function toNodeId(digit: string): NodeId {
@@ -93,7 +95,7 @@ export function getMatchingVersions(scope: RegisterScope, condition: 'first' | n
 
 /** Creates a record that exists before the search starts. */
 export function createInitialRecord(kind: 'object' | 'tombstone', isStale: boolean): ObjectRecord {
-  const version = isStale ? OLD_BALLOT : FIRST_BALLOT;
+  const version = isStale ? STALE_BALLOT : FIRST_BALLOT;
   const base = {
     version,
     ops: [{ opId: 'before' as OpId, version, kind: kind === 'object' ? 'created' : 'deleted' }],

@@ -16,7 +16,7 @@ function parseValid(args: readonly string[], environment: Environment = {}): Nod
   return outcome.settings;
 }
 
-function parseError(args: readonly string[], environment: Environment = {}): string {
+function getParseError(args: readonly string[], environment: Environment = {}): string {
   const outcome = parseSettings(args, environment);
   return outcome.kind === 'invalid' ? outcome.message : `not rejected: ${JSON.stringify(outcome)}`;
 }
@@ -106,8 +106,8 @@ describe('parseSettings', () => {
     [['--tls-key-file', '/k'], '--tls-key-file requires --tls-cert-file'],
     [['--gateway-tokens-file', ''], 'invalid --gateway-tokens-file ""'],
   ])('rejects %j with a one-line error that names the setting', (args, message) => {
-    expect(parseError(args)).toContain(message);
-    expect(parseError(args)).not.toContain('\n');
+    expect(getParseError(args)).toContain(message);
+    expect(getParseError(args)).not.toContain('\n');
   });
 
   test.each([
@@ -122,22 +122,22 @@ describe('parseSettings', () => {
     expect(parseValid(['--host', host, '--insecure-transport']).host).toBe(host);
   });
 
-  test('rejects unknown DHT_ variables but ignores those of the CLI', () => {
-    expect(parseError([], { DHT_REPLICA: '3' })).toContain('unknown setting DHT_REPLICA="3"');
+  test('rejects unknown DHT_* variables but ignores variables that configure the CLI', () => {
+    expect(getParseError([], { DHT_REPLICA: '3' })).toContain('unknown setting DHT_REPLICA="3"');
     expect(parseValid([], { DHT_URL: 'http://x', PATH: '/bin' }).port).toBe(7400);
   });
 
   test('redacts values that may be secrets', () => {
-    expect(parseError([], { DHT_CLUSTER_SECRET: 'too short' })).toBe(
+    expect(getParseError([], { DHT_CLUSTER_SECRET: 'too short' })).toBe(
       'invalid DHT_CLUSTER_SECRET (9 bytes): expected 32 to 4096 bytes of text',
     );
-    expect(parseError([], { DHT_SECRET: 'oh dear' })).not.toContain('oh dear');
+    expect(getParseError([], { DHT_SECRET: 'oh dear' })).not.toContain('oh dear');
   });
 
   test('requires a secret or --insecure-transport for a non-loopback host', () => {
     expect(parseValid(['--host', 'n1', '--cluster-secret-file', '/s']).clusterSecretFile).toBe('/s');
     expect(parseValid(['--host', 'n1', '--insecure-transport']).insecureTransport).toBe(true);
-    expect(parseError(['--cluster-secret-file', '/s'], { DHT_CLUSTER_SECRET: 'x'.repeat(32) })).toContain(
+    expect(getParseError(['--cluster-secret-file', '/s'], { DHT_CLUSTER_SECRET: 'x'.repeat(32) })).toContain(
       'are mutually exclusive',
     );
   });

@@ -1,4 +1,7 @@
-/** Automatic removal of down members, and the safety checks that block it. */
+/**
+ * Tests the automatic removal of down members, and the safety checks that block it. `outAfterMs` (`--out-after`) is how
+ * long a member may be down before it is removed.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -35,20 +38,20 @@ const createLayout = (count: number, replicas = 3): Layout =>
     Array.from({ length: count }, () => ''),
     replicas,
   );
-const member = (i: number): NodeId => id(`n${i}:1`);
+const memberId = (i: number): NodeId => id(`n${i}:1`);
 
-function withDown(
+function buildOutageInput(
   members: readonly number[],
   outage: DownMember = LONG_OUTAGE,
-  alsoNotUp: readonly number[] = [],
+  otherUnavailable: readonly number[] = [],
 ): RemovalInput {
   return {
-    unavailableMembers: new Set([...members, ...alsoNotUp].map(member)),
-    down: new Map(members.map((i) => [member(i), outage])),
+    unavailableMembers: new Set([...members, ...otherUnavailable].map(memberId)),
+    down: new Map(members.map((i) => [memberId(i), outage])),
   };
 }
 
-const countDue = (layout: Layout, input: RemovalInput, options = OPTIONS): number =>
+const countDueRemovals = (layout: Layout, input: RemovalInput, options = OPTIONS): number =>
   findMembersDueForRemoval(layout, input, options).size;
 const getBlockReason = (layout: Layout, input: RemovalInput, options = OPTIONS): string => {
   const [decision] = decideRemovals(layout, input, options).values();
@@ -56,15 +59,19 @@ const getBlockReason = (layout: Layout, input: RemovalInput, options = OPTIONS):
 };
 
 describe('automatic removal of a down member', () => {
-  test('is due once the member has been down for outAfterMs, of which this node observed minObservedDownMs', () => {
-    expect(findMembersDueForRemoval(createLayout(4), withDown([1]), OPTIONS)).toEqual(new Set([member(1)]));
+  test('is due after outAfterMs of downtime, if this node has itself observed at least minObservedDownMs of it', () => {
+    expect(findMembersDueForRemoval(createLayout(4), buildOutageInput([1]), OPTIONS)).toEqual(new Set([memberId(1)]));
     expect(
-      decideRemovals(createLayout(4), withDown([1], { downForMs: 599_000, observedForMs: 30_000 }), OPTIONS).get(
-        member(1),
-      ),
+      decideRemovals(
+        createLayout(4),
+        buildOutageInput([1], { downForMs: 599_000, observedForMs: 30_000 }),
+        OPTIONS,
+      ).get(memberId(1)),
     ).toEqual({ kind: 'scheduled', remainingMs: 1_000 });
     expect(
-      decideRemovals(createLayout(4), withDown([1], { downForMs: 9e9, observedForMs: 1_000 }), OPTIONS).get(member(1)),
+      decideRemovals(createLayout(4), buildOutageInput([1], { downForMs: 9e9, observedForMs: 1_000 }), OPTIONS).get(
+        memberId(1),
+      ),
     ).toEqual({
       kind: 'scheduled',
       remainingMs: 9_000,
@@ -72,33 +79,35 @@ describe('automatic removal of a down member', () => {
   });
 
   test('is blocked if fewer members are up than the replication factor', () => {
-    expect(getBlockReason(createLayout(3), withDown([1]))).toBe('only 3 members: no spare node can replace it');
-    expect(getBlockReason(createLayout(2), withDown([1]))).toBe('only 2 members: no spare node can replace it');
-    expect(getBlockReason(createLayout(6, 5), withDown([1], LONG_OUTAGE, [2]))).toBe(
+    expect(getBlockReason(createLayout(3), buildOutageInput([1]))).toBe('only 3 members: no spare node can replace it');
+    expect(getBlockReason(createLayout(2), buildOutageInput([1]))).toBe('only 2 members: no spare node can replace it');
+    expect(getBlockReason(createLayout(6, 5), buildOutageInput([1], LONG_OUTAGE, [2]))).toBe(
       'only 4 of 6 members are up and 5 are needed to replace it',
     );
-    expect(countDue(createLayout(6, 5), withDown([1]))).toBe(1);
+    expect(countDueRemovals(createLayout(6, 5), buildOutageInput([1]))).toBe(1);
   });
 
   test('is blocked if over a quarter of the members are down, restarting or suspected', () => {
-    expect(countDue(createLayout(8), withDown([1, 2]))).toBe(2);
-    expect(getBlockReason(createLayout(8), withDown([1, 2, 3]))).toContain('3 of 8 members are down');
-    expect(countDue(createLayout(7), withDown([1, 2]))).toBe(0);
-    expect(getBlockReason(createLayout(7), withDown([1], LONG_OUTAGE, [2]))).toContain(
+    expect(countDueRemovals(createLayout(8), buildOutageInput([1, 2]))).toBe(2);
+    expect(getBlockReason(createLayout(8), buildOutageInput([1, 2, 3]))).toContain('3 of 8 members are down');
+    expect(countDueRemovals(createLayout(7), buildOutageInput([1, 2]))).toBe(0);
+    expect(getBlockReason(createLayout(7), buildOutageInput([1], LONG_OUTAGE, [2]))).toContain(
       'too many for automatic removal',
     );
   });
 
   test('is blocked by a whole-zone outage, unless the zone has only one member', () => {
     const zones = bootstrapLayout(['a', 'a', 'b', 'b', 'c', 'c', 'd', 'd']);
-    expect(getBlockReason(zones, withDown([0, 1]))).toContain('zone a is entirely down');
-    expect(countDue(zones, withDown([0, 2]))).toBe(2);
-    expect(countDue(bootstrapLayout(['a', 'b', 'b', 'c', 'c']), withDown([0]))).toBe(1);
-    expect(countDue(bootstrapLayout(['a', 'a', 'a', 'a']), withDown([0]))).toBe(1);
+    expect(getBlockReason(zones, buildOutageInput([0, 1]))).toContain('zone a is entirely down');
+    expect(countDueRemovals(zones, buildOutageInput([0, 2]))).toBe(2);
+    expect(countDueRemovals(bootstrapLayout(['a', 'b', 'b', 'c', 'c']), buildOutageInput([0]))).toBe(1);
+    expect(countDueRemovals(bootstrapLayout(['a', 'a', 'a', 'a']), buildOutageInput([0]))).toBe(1);
   });
 
   test('is blocked when disabled', () => {
-    expect(getBlockReason(createLayout(5), withDown([1]), { ...OPTIONS, outAfterMs: null })).toContain('--out-after 0');
+    expect(getBlockReason(createLayout(5), buildOutageInput([1]), { ...OPTIONS, outAfterMs: null })).toContain(
+      '--out-after 0',
+    );
   });
 
   test('never violates a safety check for any set of down members (property)', () => {
@@ -116,11 +125,11 @@ describe('automatic removal of a down member', () => {
         const removals = findMembersDueForRemoval(
           layout,
           {
-            unavailableMembers: new Set(unavailableMembers.map(member)),
+            unavailableMembers: new Set(unavailableMembers.map(memberId)),
             down: new Map(
               unavailableMembers
                 .filter((i) => states[i] !== 'suspect')
-                .map((i) => [member(i), isLongOutage(i) ? LONG_OUTAGE : { downForMs: 5_000, observedForMs: 5_000 }]),
+                .map((i) => [memberId(i), isLongOutage(i) ? LONG_OUTAGE : { downForMs: 5_000, observedForMs: 5_000 }]),
             ),
           },
           OPTIONS,
@@ -130,7 +139,7 @@ describe('automatic removal of a down member', () => {
           expect(up).toBeGreaterThanOrEqual(replicas);
           expect(unavailableMembers.length).toBeLessThanOrEqual(Math.max(1, Math.floor(all.length / 4)));
         }
-        for (const i of all.filter((j) => removals.has(member(j)))) {
+        for (const i of all.filter((j) => removals.has(memberId(j)))) {
           expect(isLongOutage(i)).toBe(true);
           const zone = all.filter((j) => zones[j] === zones[i]);
           expect(zone.length === 1 || zone.some((j) => states[j] === 'up')).toBe(true);
@@ -144,11 +153,11 @@ describe('automatic removal of a down member', () => {
 describe('the rebalance that removes a member', () => {
   const layout = createLayout(5);
   const ids = layout.members.map((m) => m.nodeId);
-  const live = new Set(ids.filter((nodeId) => nodeId !== member(1)));
+  const live = new Set(ids.filter((nodeId) => nodeId !== memberId(1)));
   const input = {
     joins: [],
     leaves: new Set<NodeId>(),
-    removals: new Set([member(1)]),
+    removals: new Set([memberId(1)]),
     live,
     seen: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
     caughtUp: new Map(),
@@ -157,31 +166,33 @@ describe('the rebalance that removes a member', () => {
   };
   const options = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
-  test('marks it lost, reassigns its ranges and drops it from the stable layout', () => {
-    const moving = planNextLayout(layout, input, options) as Layout;
-    expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('lost');
-    for (const sets of getAllReplicaSets(moving)) {
-      expect(sets.new).not.toContain(member(1));
+  test('marks the member as lost, reassigns its token ranges, and omits it from the final layout', () => {
+    const transitional = planNextLayout(layout, input, options) as Layout;
+    expect(transitional.members.find((m) => m.nodeId === memberId(1))?.state).toBe('lost');
+    for (const sets of getAllReplicaSets(transitional)) {
+      expect(sets.new).not.toContain(memberId(1));
       expect(sets.new).toHaveLength(3);
     }
-    const caughtUp = new Map([...live].map((nodeId) => [nodeId, new Set(moving.ranges.map((range) => range.end))]));
-    const seen = new Map([...live].map((nodeId) => [nodeId, moving.epoch]));
-    const stable = planNextLayout(moving, { ...input, removals: new Set(), caughtUp, seen }, options) as Layout;
-    expect(stable.members.map((m) => m.nodeId)).not.toContain(member(1));
+    const caughtUp = new Map(
+      [...live].map((nodeId) => [nodeId, new Set(transitional.ranges.map((range) => range.end))]),
+    );
+    const seen = new Map([...live].map((nodeId) => [nodeId, transitional.epoch]));
+    const stable = planNextLayout(transitional, { ...input, removals: new Set(), caughtUp, seen }, options) as Layout;
+    expect(stable.members.map((m) => m.nodeId)).not.toContain(memberId(1));
     expect(stable).toMatchObject({ phase: 'stable', epoch: 3 });
     expect(stable.voters).toHaveLength(3);
   });
 
-  test('becomes a replacement if a new node ID joins under the same name', () => {
+  test('transfers the tokens to a new node that joins under the same name', () => {
     const replacement = buildJoiningNode('n1:1', '', id('heir'));
-    const moving = planNextLayout(
+    const transitional = planNextLayout(
       layout,
       { ...input, joins: [replacement], live: new Set([...live, replacement.nodeId]) },
       options,
     ) as Layout;
-    expect(moving.members.find((m) => m.nodeId === member(1))?.state).toBe('leaving');
-    expect(moving.members.find((m) => m.nodeId === replacement.nodeId)?.tokens).toEqual(
-      layout.members.find((m) => m.nodeId === member(1))?.tokens,
+    expect(transitional.members.find((m) => m.nodeId === memberId(1))?.state).toBe('leaving');
+    expect(transitional.members.find((m) => m.nodeId === replacement.nodeId)?.tokens).toEqual(
+      layout.members.find((m) => m.nodeId === memberId(1))?.tokens,
     );
   });
 });

@@ -6,19 +6,22 @@ const HOUR_MS = 3600_000;
 const GIB = 2 ** 30;
 
 /** Builds one sample per hour from the given byte counts. */
-const hourly = (bytes: readonly number[], offsetMs = 0): { atMs: number; usedBytes: number; bodyBytes: number }[] =>
+const buildHourlySamples = (
+  bytes: readonly number[],
+  offsetMs = 0,
+): { atMs: number; usedBytes: number; bodyBytes: number }[] =>
   bytes.map((count, i) => ({ atMs: i * HOUR_MS + offsetMs, usedBytes: count, bodyBytes: count }));
 
 describe('usage history', () => {
   test('sums all members despite clock skew', () => {
-    const members = [{ samples: hourly([1, 2, 3]) }, { samples: hourly([10, 20, 30], 900) }];
+    const members = [{ samples: buildHourlySamples([1, 2, 3]) }, { samples: buildHourlySamples([10, 20, 30], 900) }];
     expect(sumUsageHistory(members).map(({ bodyBytes }) => bodyBytes)).toEqual([11, 22, 33]);
   });
 
   test('counts a member from its first sample and carries its last value across gaps', () => {
     const members = [
-      { samples: hourly([1, 1, 1, 1]) },
-      { samples: hourly([0, 10, 0, 30]).filter((_, i) => i % 2 === 1) },
+      { samples: buildHourlySamples([1, 1, 1, 1]) },
+      { samples: buildHourlySamples([0, 10, 0, 30]).filter((_, i) => i % 2 === 1) },
     ];
     expect(sumUsageHistory(members).map(({ bodyBytes }) => bodyBytes)).toEqual([1, 11, 11, 31]);
     expect(sumUsageHistory([])).toEqual([]);
@@ -26,9 +29,9 @@ describe('usage history', () => {
 });
 
 describe('disk-full forecast', () => {
-  const member = (
+  const buildMember = (
     name: string,
-    samples: ReturnType<typeof hourly>,
+    samples: ReturnType<typeof buildHourlySamples>,
   ): Parameters<typeof predictFirstFull>[0][number] => ({
     name,
     totalBytes: 100 * GIB,
@@ -38,15 +41,21 @@ describe('disk-full forecast', () => {
 
   test('reports the fastest-growing member and the time until it rejects writes', () => {
     const forecast = predictFirstFull([
-      member('slow:1', hourly([0, 1 * GIB, 2 * GIB])),
-      member('fast:1', hourly([0, 2 * GIB, 4 * GIB])),
-      member('shrinking:1', hourly([9, 5, 1])),
+      buildMember('slow:1', buildHourlySamples([0, 1 * GIB, 2 * GIB])),
+      buildMember('fast:1', buildHourlySamples([0, 2 * GIB, 4 * GIB])),
+      buildMember('shrinking:1', buildHourlySamples([9, 5, 1])),
     ]);
     // Writes are rejected at 8% free space.
     expect(forecast).toEqual({ name: 'fast:1', seconds: 21 * 3600, measuredSeconds: 2 * 3600 });
   });
 
   test('is null without growth or with too little history', () => {
-    expect(predictFirstFull([member('a:1', hourly([5, 5])), member('b:1', hourly([5])), member('c:1', [])])).toBeNull();
+    expect(
+      predictFirstFull([
+        buildMember('a:1', buildHourlySamples([5, 5])),
+        buildMember('b:1', buildHourlySamples([5])),
+        buildMember('c:1', []),
+      ]),
+    ).toBeNull();
   });
 });

@@ -19,7 +19,7 @@ describe('a file operation', () => {
     expect(calls()).toBe(3);
   });
 
-  test('fails with DHT_ERR_OVERLOADED if the shortage persists', async () => {
+  test('fails with DHT_ERR_OVERLOADED if file descriptors stay exhausted', async () => {
     await expect(retryOnShortage(createFailingOperation('EMFILE', Infinity).run)).rejects.toMatchObject({
       code: 'DHT_ERR_OVERLOADED',
       cause: { code: 'EMFILE' },

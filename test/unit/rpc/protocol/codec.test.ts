@@ -55,7 +55,7 @@ describe('message codec', () => {
     expect(new Set(types).size).toBe(types.length);
   });
 
-  test('ignores head fields appended by a newer version', () => {
+  test('ignores header fields appended by a newer version', () => {
     fc.assert(
       fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
         const { head, body, type } = parseFrame(encode(message));
@@ -67,7 +67,7 @@ describe('message codec', () => {
     );
   });
 
-  test('reports a truncated head as malformed', () => {
+  test('reports truncated header fields as malformed', () => {
     const { head, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
     expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, head: head.subarray(0, -1), body })).toMatchObject({
       kind: 'malformed',
@@ -180,7 +180,7 @@ describe('message codec', () => {
     },
   );
 
-  test('encodes pulledBytes only in the body-pulling state', () => {
+  test('encodes download progress (pulledBytes) only while the replica is fetching the body (body-pulling)', () => {
     const reply = (state: 'accepted' | 'body-pulling'): PeerMessage => ({
       kind: 'accept-reply',
       epoch: 1,

@@ -24,7 +24,7 @@ function parseFrame(bytes: Buffer): Frame {
   return frame;
 }
 
-const hello = (change: Partial<Hello>): Hello => ({
+const buildHello = (overrides: Partial<Hello>): Hello => ({
   versionMin: PROTOCOL_VERSIONS.min,
   versionMax: PROTOCOL_VERSIONS.max,
   features: 0,
@@ -33,7 +33,7 @@ const hello = (change: Partial<Hello>): Hello => ({
   position: { boot: 1, position: 100 },
   epoch: 4,
   channel: 'data',
-  ...change,
+  ...overrides,
 });
 
 describe('HELLO', () => {
@@ -52,12 +52,12 @@ describe('HELLO', () => {
 
   test.each([
     ['the same cluster', CLUSTER_A, CLUSTER_A, 'accepted'],
-    ['an unjoined node and a member', null, CLUSTER_A, 'accepted'],
-    ['a member and an unjoined node', CLUSTER_A, null, 'accepted'],
-    ['two unjoined nodes', null, null, 'accepted'],
+    ['a node without a cluster and a member', null, CLUSTER_A, 'accepted'],
+    ['a member and a node without a cluster', CLUSTER_A, null, 'accepted'],
+    ['two nodes without a cluster', null, null, 'accepted'],
     ['different clusters', CLUSTER_A, CLUSTER_B, 'rejected'],
   ])('checks cluster IDs for %s', (_title, local, remote, result) => {
-    expect(negotiateHello(hello({ clusterId: local }), hello({ clusterId: remote })).kind).toBe(result);
+    expect(negotiateHello(buildHello({ clusterId: local }), buildHello({ clusterId: remote })).kind).toBe(result);
   });
 
   test.each([
@@ -68,17 +68,17 @@ describe('HELLO', () => {
     [2, 3, 1, 1, null],
   ])('negotiates versions %i-%i and %i-%i to %p', (localMin, localMax, remoteMin, remoteMax, version) => {
     const result = negotiateHello(
-      hello({ versionMin: localMin, versionMax: localMax }),
-      hello({ versionMin: remoteMin, versionMax: remoteMax }),
+      buildHello({ versionMin: localMin, versionMax: localMax }),
+      buildHello({ versionMin: remoteMin, versionMax: remoteMax }),
     );
     if (version === null)
       expect(result).toMatchObject({ kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION' } });
     else expect(result).toEqual({ kind: 'accepted', version });
   });
 
-  test('rejects a release 0.1 peer and names the node to upgrade, on both sides', () => {
-    const current = hello({});
-    const outdated = hello({ versionMin: 1, versionMax: 2, identity: { ...current.identity, name: 'old:1' } });
+  test('both sides reject a handshake with a release 0.1 node, and name the node to upgrade', () => {
+    const current = buildHello({});
+    const outdated = buildHello({ versionMin: 1, versionMax: 2, identity: { ...current.identity, name: 'old:1' } });
     const detail =
       'old:1 supports peer protocol versions up to 2, but a:1 requires at least version 3; ' +
       'upgrade old:1 one minor release at a time';
