@@ -20,7 +20,7 @@ import { selector } from './queries.ts';
 
 export const TAG = 'dht';
 
-const ALL = { selected: true, text: ['All'], value: ['$__all'] };
+const ALL_OPTION = { selected: true, text: ['All'], value: ['$__all'] };
 
 export interface Row {
   readonly title: string;
@@ -45,8 +45,8 @@ export function dashboard({ uid, title, description, rows }: DashboardSpec): Das
     .refresh('30s')
     .variables([
       new DatasourceVariableBuilder('datasource').label('Data source').type('prometheus'),
-      // Single-select, because releases with the same name in two namespaces are different clusters. Outside Kubernetes
-      // the value is empty, which matches series without the label.
+      // Only one namespace can be selected, because Helm releases with the same name in two namespaces are different
+      // clusters. Outside Kubernetes the value is empty, which matches series that have no namespace label.
       withQuery(new QueryVariableBuilder('namespace').label('Namespace'), 'label_values(dht_ring_epoch, namespace)'),
       withQuery(
         new QueryVariableBuilder('job').label('Job'),
@@ -55,7 +55,7 @@ export function dashboard({ uid, title, description, rows }: DashboardSpec): Das
         .multi(true)
         .includeAll(true)
         .allValue('.+')
-        .current(ALL),
+        .current(ALL_OPTION),
       withQuery(
         new QueryVariableBuilder('instance').label('Instance'),
         'label_values(dht_ring_epoch{namespace=~"$namespace",job=~"$job"}, instance)',
@@ -63,7 +63,7 @@ export function dashboard({ uid, title, description, rows }: DashboardSpec): Das
         .multi(true)
         .includeAll(true)
         .allValue('.+')
-        .current(ALL),
+        .current(ALL_OPTION),
     ])
     .annotations([
       new AnnotationQueryBuilder()
@@ -83,7 +83,7 @@ export function dashboard({ uid, title, description, rows }: DashboardSpec): Das
     builder.withRow(new RowBuilder(row.title));
     for (const panel of row.panels) builder.withPanel(panel);
   }
-  return finalize(builder.build());
+  return applyCompatibilityFixes(builder.build());
 }
 
 function withQuery(variable: QueryVariableBuilder, expr: string): QueryVariableBuilder {
@@ -99,7 +99,7 @@ function withQuery(variable: QueryVariableBuilder, expr: string): QueryVariableB
  * Assigns the panel IDs that older Grafana versions require, and moves links from the menu (the SDK default) to the top
  * bar.
  */
-function finalize(model: Dashboard): Dashboard {
+function applyCompatibilityFixes(model: Dashboard): Dashboard {
   const panels = (model.panels ?? []).map((panel, i) => ({ ...panel, id: i + 1 }));
   const links = (model.links ?? []).map(({ placement: _menu, ...link }) => link);
   return { ...model, panels, links };

@@ -40,6 +40,7 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
               <strong>{`${bucket.name}/${folder}`.slice(0, -1)}</strong>
               <small>Created {formatDate(bucket.created)}</small>
             </a>
+            {/* `may` is the API field that lists the actions that the user may perform on the bucket. */}
             {bucket.may.length > 0 && (
               <button
                 type="button"

@@ -36,7 +36,7 @@ export function useListing<E extends Entry>(
     error: '',
   });
   const [reloadCount, setReloadCount] = useState(0);
-  /** Shared by the page loader and local edits, so that a page that arrives later does not discard an edit. */
+  /** Shared by the page loader and local edits, so that a late page of results does not discard an edit. */
   const entriesRef = useRef(new Map<string, E>());
   useEffect(() => {
     const controller = new AbortController();

@@ -1,6 +1,8 @@
 /**
- * Constant load while the runner or the chaos suite injects faults. Clients retry until they succeed. `refused_ms`
- * measures the outage that a retrying client sees, and `unavailable` the error rate without retries.
+ * Applies constant load while the load test runner or the chaos suite injects faults. Clients retry until they succeed.
+ *
+ * The k6 metric `refused_ms` is the duration of the outage that a retrying client sees. The metric `unavailable` is the
+ * error rate without retries.
  */
 import { reportRequests, reportOperations, reportTrends } from '../lib/thresholds.ts';
 import { profile, loadScenario } from '../k6/config.ts';

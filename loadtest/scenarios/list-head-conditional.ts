@@ -35,10 +35,10 @@ export function journey(): void {
   const key = keys.exclusive(exec.vu.idInTest, exec.vu.iterationInScenario);
   const size = profile.bodyBytes;
   const firstBody = payload(key, 1, size);
-  const put = (generation: number, headers: Record<string, string>): RefinedResponse<ResponseType> =>
-    store.send('put', 'PUT', key, payload(key, generation, size), {
+  const put = (writeNumber: number, headers: Record<string, string>): RefinedResponse<ResponseType> =>
+    store.send('put', 'PUT', key, payload(key, writeNumber, size), {
       ...headers,
-      ...buildGenerationHeader(generation),
+      ...buildGenerationHeader(writeNumber),
     });
   const get = (headers: Record<string, string> = {}): RefinedResponse<ResponseType> =>
     store.send('get', 'GET', key, null, headers, { responseType: 'binary' });
@@ -46,20 +46,20 @@ export function journey(): void {
     check(null, { [description]: () => condition });
   };
 
-  const created = put(1, { 'if-none-match': '*' });
-  const etag = toHttpResponse(created).header('etag') ?? '';
+  const createResponse = put(1, { 'if-none-match': '*' });
+  const etag = toHttpResponse(createResponse).header('etag') ?? '';
   verify(
     'PUT with If-None-Match: * creates a new object',
-    created.status === (api === 's3' ? 200 : 201) && etag !== '',
+    createResponse.status === (api === 's3' ? 200 : 201) && etag !== '',
   );
   verify('PUT with If-None-Match: * does not overwrite', put(2, { 'if-none-match': '*' }).status === 412);
 
-  const head = store.send('head', 'HEAD', key, null);
+  const headResponse = store.send('head', 'HEAD', key, null);
   verify(
     'HEAD returns Content-Length and ETag',
-    head.status === 200 &&
-      toHttpResponse(head).header('content-length') === String(size) &&
-      toHttpResponse(head).header('etag') === etag,
+    headResponse.status === 200 &&
+      toHttpResponse(headResponse).header('content-length') === String(size) &&
+      toHttpResponse(headResponse).header('etag') === etag,
   );
   const fullResponse = get();
   verify(
@@ -87,8 +87,8 @@ export function journey(): void {
       get({ range: 'bytes=0-9', 'if-range': etag }).status === 206,
     );
 
-  const replaced = put(3, { 'if-match': etag });
-  verify('PUT with a matching If-Match overwrites', replaced.status === 200);
+  const overwriteResponse = put(3, { 'if-match': etag });
+  verify('PUT with a matching If-Match overwrites', overwriteResponse.status === 200);
   verify('PUT with a stale If-Match returns 412', put(4, { 'if-match': etag }).status === 412);
   if (api === 'v1')
     verify(
@@ -96,8 +96,8 @@ export function journey(): void {
       get({ range: 'bytes=0-9', 'if-range': etag }).status === 200,
     );
 
-  const replacedEtag = (toHttpResponse(replaced).header('etag') ?? '').replaceAll('"', '');
-  verify('the listing includes the key and its ETag', listFirst(key) === `${key} ${replacedEtag}`);
+  const newEtag = (toHttpResponse(overwriteResponse).header('etag') ?? '').replaceAll('"', '');
+  verify('the listing includes the key and its ETag', listFirst(key) === `${key} ${newEtag}`);
 
   verify('DELETE returns 204', store.send('delete', 'DELETE', key, null).status === 204);
   verify('GET after DELETE returns 404', get().status === 404);

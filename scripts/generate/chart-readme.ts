@@ -37,8 +37,8 @@ function collectValues(map: YAMLMap, prefix: string): DocumentedValue[] {
 
 function extractHelp(comment: string | null): string | null {
   const lines = (comment ?? '').split('\n').map((line) => line.trim());
-  const startMs = lines.findLastIndex((line) => line.startsWith('-- '));
-  return startMs < 0 ? null : lines.slice(startMs).join(' ').slice('-- '.length);
+  const startIndex = lines.findLastIndex((line) => line.startsWith('-- '));
+  return startIndex < 0 ? null : lines.slice(startIndex).join(' ').slice('-- '.length);
 }
 
 /** Returns `readme` with its values table regenerated. */

@@ -1,7 +1,6 @@
 /**
- * Durable per-node state, changed only by log records. It consists of the layout (cluster membership and token
- * assignment), this node's Paxos acceptor state for the next layout (`slot`), the token ranges that it has finished
- * streaming, the node that it has agreed may bootstrap the cluster, and each peer's last known log position.
+ * Durable per-node state, changed only by write-ahead log records. `layout` is the cluster membership and token
+ * assignment. `slot` is this node's Paxos acceptor state for the next layout.
  *
  * Source: protocol#layouts, protocol#bootstrap, R16.
  */
@@ -12,6 +11,7 @@ import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 import type { LayoutSlot } from './register-store.ts';
 
+/** A peer's last known restart count (`boot`) and write-ahead log position. */
 export interface PeerPosition {
   readonly boot: number;
   readonly position: number;
@@ -26,9 +26,11 @@ export class NodeState {
   slot: LayoutSlot = EMPTY_SLOT;
   caughtUpRanges: ReadonlySet<Position> = new Set();
   promisedBootstrapNode: NodeId | null = null;
-  /** Promise ceiling: promises up to this ballot may have been acknowledged before being logged. */
+  /**
+   * Logged upper bound on promised ballots. A Paxos promise up to this ballot can be acknowledged without a log write.
+   */
   ceiling: Ballot = ZERO_BALLOT;
-  /** The ceiling found at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
+  /** The promise ceiling at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
   floor: Ballot = ZERO_BALLOT;
   /** Ordered from least to most recently updated. */
   readonly #peers = new Map<NodeId, PeerPosition>();
@@ -73,9 +75,7 @@ export class NodeState {
     return this.#peers.get(peer) ?? null;
   }
 
-  /**
-   * Records a peer's restart count (`boot`) and log position. Returns false if they are not newer than the stored ones.
-   */
+  /** Records a peer's position. Returns false if it is not newer than the stored position. */
   recordPeerPosition(peer: NodeId, boot: number, position: number): boolean {
     const existing = this.#peers.get(peer);
     const isHigher =

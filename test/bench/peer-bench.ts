@@ -25,11 +25,9 @@ const BODY_BYTES = 4096;
 const SECRET = 'benchmark-cluster-secret-0123456789abcdef0123456789';
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 2);
 const CONCURRENCIES = [1, 16, 64];
-/**
- * Chunks in flight. 4 matches a download's read-ahead; 32 matches the 8 MiB by which a replica may lag in an upload.
- */
+/** Numbers of chunks in flight: 4 is the read-ahead of a download, and 32 (8 MiB) is the send window of an upload. */
 const BODY_CONCURRENCIES = [4, 32];
-const BODY_BUDGET_MB = { plain: 800, TLS: 400 } as const;
+const MIN_THROUGHPUT_MB_PER_SECOND = { plain: 800, TLS: 400 } as const;
 
 const READ: ReadRequest = { kind: 'read', epoch: 1, name: 'bench/12345', wantBody: true };
 const PREPARE: PrepareRequest = {
@@ -91,7 +89,7 @@ export async function runPeerBench(report: Report): Promise<void> {
             concurrency,
             perSecond: (perSecond * bytes) / 1e6,
             ...rest,
-            budget: BODY_BUDGET_MB[transport],
+            budget: MIN_THROUGHPUT_MB_PER_SECOND[transport],
           });
         }
       }
@@ -107,7 +105,7 @@ async function measure(
 ): Promise<{ perSecond: number; p50Ms: number; p99Ms: number; failures: number }> {
   let failures = 0;
   const durationsMs: number[] = [];
-  const worker = async (untilMs: number): Promise<void> => {
+  const runWorker = async (untilMs: number): Promise<void> => {
     while (performance.now() < untilMs) {
       const startedMs = performance.now();
       const outcome = await call();
@@ -115,12 +113,12 @@ async function measure(
       if (outcome.kind !== 'reply') failures++;
     }
   };
-  const round = (seconds: number): Promise<void[]> =>
-    Promise.all(Array.from({ length: concurrency }, () => worker(performance.now() + seconds * 1000)));
-  await round(SECONDS / 4);
+  const runRound = (seconds: number): Promise<void[]> =>
+    Promise.all(Array.from({ length: concurrency }, () => runWorker(performance.now() + seconds * 1000)));
+  await runRound(SECONDS / 4);
   durationsMs.length = 0;
   const startedMs = performance.now();
-  await round(SECONDS);
+  await runRound(SECONDS);
   const seconds = (performance.now() - startedMs) / 1000;
   durationsMs.sort((a, b) => a - b);
   const quantile = (fraction: number): number => durationsMs[Math.floor(durationsMs.length * fraction)] ?? 0;

@@ -12,16 +12,16 @@ import { FakeNode } from './fake-node.ts';
 const ROOT = { id: 'root-key', secret: 'secret-of-root' };
 const ANNA = { id: 'anna-key', secret: 'secret-of-anna' };
 const AS_ANNA = { user: 'anna', accessKeyId: ANNA.id };
-const ALLOWED = { decision: 'allow', outcome: 'success' };
-const DENIED = { decision: 'deny', outcome: 'error' };
+const ALLOWED_FIELDS = { decision: 'allow', outcome: 'success' };
+const DENIED_FIELDS = { decision: 'deny', outcome: 'error' };
 const Bucket = 'files';
 
-const registers = new MemoryObjects();
+const objectStore = new MemoryObjects();
 let fixture: HttpFixture;
 let anna: S3;
 
 function start(auditReads: boolean): Promise<HttpFixture> {
-  const service = Object.assign(new FakeNode(), { objects: registers });
+  const service = Object.assign(new FakeNode(), { objects: objectStore });
   return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens('ci:qXv7Rk2mZp9LwT4c'), auditReads });
 }
 
@@ -69,7 +69,7 @@ describe('S3', () => {
     const copy = await anna.copyObject({ Bucket, Key: 'own/b', CopySource: `files/own/a?versionId=${VersionId}` });
     const marker = await anna.deleteObject({ Bucket, Key: 'own/a' });
     await anna.deleteObject({ Bucket, Key: 'own/a', VersionId });
-    const common = { ...AS_ANNA, ...ALLOWED, bucket: Bucket, key: 'own/a', remote: '127.0.0.1' };
+    const common = { ...AS_ANNA, ...ALLOWED_FIELDS, bucket: Bucket, key: 'own/a', remote: '127.0.0.1' };
     const source = { sourceBucket: Bucket, sourceKey: 'own/a', sourceVersionId: VersionId };
     const entries = takeEntries();
     expect(entries).toMatchObject([
@@ -82,15 +82,15 @@ describe('S3', () => {
   });
 
   test('does not log a secret that was sent in place of the access key ID', async () => {
-    const swapped = { id: ANNA.secret, secret: ANNA.id };
-    await expect(connect(swapped).putObject({ Bucket, Key: 'own/a', Body: 'x' })).rejects.toThrow();
-    await send(swapped, 'PUT', '/files/own/a');
+    const swappedKey = { id: ANNA.secret, secret: ANNA.id };
+    await expect(connect(swappedKey).putObject({ Bucket, Key: 'own/a', Body: 'x' })).rejects.toThrow();
+    await send(swappedKey, 'PUT', '/files/own/a');
     await send({ id: 'DHT0A1B2C3D4E5F60718', secret: 'x' }, 'PUT', '/files/own/a');
     const ids = takeEntries().map(({ accessKeyId }) => accessKeyId);
     expect(ids).toEqual(['secr…', 'secr…', 'DHT0A1B2C3D4E5F60718']);
   });
 
-  test('an authenticated form cannot attribute its upload to another access key', async () => {
+  test('a form upload authenticated by header cannot be attributed to another access key', async () => {
     const conditions = [{ bucket: Bucket }, { key: 'own/form' }];
     const policy = btoa(JSON.stringify({ expiration: '2999-01-01T00:00:00Z', conditions }));
     const form = new FormData();
@@ -104,7 +104,7 @@ describe('S3', () => {
   test('records the denied action', async () => {
     await expect(anna.copyObject({ Bucket, Key: 'own/c', CopySource: 'files/private' })).rejects.toThrow();
     await expect(anna.getObject({ Bucket, Key: 'private' })).rejects.toThrow();
-    const common = { ...AS_ANNA, ...DENIED, action: 's3:GetObject', error: 'AccessDenied' };
+    const common = { ...AS_ANNA, ...DENIED_FIELDS, action: 's3:GetObject', error: 'AccessDenied' };
     expect(takeEntries()).toMatchObject([
       { ...common, key: 'own/c', sourceKey: 'private' },
       { ...common, key: 'private' },
@@ -115,8 +115,8 @@ describe('S3', () => {
     await anna.deleteObjects({ Bucket, Delete: { Quiet: true, Objects: [{ Key: 'own/b' }, { Key: 'private' }] } });
     const common = { ...AS_ANNA, operation: 'DeleteObjects', bucket: Bucket };
     expect(takeEntries().toSorted((a, b) => String(a['key']).localeCompare(String(b['key'])))).toMatchObject([
-      { ...common, ...ALLOWED, key: 'own/b', deleteMarker: true, createdVersionId: expect.any(String) },
-      { ...common, ...DENIED, key: 'private', error: 'AccessDenied' },
+      { ...common, ...ALLOWED_FIELDS, key: 'own/b', deleteMarker: true, createdVersionId: expect.any(String) },
+      { ...common, ...DENIED_FIELDS, key: 'private', error: 'AccessDenied' },
     ]);
   });
 
@@ -133,24 +133,24 @@ describe('S3', () => {
     }
     const common = { operation: 'PostObject', bucket: Bucket, key: 'own/form', accessKeyId: ANNA.id };
     expect(takeEntries()).toMatchObject([
-      { ...common, ...ALLOWED, user: 'anna' },
-      { ...common, ...DENIED, user: null },
+      { ...common, ...ALLOWED_FIELDS, user: 'anna' },
+      { ...common, ...DENIED_FIELDS, user: null },
     ]);
   });
 
   test('records the bucket of a virtual-hosted-style request', async () => {
-    const head = `Host: files.s3.test\r\nAuthorization: ${bearer(ANNA)}\r\nConnection: close\r\nContent-Length: 0`;
-    await fixture.sendRaw(`PUT /own/hosted HTTP/1.1\r\n${head}\r\n\r\n`);
-    expect(takeEntries()).toMatchObject([{ ...ALLOWED, bucket: Bucket, key: 'own/hosted' }]);
+    const headers = `Host: files.s3.test\r\nAuthorization: ${bearer(ANNA)}\r\nConnection: close\r\nContent-Length: 0`;
+    await fixture.sendRaw(`PUT /own/hosted HTTP/1.1\r\n${headers}\r\n\r\n`);
+    expect(takeEntries()).toMatchObject([{ ...ALLOWED_FIELDS, bucket: Bucket, key: 'own/hosted' }]);
   });
 
   test('failed authentication records the claimed access key ID but not the signature', async () => {
     await expect(connect({ id: ANNA.id, secret: 'wrong' }).deleteObject({ Bucket, Key: 'own/a' })).rejects.toThrow();
     await send(null, 'GET', `/files/own/a?AWSAccessKeyId=${ANNA.id}&Expires=1&Signature=secret-of-the-url`);
     await send({ id: ANNA.id, secret: 'secret-of-unknown' }, 'GET', '/v1/objects/files/own/a');
-    const common = { ...DENIED, user: null, accessKeyId: ANNA.id, bucket: Bucket, key: 'own/a' };
-    const expired = { ...common, accessKeyId: `${ANNA.id.slice(0, 4)}…` };
-    expect(takeEntries()).toMatchObject([{ ...common, error: 'SignatureDoesNotMatch' }, expired, common]);
+    const common = { ...DENIED_FIELDS, user: null, accessKeyId: ANNA.id, bucket: Bucket, key: 'own/a' };
+    const expiredEntry = { ...common, accessKeyId: `${ANNA.id.slice(0, 4)}…` };
+    expect(takeEntries()).toMatchObject([{ ...common, error: 'SignatureDoesNotMatch' }, expiredEntry, common]);
   });
 
   test('does not log a secret that was sent as the access key ID of an expired or malformed signature', async () => {
@@ -164,7 +164,7 @@ describe('S3', () => {
     const failure = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: 'timed out' } as const;
     await connect(ROOT).createBucket({ Bucket: 'plain' });
     takeEntries();
-    jest.spyOn(registers, 'put').mockResolvedValue(failure);
+    jest.spyOn(objectStore, 'put').mockResolvedValue(failure);
     for (const path of ['/plain/a', '/v1/objects/plain/a', '/missing/a']) await send(ROOT, 'PUT', path, 'x');
     expect(takeEntries()).toMatchObject([
       { decision: 'allow', outcome: 'unknown' },
@@ -181,13 +181,13 @@ describe('client disconnect', () => {
     ['/unversioned/a', 'DeleteObject'],
     ['/v1/objects/unversioned/a', 'DeleteObject'],
     ['/v1/users/unknown', 'DeleteUser'],
-  ])('during DELETE %s is audited with the outcome', async (path, operation) => {
+  ])('during DELETE %s is audited with the actual outcome', async (path, operation) => {
     await send(ROOT, 'PUT', '/unversioned');
     await send(ROOT, 'PUT', '/unversioned/a', 'x');
     takeEntries();
     const socket = net.connect(fixture.port, '127.0.0.1');
-    const remove = registers.delete.bind(registers);
-    jest.spyOn(registers, 'delete').mockImplementationOnce(async (request) => {
+    const remove = objectStore.delete.bind(objectStore);
+    jest.spyOn(objectStore, 'delete').mockImplementationOnce(async (request) => {
       const outcome = await remove(request);
       socket.resetAndDestroy();
       // Wait one round trip so that the server processes the reset.
@@ -196,7 +196,9 @@ describe('client disconnect', () => {
     });
     socket.write(`${requestHead(`DELETE ${path}`)}\r\n`);
     await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
-    expect(takeEntries()).toMatchObject([{ ...ALLOWED, operation, user: 'root', remote: '127.0.0.1', status: 204 }]);
+    expect(takeEntries()).toMatchObject([
+      { ...ALLOWED_FIELDS, operation, user: 'root', remote: '127.0.0.1', status: 204 },
+    ]);
   });
 
   test.each(['/files/aborted', '/v1/objects/files/aborted', '/v1/users/aborted'])(
@@ -209,13 +211,13 @@ describe('client disconnect', () => {
   );
 });
 
-test('a /v1 form has one entry per file', async () => {
+test('a /v1 form upload has one entry per file', async () => {
   const form = new FormData();
   for (const name of ['own/one', 'two']) form.append('file', new Blob(['x']), name);
   await send(ANNA, 'POST', '/v1/objects?prefix=files/', form);
   expect(takeEntries()).toMatchObject([
-    { ...AS_ANNA, ...ALLOWED, bucket: Bucket, key: 'own/one', createdVersionId: expect.any(String) },
-    { ...AS_ANNA, ...DENIED, bucket: Bucket, key: 'two' },
+    { ...AS_ANNA, ...ALLOWED_FIELDS, bucket: Bucket, key: 'own/one', createdVersionId: expect.any(String) },
+    { ...AS_ANNA, ...DENIED_FIELDS, bucket: Bucket, key: 'two' },
   ]);
 });
 
@@ -226,36 +228,36 @@ test('administrative operations record their target', async () => {
   const init = { method: 'POST', headers: { authorization: bearer(ROOT) }, body: '{"member":"localhost:7401"}' };
   await fixture.fetchAdmin('/v1/ring/remove', init);
   expect(takeEntries()).toMatchObject([
-    { ...ALLOWED, user: 'root', operation: 'CreateAccessKey', targetUser: 'anna', targetAccessKeyId: 'second' },
-    { ...DENIED, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'second' },
-    { ...ALLOWED, operation: 'PutBucketQuota', bucket: Bucket },
-    { ...ALLOWED, operation: 'RemoveMember', member: 'localhost:7401' },
+    { ...ALLOWED_FIELDS, user: 'root', operation: 'CreateAccessKey', targetUser: 'anna', targetAccessKeyId: 'second' },
+    { ...DENIED_FIELDS, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'second' },
+    { ...ALLOWED_FIELDS, operation: 'PutBucketQuota', bucket: Bucket },
+    { ...ALLOWED_FIELDS, operation: 'RemoveMember', member: 'localhost:7401' },
   ]);
 });
 
 test('a console session is audited from sign-in to sign-out', async () => {
   let cookie = '';
-  const call = (method: string, path: string, body: object = {}): Promise<Response> =>
+  const sendConsoleRequest = (method: string, path: string, body: object = {}): Promise<Response> =>
     fetch(`http://127.0.0.1:${fixture.consolePort}${path}`, {
       method,
       headers: { 'x-console': '1', cookie },
       body: method === 'DELETE' ? null : JSON.stringify(body),
     });
-  await call('POST', '/session', { accessKey: ANNA.id, secretKey: 'secret-of-unknown' });
-  const { headers } = await call('POST', '/session', { accessKey: ANNA.id, secretKey: ANNA.secret });
+  await sendConsoleRequest('POST', '/session', { accessKey: ANNA.id, secretKey: 'secret-of-unknown' });
+  const { headers } = await sendConsoleRequest('POST', '/session', { accessKey: ANNA.id, secretKey: ANNA.secret });
   cookie = headers.get('set-cookie')?.split(';')[0] ?? '';
-  await call('PUT', `/object/files/${Buffer.from('own/c').toString('base64url')}`);
-  await call('POST', '/links', { path: '/files/own/c', seconds: 60 });
-  await call('DELETE', '/session');
-  await call('DELETE', '/gateway/files/own/c');
-  const common = { ...AS_ANNA, ...ALLOWED, via: 'console' };
+  await sendConsoleRequest('PUT', `/object/files/${Buffer.from('own/c').toString('base64url')}`);
+  await sendConsoleRequest('POST', '/links', { path: '/files/own/c', seconds: 60 });
+  await sendConsoleRequest('DELETE', '/session');
+  await sendConsoleRequest('DELETE', '/gateway/files/own/c');
+  const common = { ...AS_ANNA, ...ALLOWED_FIELDS, via: 'console' };
   expect(takeEntries()).toMatchObject([
-    { ...common, ...DENIED, operation: 'ConsoleSignIn', user: null },
+    { ...common, ...DENIED_FIELDS, operation: 'ConsoleSignIn', user: null },
     { ...common, operation: 'ConsoleSignIn' },
     { ...common, operation: 'PutObject', key: 'own/c' },
     { ...common, operation: 'CreateShareLink', bucket: Bucket, key: 'own/c' },
     { ...common, operation: 'ConsoleSignOut' },
-    { ...DENIED, user: null, via: 'console' },
+    { ...DENIED_FIELDS, user: null, via: 'console' },
   ]);
 });
 
@@ -264,7 +266,7 @@ test.each([
   ['DELETE', '/session'],
   ['POST', '/links'],
   ['GET', '/gateway/files/private'],
-])('%s %s with a forged console cookie is a denial', async (method, path) => {
+])('%s %s with a forged console cookie is logged as denied', async (method, path) => {
   for (const [id, accessKeyId] of [
     [ANNA.id, ANNA.id],
     ['secret-of-unknown', 'secr…'],
@@ -272,11 +274,11 @@ test.each([
     const value = [Buffer.from(id).toString('base64url'), Date.now() + 60_000, '0'.repeat(32), 'A'.repeat(43)];
     const headers = { 'x-console': '1', cookie: `dht-session-${fixture.consolePort}=${value.join('.')}` };
     await fetch(`http://127.0.0.1:${fixture.consolePort}${path}`, { method, headers });
-    expect(takeEntries()).toMatchObject([{ ...DENIED, user: null, via: 'console', accessKeyId }]);
+    expect(takeEntries()).toMatchObject([{ ...DENIED_FIELDS, user: null, via: 'console', accessKeyId }]);
   }
 });
 
-test('opening the console without a cookie is not a denial', async () => {
+test('opening the console without a cookie is not logged', async () => {
   await fetch(`http://127.0.0.1:${fixture.consolePort}/session`);
   expect(takeEntries()).toEqual([]);
 });
@@ -297,7 +299,7 @@ test('--audit-reads also records allowed reads', async () => {
     headers: { authorization: bearer(ROOT) },
   });
   await auditedFixture.stop();
-  const common = { ...ALLOWED, operation: 'GetObject', key: 'private' };
+  const common = { ...ALLOWED_FIELDS, operation: 'GetObject', key: 'private' };
   expect(auditedFixture.auditLines.map((line): unknown => JSON.parse(line))).toMatchObject([
     { ...common, sequence: 1 },
     { ...common, sequence: 2, versionId: expect.any(String) },

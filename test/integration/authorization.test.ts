@@ -10,11 +10,11 @@ import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 type Headers = Readonly<Record<string, string>>;
 type Client = (method: string, target: string, headers?: Headers, body?: string) => Promise<S3Response>;
 
-const OBJECTS = 'arn:aws:s3:::files/*';
-const COPY = { 'x-amz-copy-source': '/files/a' };
-const PUBLIC = { 'x-amz-acl': 'public-read' };
+const OBJECTS_ARN = 'arn:aws:s3:::files/*';
+const COPY_HEADER = { 'x-amz-copy-source': '/files/a' };
+const PUBLIC_ACL = { 'x-amz-acl': 'public-read' };
 const TAGGING_HEADER = { 'x-amz-tagging': 'keep=yes' };
-const BYPASS = { 'x-amz-bypass-governance-retention': 'true' };
+const BYPASS_HEADER = { 'x-amz-bypass-governance-retention': 'true' };
 const GOVERNANCE_RETENTION = {
   'x-amz-object-lock-mode': 'GOVERNANCE',
   'x-amz-object-lock-retain-until-date': '2099-01-01T00:00:00Z',
@@ -60,7 +60,7 @@ const allow = (Action: string | readonly string[], elements: object = {}): objec
   Effect: 'Allow',
   Principal: { AWS: 'arn:aws:iam:::user/ben' },
   Action,
-  Resource: OBJECTS,
+  Resource: OBJECTS_ARN,
   ...elements,
 });
 const deny = (Action: string | readonly string[], elements: object = {}): object =>
@@ -71,9 +71,9 @@ const condition = (operator: string, key: string, value: unknown): object => ({
 const putPolicy = (...Statement: readonly object[]): Promise<S3Response> =>
   olga('PUT', '/files?policy', {}, JSON.stringify({ Version: '2012-10-17', Statement }));
 
-const tagging = (value: string): string =>
+const buildTaggingXml = (value: string): string =>
   `<Tagging><TagSet><Tag><Key>keep</Key><Value>${value}</Value></Tag></TagSet></Tagging>`;
-const retention = (mode: string, until = '2099-01-01T00:00:00Z'): string =>
+const buildRetentionXml = (mode: string, until = '2099-01-01T00:00:00Z'): string =>
   `<Retention><Mode>${mode}</Mode><RetainUntilDate>${until}</RetainUntilDate></Retention>`;
 const aclDocument = (grantee: string, type = 'CanonicalUser', owner = 'olga'): string =>
   `<AccessControlPolicy><Owner><ID>${owner}</ID></Owner><AccessControlList><Grant>` +
@@ -85,8 +85,8 @@ function blockPublicAccess(setting: string): Promise<S3Response> {
   return expectOk(olga('PUT', '/files?publicAccessBlock', {}, body));
 }
 
-const configure = (settings: object): Promise<void> => gateway.store.buckets.update('files', () => settings);
-const enableObjectLock = (): Promise<void> => configure({ versioning: 'enabled', objectLock: { default: null } });
+const configureBucket = (settings: object): Promise<void> => gateway.store.buckets.update('files', () => settings);
+const enableObjectLock = (): Promise<void> => configureBucket({ versioning: 'enabled', objectLock: { default: null } });
 
 async function getOwner(key: string): Promise<string | undefined> {
   return /<Owner><ID>([^<]*)/.exec((await expectOk(root('GET', `/files/${key}?acl`))).text)?.[1];
@@ -120,11 +120,11 @@ async function storeObject(attributes: Attributes): Promise<void> {
   await gateway.registers.put({ ...object, condition: { kind: 'none' }, opId: null });
 }
 
-/** Runs `interfere` once, just before the nth `operation` on `register`. */
-function injectBefore(operation: string, register: string, interfere: () => Promise<unknown>, nth = 1): void {
+/** Runs `concurrentAction` once, just before the nth key-value `operation` on `storageKey`. */
+function injectBefore(operation: string, storageKey: string, concurrentAction: () => Promise<unknown>, nth = 1): void {
   let count = 0;
   gateway.registers.before = async (kind, name) => {
-    if (kind === operation && name === register && ++count === nth) await interfere();
+    if (kind === operation && name === storageKey && ++count === nth) await concurrentAction();
   };
 }
 
@@ -138,18 +138,18 @@ beforeEach(async () => {
 afterEach(() => gateway.stop());
 
 describe('object ownership', () => {
-  test('revoking a grant ends access to every object written under it', async () => {
+  test('revoking a grant also revokes access to the objects that the user wrote', async () => {
     await grant('anna', 'read', 'write');
     await expectOk(anna('PUT', '/files/put'));
     await expectOk(anna('PUT', '/files/private', { 'x-amz-acl': 'private' }));
     await expectOk(anna('PUT', '/files/shared', { 'x-amz-acl': 'bucket-owner-full-control' }));
-    await expectOk(anna('PUT', '/files/copy', COPY));
+    await expectOk(anna('PUT', '/files/copy', COPY_HEADER));
     await expectOk(anna('PUT', '/v1/objects/files/v1'));
     expect(await postForm({ key: 'form' }, 'anna')).toBe(204);
     const upload = await createUpload(anna, 'multipart', { 'x-amz-acl': 'private' });
     await expectOk(anna('POST', upload, {}, await uploadPart(anna, upload)));
     const keys = ['put', 'private', 'shared', 'copy', 'v1', 'form', 'multipart'];
-    for (const key of keys) await expectDenied(anna('PUT', `/files/${key}?acl`, PUBLIC));
+    for (const key of keys) await expectDenied(anna('PUT', `/files/${key}?acl`, PUBLIC_ACL));
     await grant('anna');
     for (const key of keys) {
       expect(await getOwner(key)).toBe('olga');
@@ -176,29 +176,29 @@ describe('object ownership', () => {
   ])('a writer authorized by the bucket %s owns its objects', async (_source, authorize) => {
     await expectOk(authorize());
     await expectOk(ben('PUT', '/files/b'));
-    await configure({ acl: null, policy: null });
+    await configureBucket({ acl: null, policy: null });
     await expectOk(ben('GET', '/files/b'));
     await expectDenied(anna('GET', '/files/b'));
-    await configure({ ownership: 'BucketOwnerEnforced' });
+    await configureBucket({ ownership: 'BucketOwnerEnforced' });
     await expectDenied(ben('GET', '/files/b'));
     expect(await getOwner('b')).toBe('olga');
   });
 
   test('ownership controls give new objects to the bucket owner', async () => {
     await expectOk(putPolicy(allow('s3:PutObject')));
-    await configure({ ownership: 'BucketOwnerEnforced' });
+    await configureBucket({ ownership: 'BucketOwnerEnforced' });
     await expectOk(ben('PUT', '/files/enforced'));
-    await configure({ ownership: 'BucketOwnerPreferred' });
+    await configureBucket({ ownership: 'BucketOwnerPreferred' });
     await expectOk(ben('PUT', '/files/preferred', { 'x-amz-acl': 'bucket-owner-full-control' }));
     await expectOk(ben('PUT', '/files/kept'));
     expect(await Promise.all(['enforced', 'preferred', 'kept'].map(getOwner))).toEqual(['olga', 'olga', 'ben']);
   });
 
-  test('the writer of an object stored by release 0.2 loses access along with write permission', async () => {
+  test('for an object stored by release 0.2, the writer has access only while it has write permission', async () => {
     await storeObject({ owner: 'ben', acl: '[{"grantee":{"user":"ben"},"permission":"FULL_CONTROL"}]' });
     await grant('ben', 'write');
     await expectDenied(ben('GET', '/files/a'));
-    await expectDenied(ben('PUT', '/files/a?acl', PUBLIC));
+    await expectDenied(ben('PUT', '/files/a?acl', PUBLIC_ACL));
     await expectOk(
       putPolicy(allow('s3:PutObject', { Principal: '*', ...condition('StringEquals', 's3:x-amz-acl', 'private') })),
     );
@@ -210,7 +210,7 @@ describe('object ownership', () => {
   });
 
   test('anonymous clients do not own an object without an owner', async () => {
-    await configure({ acl: [{ grantee: { group: 'all' }, permission: 'WRITE' }] });
+    await configureBucket({ acl: [{ grantee: { group: 'all' }, permission: 'WRITE' }] });
     await storeObject({});
     expect(await getAnonymousStatus('/files/a')).toBe(403);
   });
@@ -228,7 +228,7 @@ describe('grantees and principals', () => {
     const headers = { 'x-amz-grant-read': `id=ben, ${grantee}` };
     for (const target of ['/other', '/files?acl', '/files/a?acl', '/files/b'])
       expect(await awaitResult(olga('PUT', target, headers))).toBe(code);
-    expect(await awaitResult(olga('PUT', '/files/b', { ...headers, ...COPY }))).toBe(code);
+    expect(await awaitResult(olga('PUT', '/files/b', { ...headers, ...COPY_HEADER }))).toBe(code);
     expect(await awaitResult(olga('POST', '/files/b?uploads', headers))).toBe(code);
     expect(await postForm({ key: 'b', ...headers }, 'olga')).toBe(400);
   });
@@ -261,7 +261,7 @@ describe('grantees and principals', () => {
     await expect(identities.saveUser(user, 'create')).rejects.toThrow('gateway token');
   });
 
-  test("a new user inherits nothing from a deleted user's name", async () => {
+  test('a new user inherits no permissions from a deleted user with the same name', async () => {
     await expectOk(putPolicy(allow('s3:GetObject')));
     await expectOk(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'id=anna' }));
     for (const name of ['olga', 'anna', 'ben']) {
@@ -285,7 +285,7 @@ describe('ACL requests', () => {
     const acl = [id, 'gone'].map((user) => ({ grantee: { user }, permission: 'FULL_CONTROL' }));
     await grant('anna', 'administer');
     await storeObject({ owner: id });
-    await configure({ acl });
+    await configureBucket({ acl });
     for (const target of ['/files?acl', '/files/a?acl']) {
       const { text } = await expectOk(anna('GET', target));
       await expectOk(anna('PUT', target, {}, text));
@@ -294,8 +294,8 @@ describe('ACL requests', () => {
   });
 
   test.each<readonly [string, Headers, string]>([
-    ['InvalidRequest', { ...PUBLIC, 'x-amz-grant-read': 'id=anna' }, ''],
-    ['InvalidRequest', PUBLIC, aclDocument('<ID>anna</ID>')],
+    ['InvalidRequest', { ...PUBLIC_ACL, 'x-amz-grant-read': 'id=anna' }, ''],
+    ['InvalidRequest', PUBLIC_ACL, aclDocument('<ID>anna</ID>')],
     ['InvalidRequest', { 'x-amz-grant-read': 'id=ben' }, aclDocument('<ID>anna</ID>')],
     ['InvalidArgument', { 'x-amz-grant-read': 'id=ben,'.repeat(101) }, ''],
     ['InvalidArgument', {}, aclDocument('<ID>future</ID>')],
@@ -314,9 +314,9 @@ describe('ACL requests', () => {
     await expectOk(olga('PUT', '/other', { 'x-amz-acl': '' }));
   });
 
-  test('BucketOwnerEnforced accepts only the ACL that it reports', async () => {
-    await expectOk(olga('PUT', '/files/a?acl', PUBLIC));
-    await configure({ ownership: 'BucketOwnerEnforced' });
+  test('BucketOwnerEnforced accepts only the ACL that GET ?acl returns', async () => {
+    await expectOk(olga('PUT', '/files/a?acl', PUBLIC_ACL));
+    await configureBucket({ ownership: 'BucketOwnerEnforced' });
     expect(await getAnonymousStatus('/files/a')).toBe(403);
     for (const target of ['/files?acl', '/files/a?acl']) {
       await expectOk(olga('PUT', target, {}, (await olga('GET', target)).text));
@@ -325,7 +325,7 @@ describe('ACL requests', () => {
         'AccessControlListNotSupported',
       );
     }
-    expect(await awaitResult(olga('PUT', '/files/b', PUBLIC))).toBe('AccessControlListNotSupported');
+    expect(await awaitResult(olga('PUT', '/files/b', PUBLIC_ACL))).toBe('AccessControlListNotSupported');
   });
 
   test('an ACL is not applied to an object that another owner overwrote concurrently', async () => {
@@ -338,7 +338,7 @@ describe('ACL requests', () => {
 
 describe('upload options', () => {
   const OPTIONS: readonly (readonly [string, Headers])[] = [
-    ['s3:PutObjectAcl', PUBLIC],
+    ['s3:PutObjectAcl', PUBLIC_ACL],
     ['s3:PutObjectAcl', { 'x-amz-grant-read': 'id=anna' }],
     ['s3:PutObjectTagging', TAGGING_HEADER],
     ['s3:PutObjectRetention', GOVERNANCE_RETENTION],
@@ -350,7 +350,7 @@ describe('upload options', () => {
     await expectOk(putPolicy(allow(['s3:PutObject', 's3:GetObject'])));
     await expectOk(ben('PUT', '/files/b', { 'x-amz-acl': 'private' }));
     await expectDenied(ben('PUT', '/files/b', headers));
-    await expectDenied(ben('PUT', '/files/b', { ...headers, ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
+    await expectDenied(ben('PUT', '/files/b', { ...headers, ...COPY_HEADER, 'x-amz-tagging-directive': 'REPLACE' }));
     await expectDenied(ben('POST', '/files/b?uploads', headers));
     await expectOk(putPolicy(allow(['s3:PutObject', action])));
     await expectOk(ben('PUT', '/files/b', headers));
@@ -360,7 +360,9 @@ describe('upload options', () => {
     await expectOk(
       putPolicy(allow('s3:Put*'), deny('s3:Put*', condition('Null', 's3:x-amz-server-side-encryption', true))),
     );
-    await expectOk(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGING_HEADER, 'x-amz-server-side-encryption': 'AES256' }));
+    await expectOk(
+      ben('PUT', '/files/b', { ...PUBLIC_ACL, ...TAGGING_HEADER, 'x-amz-server-side-encryption': 'AES256' }),
+    );
   });
 
   test('write permission does not allow granting access to an object, even to the writer', async () => {
@@ -369,12 +371,12 @@ describe('upload options', () => {
     expect(await postForm({ key: 'b', acl: 'public-read' }, 'anna')).toBe(403);
   });
 
-  test('bucket ACL WRITE allows an ACL and tags unless the policy denies them, but not Object Lock', async () => {
+  test('bucket WRITE access allows ACL and tag headers unless a policy denies them, but not Object Lock', async () => {
     await enableObjectLock();
     await expectOk(olga('PUT', '/files?acl', { 'x-amz-grant-write': 'id=ben' }));
-    await expectOk(ben('PUT', '/files/b', { ...PUBLIC, ...TAGGING_HEADER }));
+    await expectOk(ben('PUT', '/files/b', { ...PUBLIC_ACL, ...TAGGING_HEADER }));
     await expectDenied(ben('PUT', '/files/b', GOVERNANCE_RETENTION));
-    await expectDenied(ben('PUT', '/files/a?acl', PUBLIC));
+    await expectDenied(ben('PUT', '/files/a?acl', PUBLIC_ACL));
     await expectDenied(ben('DELETE', '/files/a?versionId=null'));
     await expectOk(putPolicy(deny(['s3:PutObjectAcl', 's3:PutObjectTagging'])));
     for (const headers of [{ 'x-amz-acl': 'private' }, TAGGING_HEADER])
@@ -384,11 +386,11 @@ describe('upload options', () => {
 
 describe('policy conditions', () => {
   test('multipart requests are authorized against the headers of CreateMultipartUpload', async () => {
-    const plain = await createUpload(olga, 'plain');
+    const unencryptedUpload = await createUpload(olga, 'plain');
     const SSE = 'x-amz-server-side-encryption';
     await expectOk(putPolicy(allow('s3:PutObject'), deny('s3:PutObject', condition('Null', `s3:${SSE}`, true))));
     await expectDenied(ben('POST', '/files/b?uploads'));
-    await expectDenied(ben('PUT', `${plain}&partNumber=1`, { [SSE]: 'AES256' }, 'x'));
+    await expectDenied(ben('PUT', `${unencryptedUpload}&partNumber=1`, { [SSE]: 'AES256' }, 'x'));
     const upload = await createUpload(ben, 'b', { [SSE]: 'AES256' });
     const parts = await uploadPart(ben, upload);
     await expectDenied(anna('POST', upload, {}, parts));
@@ -403,7 +405,7 @@ describe('policy conditions', () => {
         { name: 'anna', grants: [{ resource: '', rights: permissions }], mayCreateBuckets: false, roles: [] },
         'any',
       );
-    for (const headers of [PUBLIC, GOVERNANCE_RETENTION, { 'x-amz-object-lock-legal-hold': 'ON' }]) {
+    for (const headers of [PUBLIC_ACL, GOVERNANCE_RETENTION, { 'x-amz-object-lock-legal-hold': 'ON' }]) {
       await grantAll('write', 'administer');
       const { text } = await expectOk(anna('POST', '/locked/b?uploads', headers));
       const upload = `/locked/b?uploadId=${/<UploadId>(\w+)/.exec(text)?.[1] ?? ''}`;
@@ -415,7 +417,7 @@ describe('policy conditions', () => {
   });
 
   test('BlockPublicAcls rejects the completion of an earlier multipart upload with a public ACL', async () => {
-    const upload = await createUpload(olga, 'b', PUBLIC);
+    const upload = await createUpload(olga, 'b', PUBLIC_ACL);
     const parts = await uploadPart(olga, upload);
     const block = '<BlockPublicAcls>true</BlockPublicAcls>';
     const body = `<PublicAccessBlockConfiguration>${block}</PublicAccessBlockConfiguration>`;
@@ -465,33 +467,33 @@ describe('policy conditions', () => {
     );
     await expectOk(ben('PUT', '/files/b', TAGGING_HEADER));
     await expectDenied(ben('PUT', '/files/b'));
-    await expectDenied(ben('PUT', '/files/b', { ...COPY, ...TAGGING_HEADER }));
-    await expectDenied(ben('PUT', '/files/b', { ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
-    await expectDenied(ben('PUT', '/files/a?tagging', TAGGING_HEADER, tagging('no')));
-    await expectOk(ben('PUT', '/files/a?tagging', {}, tagging('yes')));
-    await expectOk(ben('PUT', '/files/b', COPY));
+    await expectDenied(ben('PUT', '/files/b', { ...COPY_HEADER, ...TAGGING_HEADER }));
+    await expectDenied(ben('PUT', '/files/b', { ...COPY_HEADER, 'x-amz-tagging-directive': 'REPLACE' }));
+    await expectDenied(ben('PUT', '/files/a?tagging', TAGGING_HEADER, buildTaggingXml('no')));
+    await expectOk(ben('PUT', '/files/a?tagging', {}, buildTaggingXml('yes')));
+    await expectOk(ben('PUT', '/files/b', COPY_HEADER));
   });
 
   test('Object Lock condition keys apply to request headers and bodies', async () => {
     await enableObjectLock();
-    const retain = ['s3:PutObject', 's3:PutObjectRetention'];
+    const retentionActions = ['s3:PutObject', 's3:PutObjectRetention'];
     await expectOk(
       putPolicy(
-        deny(retain, condition('StringEquals', 's3:object-lock-mode', 'COMPLIANCE')),
-        deny(retain, condition('NumericGreaterThan', 's3:object-lock-remaining-retention-days', 36_500)),
+        deny(retentionActions, condition('StringEquals', 's3:object-lock-mode', 'COMPLIANCE')),
+        deny(retentionActions, condition('NumericGreaterThan', 's3:object-lock-remaining-retention-days', 36_500)),
         deny('s3:PutObjectLegalHold', condition('StringEquals', 's3:object-lock-legal-hold', 'OFF')),
       ),
     );
     await expectDenied(olga('PUT', '/files/b', { ...GOVERNANCE_RETENTION, 'x-amz-object-lock-mode': 'COMPLIANCE' }));
-    await expectDenied(olga('PUT', '/files/a?retention', {}, retention('COMPLIANCE')));
-    await expectDenied(olga('PUT', '/files/a?retention', {}, retention('GOVERNANCE', '2999-01-01T00:00:00Z')));
-    await expectOk(olga('PUT', '/files/a?retention', {}, retention('GOVERNANCE')));
+    await expectDenied(olga('PUT', '/files/a?retention', {}, buildRetentionXml('COMPLIANCE')));
+    await expectDenied(olga('PUT', '/files/a?retention', {}, buildRetentionXml('GOVERNANCE', '2999-01-01T00:00:00Z')));
+    await expectOk(olga('PUT', '/files/a?retention', {}, buildRetentionXml('GOVERNANCE')));
     await expectOk(olga('PUT', '/files/a?legal-hold', {}, '<LegalHold><Status>ON</Status></LegalHold>'));
     await expectDenied(olga('PUT', '/files/a?legal-hold', {}, '<LegalHold><Status>OFF</Status></LegalHold>'));
   });
 
   describe('on existing tags', () => {
-    const KEEP = condition('StringEquals', 's3:ExistingObjectTag/keep', 'yes');
+    const HAS_KEEP_TAG = condition('StringEquals', 's3:ExistingObjectTag/keep', 'yes');
     const retag = (): Promise<void> => storeObject({ tags: '[["keep","yes"]]' });
 
     test.each([
@@ -501,9 +503,9 @@ describe('policy conditions', () => {
       ['off', 'DELETE', '/files/a?tagging'],
       ['off', 'DELETE', '/files/a?versionId=null'],
       ['suspended', 'PUT', '/files/a'],
-    ])('are rechecked with the operation: versioning %s, %s %s', async (versioning, method, target) => {
-      await configure({ versioning });
-      await expectOk(putPolicy(deny('s3:*', KEEP)));
+    ])('are rechecked atomically with the operation: versioning %s, %s %s', async (versioning, method, target) => {
+      await configureBucket({ versioning });
+      await expectOk(putPolicy(deny('s3:*', HAS_KEEP_TAG)));
       const isUnconditional = versioning === 'off' && method !== 'GET' && !target.includes('?');
       injectBefore(isUnconditional ? method.toLowerCase() : 'get', 'files/a', retag, isUnconditional ? 1 : 2);
       expect((await olga(method, target)).status).toBe(503);
@@ -511,17 +513,17 @@ describe('policy conditions', () => {
     });
 
     test('are still rechecked when the request tags come from a copy source', async () => {
-      await expectOk(putPolicy(deny('s3:PutObject', KEEP)));
+      await expectOk(putPolicy(deny('s3:PutObject', HAS_KEEP_TAG)));
       injectBefore('put', 'files/a', retag);
       await expectOk(olga('PUT', '/files/b'));
       expect((await olga('PUT', '/files/a', { 'x-amz-copy-source': 'files/b' })).status).toBe(503);
     });
 
-    test('are those of the requested version', async () => {
+    test('use the tags of the requested version', async () => {
       await retag();
-      await configure({ versioning: 'enabled' });
+      await configureBucket({ versioning: 'enabled' });
       await expectOk(olga('PUT', '/files/a'));
-      await expectOk(putPolicy(deny('s3:GetObject*', KEEP)));
+      await expectOk(putPolicy(deny('s3:GetObject*', HAS_KEEP_TAG)));
       await expectOk(olga('GET', '/files/a'));
       await expectDenied(olga('GET', '/files/a?versionId=null'));
     });
@@ -542,8 +544,8 @@ describe('reads', () => {
     await expectOk(olga('GET', '/files/a?attributes', attributes));
     await expectOk(putPolicy(deny('s3:GetObject')));
     await expectDenied(olga('GET', '/files/a?attributes', attributes));
-    await expectDenied(olga('PUT', '/files/b', COPY));
-    await expectDenied(olga('PUT', `${upload}&partNumber=1`, COPY));
+    await expectDenied(olga('PUT', '/files/b', COPY_HEADER));
+    await expectDenied(olga('PUT', `${upload}&partNumber=1`, COPY_HEADER));
   });
 
   test('an unsupported bucket configuration is still authorized by its AWS action', async () => {
@@ -573,8 +575,8 @@ describe('reads', () => {
       );
     expect(await listProtectedHeaders(olga)).toHaveLength(4);
     expect(await listProtectedHeaders(ben)).toEqual([]);
-    await expectDenied(ben('PUT', '/files/b', COPY));
-    await expectOk(ben('PUT', '/files/b', { ...COPY, 'x-amz-tagging-directive': 'REPLACE' }));
+    await expectDenied(ben('PUT', '/files/b', COPY_HEADER));
+    await expectOk(ben('PUT', '/files/b', { ...COPY_HEADER, 'x-amz-tagging-directive': 'REPLACE' }));
   });
 
   test('a user with only list permission cannot read an object that is created during the request', async () => {
@@ -589,9 +591,9 @@ test('bypassing governance retention requires its own permission', async () => {
   await enableObjectLock();
   const versionId = String((await expectOk(olga('PUT', '/files/b', GOVERNANCE_RETENTION))).headers['x-amz-version-id']);
   await expectOk(putPolicy(allow(['s3:DeleteObjectVersion', 's3:PutObjectRetention'])));
-  await expectDenied(ben('DELETE', `/files/b?versionId=${versionId}`, BYPASS));
-  await expectDenied(ben('PUT', '/files/b?retention', BYPASS, '<Retention/>'));
-  await expectOk(olga('DELETE', `/files/b?versionId=${versionId}`, BYPASS));
+  await expectDenied(ben('DELETE', `/files/b?versionId=${versionId}`, BYPASS_HEADER));
+  await expectDenied(ben('PUT', '/files/b?retention', BYPASS_HEADER, '<Retention/>'));
+  await expectOk(olga('DELETE', `/files/b?versionId=${versionId}`, BYPASS_HEADER));
 });
 
 describe('Block Public Access', () => {
@@ -599,22 +601,23 @@ describe('Block Public Access', () => {
 
   test('BlockPublicAcls rejects public ACLs in every operation', async () => {
     await blockPublicAccess('BlockPublicAcls');
-    for (const target of ['/files?acl', '/files/a?acl', '/files/b']) await expectDenied(olga('PUT', target, PUBLIC));
-    await expectDenied(olga('PUT', '/files/b', { ...COPY, 'x-amz-acl': 'authenticated-read' }));
-    await expectDenied(olga('POST', '/files/b?uploads', PUBLIC));
+    for (const target of ['/files?acl', '/files/a?acl', '/files/b'])
+      await expectDenied(olga('PUT', target, PUBLIC_ACL));
+    await expectDenied(olga('PUT', '/files/b', { ...COPY_HEADER, 'x-amz-acl': 'authenticated-read' }));
+    await expectDenied(olga('POST', '/files/b?uploads', PUBLIC_ACL));
     expect(await postForm({ key: 'b', acl: 'public-read' }, 'olga')).toBe(403);
   });
 
   test.each([
-    ['BlockPublicAcls', () => olga('PUT', '/files?acl', PUBLIC)],
+    ['BlockPublicAcls', () => olga('PUT', '/files?acl', PUBLIC_ACL)],
     ['BlockPublicPolicy', publicPolicy],
-  ])('%s is checked atomically with the update', async (setting, publish) => {
+  ])('%s is checked atomically with the update', async (setting, makePublic) => {
     injectBefore('put', `${BUCKET_PREFIX}files`, () => blockPublicAccess(setting));
-    await expectDenied(publish());
+    await expectDenied(makePublic());
   });
 
   test('IgnorePublicAcls covers object ACLs', async () => {
-    await expectOk(olga('PUT', '/files/a?acl', PUBLIC));
+    await expectOk(olga('PUT', '/files/a?acl', PUBLIC_ACL));
     expect(await getAnonymousStatus('/files/a')).toBe(200);
     await blockPublicAccess('IgnorePublicAcls');
     expect(await getAnonymousStatus('/files/a')).toBe(403);
@@ -636,7 +639,7 @@ describe('the backup permission', () => {
   beforeEach(() => grant('anna', 'backup'));
 
   test('reads, writes and deletes, but cannot destroy a version', async () => {
-    await configure({ versioning: 'enabled' });
+    await configureBucket({ versioning: 'enabled' });
     await expectOk(anna('PUT', '/files/a', TAGGING_HEADER, 'new'));
     await expectOk(anna('DELETE', await createUpload(anna, 'a')));
     await expectOk(anna('DELETE', '/v1/objects/files/a'));
@@ -650,13 +653,13 @@ describe('the backup permission', () => {
       '/files?versioning',
       '/files?lifecycle',
     ])
-      await expectDenied(anna('PUT', target, {}, tagging('no')));
+      await expectDenied(anna('PUT', target, {}, buildTaggingXml('no')));
     for (const target of ['/files/a?tagging', '/files']) await expectDenied(anna('DELETE', target));
     expect((await anna('GET', '/files/a?versionId=null')).text).toBe('x');
   });
 
   test.each(['off', 'suspended'])('is read-only while versioning is %s', async (versioning) => {
-    await configure({ versioning });
+    await configureBucket({ versioning });
     await expectOk(anna('GET', '/files/a'));
     for (const method of ['PUT', 'DELETE']) await expectDenied(anna(method, '/files/a'));
   });

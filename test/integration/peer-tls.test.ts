@@ -83,15 +83,15 @@ async function echo(stream: ByteStream, text: string): Promise<string> {
 
 /** Starts a proxy that records all bytes in both directions. */
 async function startRecordingProxy(port: number): Promise<{ readonly port: number; readonly bytes: () => Buffer }> {
-  const captured: Buffer[] = [];
+  const capturedChunks: Buffer[] = [];
   const server = net.createServer((downstream) => {
     const upstream = net.connect(port, '127.0.0.1');
     downstream.on('data', (bytes: Buffer) => {
-      captured.push(bytes);
+      capturedChunks.push(bytes);
       upstream.write(bytes);
     });
     upstream.on('data', (bytes: Buffer) => {
-      captured.push(bytes);
+      capturedChunks.push(bytes);
       downstream.write(bytes);
     });
     for (const [one, other] of [
@@ -106,7 +106,7 @@ async function startRecordingProxy(port: number): Promise<{ readonly port: numbe
   cleanups.push(() => {
     server.close();
   });
-  return { port: (server.address() as net.AddressInfo).port, bytes: () => Buffer.concat(captured) };
+  return { port: (server.address() as net.AddressInfo).port, bytes: () => Buffer.concat(capturedChunks) };
 }
 
 describe('TLS with the cluster secret', () => {
@@ -118,13 +118,13 @@ describe('TLS with the cluster secret', () => {
     ).toBe('sensitive payload');
     expect(proxy.bytes().length).toBeGreaterThan(100);
     expect(proxy.bytes().includes('sensitive payload')).toBe(false);
-    const plain = await startEchoServer(null);
-    const plainProxy = await startRecordingProxy(plain.port);
+    const plaintextServer = await startEchoServer(null);
+    const plainProxy = await startRecordingProxy(plaintextServer.port);
     await echo(await createNetwork(null).dial({ host: '127.0.0.1', port: plainProxy.port }, 2000), 'sensitive payload');
     expect(plainProxy.bytes().includes('sensitive payload')).toBe(true);
   });
 
-  test('accepts a peer while idle connections fill the handshake slots', async () => {
+  test('accepts a peer even when idle connections have reached the concurrent handshake limit', async () => {
     const { port } = await startEchoServer(SECRET, 10);
     const existingStream = await createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000);
     const idleSockets = Array.from({ length: 50 }, () => net.connect(port, '127.0.0.1').on('error', () => undefined));
@@ -140,14 +140,14 @@ describe('TLS with the cluster secret', () => {
 
   test('closes a connection whose handshake times out', async () => {
     const { port } = await startEchoServer(SECRET);
-    const stalled = net.connect(port, '127.0.0.1').on('error', () => undefined);
-    cleanups.push(() => stalled.destroy());
-    stalled.resume().write(Buffer.from([0x16, 0x03, 0x01]));
-    await new Promise((resolve) => stalled.on('close', resolve));
-    expect(stalled.bytesRead).toBe(0);
+    const stalledSocket = net.connect(port, '127.0.0.1').on('error', () => undefined);
+    cleanups.push(() => stalledSocket.destroy());
+    stalledSocket.resume().write(Buffer.from([0x16, 0x03, 0x01]));
+    await new Promise((resolve) => stalledSocket.on('close', resolve));
+    expect(stalledSocket.bytesRead).toBe(0);
   }, 10_000);
 
-  test('closes an established connection when an invalid record is injected', async () => {
+  test('closes an established connection when an invalid TLS record is injected', async () => {
     const { port } = await startEchoServer(SECRET);
     const upstream = net.connect(port, '127.0.0.1').on('error', () => undefined);
     const proxy = net.createServer((socket) => {
@@ -168,15 +168,15 @@ describe('TLS with the cluster secret', () => {
     });
     upstream.unpipe().resume();
     upstream.write(Buffer.concat([Buffer.from([0x17, 0x03, 0x03, 0x00, 0x20]), Buffer.alloc(0x20)]));
-    await until(() => upstream.closed);
+    await waitUntil(() => upstream.closed);
   });
 
-  test('rejects a different secret on both sides', async () => {
+  test('a mismatched secret fails on both the client and the server', async () => {
     const { port, rejections, streams } = await startEchoServer(SECRET);
     await expect(createNetwork(OTHER_SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
       code: 'DHT_ERR_PEER_UNAUTHENTICATED',
     });
-    await until(() => rejections.length === 1);
+    await waitUntil(() => rejections.length === 1);
     expect(rejections[0]?.error.code).toBe('DHT_ERR_PEER_UNAUTHENTICATED');
     expect(streams).toEqual([]);
   });
@@ -197,7 +197,7 @@ describe('TLS with the cluster secret', () => {
         .once('error', resolve);
     });
     expect(error).toMatchObject({ code: 'ERR_SSL_TLSV1_ALERT_DECRYPT_ERROR' });
-    await until(() => rejections.length === 1);
+    await waitUntil(() => rejections.length === 1);
     expect(streams).toEqual([]);
   });
 
@@ -206,7 +206,7 @@ describe('TLS with the cluster secret', () => {
     expect(
       await echo(await createNetwork(null).dial({ host: '127.0.0.1', port }, 2000), 'GET / HTTP/1.1\r\n\r\n'),
     ).not.toContain('GET');
-    await until(() => rejections.length === 1);
+    await waitUntil(() => rejections.length === 1);
     expect(streams).toEqual([]);
   });
 
@@ -324,8 +324,8 @@ describe('cluster secret', () => {
   ])('rejects the weak secret %p, except during a rotation', (text) => {
     expect(() => parseClusterSecret(text)).toThrow('is too weak; generate one with: openssl rand -hex 32');
     expect(() => parseClusterSecret(`${text}\n${text}`)).toThrow('is too weak');
-    for (const both of [`${text}\n${SECRET}`, `${SECRET}\n${text}`])
-      expect(parseClusterSecret(both).accepted).toHaveLength(2);
+    for (const secretPair of [`${text}\n${SECRET}`, `${SECRET}\n${text}`])
+      expect(parseClusterSecret(secretPair).accepted).toHaveLength(2);
   });
 
   test.each(['hex', 'base64'] as const)('accepts random %s secrets', (encoding) => {
@@ -344,7 +344,7 @@ describe('cluster secret', () => {
   });
 });
 
-async function until(condition: () => boolean): Promise<void> {
+async function waitUntil(condition: () => boolean): Promise<void> {
   for (let i = 0; i < 400 && !condition(); i++) await new Promise((resolve) => setTimeout(resolve, 5));
   expect(condition()).toBe(true);
 }

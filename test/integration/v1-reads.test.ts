@@ -7,17 +7,17 @@ import { HttpFixture, readProblem } from './http-fixture.ts';
 /** Reads through /v1: range requests, conditional requests, streaming downloads and listings. */
 let fixture: HttpFixture;
 let etag: string;
-const MODIFIED = 'Tue, 14 Nov 2023 22:13:20 GMT';
-const BEFORE = 'Tue, 14 Nov 2023 22:13:19 GMT';
-const AFTER = 'Tue, 14 Nov 2023 22:13:21 GMT';
-const SMALL = Buffer.from('0123456789');
-/** Slightly more than three chunks. Nearby bytes differ, so that offset errors are detected. */
-const LARGE = Buffer.from(Array.from({ length: 3 * CHUNK_BYTES + 77 }, (_, i) => (i * 7 + (i >> 8)) & 0xff));
+const LAST_MODIFIED = 'Tue, 14 Nov 2023 22:13:20 GMT';
+const EARLIER_DATE = 'Tue, 14 Nov 2023 22:13:19 GMT';
+const LATER_DATE = 'Tue, 14 Nov 2023 22:13:21 GMT';
+const SMALL_BODY = Buffer.from('0123456789');
+/** Slightly more than three chunks. Adjacent bytes differ, so that offset errors are detected. */
+const LARGE_BODY = Buffer.from(Array.from({ length: 3 * CHUNK_BYTES + 77 }, (_, i) => (i * 7 + (i >> 8)) & 0xff));
 
 beforeEach(async () => {
   fixture = await HttpFixture.start();
-  etag = (await fixture.fetchObject('small', { method: 'PUT', body: SMALL })).headers.get('etag') ?? '';
-  await fixture.fetchObject('large', { method: 'PUT', body: LARGE });
+  etag = (await fixture.fetchObject('small', { method: 'PUT', body: SMALL_BODY })).headers.get('etag') ?? '';
+  await fixture.fetchObject('large', { method: 'PUT', body: LARGE_BODY });
 });
 
 afterEach(() => fixture.stop());
@@ -77,26 +77,26 @@ describe('range request', () => {
   });
 
   test('is ignored on HEAD', async () => {
-    const head = await fixture.fetchObject('small', { method: 'HEAD', headers: { range: 'bytes=0-3' } });
-    expect([head.status, head.headers.get('content-length')]).toEqual([200, '10']);
+    const headResponse = await fixture.fetchObject('small', { method: 'HEAD', headers: { range: 'bytes=0-3' } });
+    expect([headResponse.status, headResponse.headers.get('content-length')]).toEqual([200, '10']);
   });
 
   test.each([
     [0, 0],
     [CHUNK_BYTES - 1, CHUNK_BYTES],
     [CHUNK_BYTES, 2 * CHUNK_BYTES - 1],
-    [5, LARGE.length - 6],
-    [LARGE.length - 1, LARGE.length - 1],
+    [5, LARGE_BODY.length - 6],
+    [LARGE_BODY.length - 1, LARGE_BODY.length - 1],
   ])('returns exactly bytes %d to %d of a large object', async (first, last) => {
     const response = await get({ range: `bytes=${first}-${last}` }, 'large');
     expect(response.status).toBe(206);
-    expect(response.headers.get('content-range')).toBe(`bytes ${first}-${last}/${LARGE.length}`);
-    expect(Buffer.from(await response.arrayBuffer()).equals(LARGE.subarray(first, last + 1))).toBe(true);
+    expect(response.headers.get('content-range')).toBe(`bytes ${first}-${last}/${LARGE_BODY.length}`);
+    expect(Buffer.from(await response.arrayBuffer()).equals(LARGE_BODY.subarray(first, last + 1))).toBe(true);
   });
 
   test('with If-Range is honored only for a strong match of the current ETag', async () => {
     expect((await get({ range: 'bytes=0-1', 'if-range': etag })).status).toBe(206);
-    for (const validator of ['"other"', `W/${etag}`, MODIFIED, AFTER, 'nonsense'])
+    for (const validator of ['"other"', `W/${etag}`, LAST_MODIFIED, LATER_DATE, 'nonsense'])
       expect((await get({ range: 'bytes=0-1', 'if-range': validator })).status).toBe(200);
     expect((await get({ range: 'bytes=99-', 'if-range': '"other"' })).status).toBe(200);
   });
@@ -118,20 +118,20 @@ describe('conditional read', () => {
     [{ 'if-match': `W/${ETAG_PLACEHOLDER}` }, 412],
     [{ 'if-match': '"x"' }, 412],
     [{ 'if-match': 'unquoted' }, 400],
-    [{ 'if-modified-since': MODIFIED }, 304],
-    [{ 'if-modified-since': AFTER }, 304],
-    [{ 'if-modified-since': BEFORE }, 200],
+    [{ 'if-modified-since': LAST_MODIFIED }, 304],
+    [{ 'if-modified-since': LATER_DATE }, 304],
+    [{ 'if-modified-since': EARLIER_DATE }, 200],
     [{ 'if-modified-since': 'Tuesday, 14-Nov-23 22:13:20 GMT' }, 304],
     [{ 'if-modified-since': 'Tue Nov 14 22:13:20 2023' }, 304],
     [{ 'if-modified-since': 'Sun Nov  6 08:49:37 1994' }, 200],
     [{ 'if-modified-since': '2023-11-15' }, 200],
-    [{ 'if-unmodified-since': MODIFIED }, 200],
-    [{ 'if-unmodified-since': BEFORE }, 412],
+    [{ 'if-unmodified-since': LAST_MODIFIED }, 200],
+    [{ 'if-unmodified-since': EARLIER_DATE }, 412],
     [{ 'if-unmodified-since': 'soon' }, 200],
     // ETags take precedence over dates, and If-Match over If-None-Match.
-    [{ 'if-none-match': '"x"', 'if-modified-since': AFTER }, 200],
-    [{ 'if-none-match': ETAG_PLACEHOLDER, 'if-modified-since': BEFORE }, 304],
-    [{ 'if-match': ETAG_PLACEHOLDER, 'if-unmodified-since': BEFORE }, 200],
+    [{ 'if-none-match': '"x"', 'if-modified-since': LATER_DATE }, 200],
+    [{ 'if-none-match': ETAG_PLACEHOLDER, 'if-modified-since': EARLIER_DATE }, 304],
+    [{ 'if-match': ETAG_PLACEHOLDER, 'if-unmodified-since': EARLIER_DATE }, 200],
     [{ 'if-match': '"x"', 'if-none-match': ETAG_PLACEHOLDER }, 412],
     [{ 'if-match': ETAG_PLACEHOLDER, 'if-none-match': ETAG_PLACEHOLDER }, 304],
     // Preconditions are evaluated before Range.
@@ -151,7 +151,7 @@ describe('conditional read', () => {
         expect([body, response.headers.get('etag'), response.headers.get('last-modified')]).toEqual([
           '',
           etag,
-          MODIFIED,
+          LAST_MODIFIED,
         ]);
       if (status === 200 && method === 'GET') expect(body).toBe('0123456789');
     }
@@ -166,11 +166,11 @@ describe('conditional read', () => {
 describe('large download', () => {
   test('returns the whole body, and HEAD returns its length without reading it', async () => {
     const response = await get({}, 'large');
-    expect(response.headers.get('content-length')).toBe(String(LARGE.length));
-    expect(Buffer.from(await response.arrayBuffer()).equals(LARGE)).toBe(true);
+    expect(response.headers.get('content-length')).toBe(String(LARGE_BODY.length));
+    expect(Buffer.from(await response.arrayBuffer()).equals(LARGE_BODY)).toBe(true);
     fixture.node.onRead = () => Promise.reject(new Error('HEAD must not read the body'));
-    const head = await fixture.fetchObject('large', { method: 'HEAD' });
-    expect([head.status, head.headers.get('content-length')]).toEqual([200, String(LARGE.length)]);
+    const headResponse = await fixture.fetchObject('large', { method: 'HEAD' });
+    expect([headResponse.status, headResponse.headers.get('content-length')]).toEqual([200, String(LARGE_BODY.length)]);
   });
 
   test('returns an error response if the first read fails', async () => {
@@ -197,10 +197,10 @@ describe('large download', () => {
     if (outcome.kind !== 'found') throw new Error('Object not found');
     fixture.node.nextGet = {
       ...outcome,
-      open: () => outcome.open({ offset: 0, length: mismatch === 'short' ? LARGE.length - 1 : LARGE.length }),
+      open: () => outcome.open({ offset: 0, length: mismatch === 'short' ? LARGE_BODY.length - 1 : LARGE_BODY.length }),
       record: {
         ...outcome.record,
-        body: { ...outcome.record.body, size: mismatch === 'short' ? LARGE.length : LARGE.length - 1 },
+        body: { ...outcome.record.body, size: mismatch === 'short' ? LARGE_BODY.length : LARGE_BODY.length - 1 },
       },
     };
     await expect(get({}, 'large').then((response) => response.arrayBuffer())).rejects.toThrow();
@@ -252,11 +252,13 @@ describe('large download', () => {
     await (await get({ range: 'bytes=0-9' }, 'large')).arrayBuffer();
     await (await get({})).text();
     expect(await readMetric('dht_gateway_sent_bytes_total')).toBe(20);
-    expect(await readMetric('dht_gateway_received_bytes_total')).toBe(SMALL.length + LARGE.length);
+    expect(await readMetric('dht_gateway_received_bytes_total')).toBe(SMALL_BODY.length + LARGE_BODY.length);
     expect(await readMetric('dht_gateway_response_size_bytes_count{method="GET"}')).toBe(2);
     expect(await readMetric('dht_gateway_response_size_bytes_sum{method="GET"}')).toBe(20);
     expect(await readMetric('dht_gateway_request_size_bytes_count{method="PUT"}')).toBe(2);
-    expect(await readMetric('dht_gateway_request_size_bytes_sum{method="PUT"}')).toBe(SMALL.length + LARGE.length);
+    expect(await readMetric('dht_gateway_request_size_bytes_sum{method="PUT"}')).toBe(
+      SMALL_BODY.length + LARGE_BODY.length,
+    );
     expect(await readMetric('dht_gateway_requests_total{method="GET",route="/v1/objects/{name}",code="206"}')).toBe(1);
   });
 });
@@ -267,7 +269,7 @@ describe('listing', () => {
   test('returns keys with size, ETag and modification time, and a cursor if truncated', async () => {
     expect(await (await list('')).json()).toEqual({
       objects: [
-        { name: 'large', size: LARGE.length, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' },
+        { name: 'large', size: LARGE_BODY.length, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' },
         { name: 'small', size: 10, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' },
       ],
       commonPrefixes: [],
@@ -306,7 +308,7 @@ describe('listing', () => {
     expect(fixture.node.lists).toEqual([]);
   });
 
-  test('reports the cause of a failure, and rejects other methods with 405', async () => {
+  test('reports the cause of a listing failure, and rejects unsupported methods with 405', async () => {
     fixture.node.nextList = { kind: 'failed', code: 'DHT_ERR_NO_QUORUM', detail: 'token range unavailable' };
     expect(await readProblem(await list(''))).toMatchObject({ status: 503, detail: 'token range unavailable' });
     const response = await fetch(`http://127.0.0.1:${fixture.port}/v1/objects`, { method: 'DELETE' });

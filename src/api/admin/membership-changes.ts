@@ -23,11 +23,14 @@ export interface NextNode {
   /** `host:port`. */
   readonly name: string;
   readonly command: string;
-  /** Whether the node runs on another machine, so that the user must supply its host name. Public field name. */
+  /**
+   * Whether the node runs on another machine, in which case the user must supply its host name. `isElsewhere` is the
+   * admin API's field name.
+   */
   readonly isElsewhere: boolean;
 }
 
-/** The command that removes a member, or the reason why it cannot be removed. Public field names. */
+/** The command that removes a member, or the reason why it cannot be removed (`refusal` in the admin API). */
 export type Removal = { readonly command: string } | { readonly refusal: string };
 
 export async function previewChange(

@@ -1,7 +1,7 @@
 /**
- * The web console. It has its own port, so that stored objects never share its origin. Requests under /gateway and
- * /admin are forwarded to the regular APIs, which authorize them as the session's user. Of the admin API, only reads
- * and member removal are forwarded.
+ * The web console. It has its own port, and therefore a different browser origin from the gateway. Requests under
+ * /gateway and /admin are forwarded to the regular APIs, which authorize them as the session's user. The only admin
+ * API requests forwarded are reads and member removal.
  *
  * The Content Security Policy allows only the page's own script, by hash, so a stored object can never execute. To
  * prevent CSRF, state-changing requests must carry a custom header. Source: [CSP 3] "Valid hashes for source list";
@@ -104,7 +104,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     headers = {},
   ): Promise<void> => {
     attachUser(req, key);
-    // "run" is the public name of the operator role, and `mayRun` reports whether the user has it.
+    // In the public API, the operator role is named "run", and `isOpen` means that authentication is disabled.
     const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
     const user = key && { name: key.user.name, roles: key.user.roles, mayCreateBuckets: key.user.mayCreateBuckets };
     const session: SessionJson = { isOpen: access.isOpen, user, mayRun };
@@ -143,7 +143,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     deleteExpiredSessions();
   });
   let lastCleanupMs = -Infinity;
-  // Only a sign-out stores a revocation list, so sign-outs also trigger the cleanup of expired lists.
+  // Revocation lists are created only by sign-outs, so expired lists are also deleted on sign-out.
   const deleteExpiredSessions = (): void => {
     if (clock.wallNow() - lastCleanupMs < SESSION_CLEANUP_INTERVAL_MS) return;
     lastCleanupMs = clock.wallNow();
@@ -159,7 +159,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     const body = validate(shareLinkBody, await readJsonBody(req, res));
     const object = parseSharedObject(body.path);
     getAudit(req)?.set(object);
-    // Validated last, so that the audit entry of a rejected request names the object.
+    // Validate the expiry last, so that the audit entry of a rejected request includes the object key.
     const seconds = Math.floor(validate(shareLinkExpiry, body).seconds);
     const origin = resolveGatewayUrl(req, options);
     const path = `/${object.bucket}/${encodeKeyPath(object.key)}`;
@@ -227,12 +227,12 @@ function parseSharedObject(path: string): { readonly bucket: string; readonly ke
 
 /** Allows only the page's inline script and styles, and same-origin images and media for object previews. */
 function buildContentSecurityPolicy(page: string): string {
-  const sources = (tag: string): string => {
+  const hashes = (tag: string): string => {
     const texts = [...page.matchAll(new RegExp(`<${tag}>(.*?)</${tag}>`, 'gs'))].map(([, text = '']) => text);
     return texts.map((text) => `'sha256-${hash('sha256', text, 'base64')}'`).join(' ') || "'none'";
   };
   return (
-    `default-src 'none'; script-src ${sources('script')}; style-src ${sources('style')}; connect-src 'self'; ` +
+    `default-src 'none'; script-src ${hashes('script')}; style-src ${hashes('style')}; connect-src 'self'; ` +
     "img-src 'self' data:; media-src 'self'; frame-src blob:; base-uri 'none'; form-action 'none'; " +
     "frame-ancestors 'none'"
   );

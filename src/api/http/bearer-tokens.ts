@@ -1,6 +1,7 @@
 /**
  * Gateway bearer tokens. The tokens file has one `name:token` per line. A request either presents a token or uses it as
- * the secret of an AWS signature. Logs show only the name. Metrics show neither, because they are public.
+ * the secret key of an AWS signature. Logs contain only the name. Metrics are public, so they contain neither the name
+ * nor the token.
  *
  * A name may have several tokens, to allow rotation. Lookups run in constant time by comparing every digest in full.
  * Source: [RFC 6750] "Authorization Request Header Field"; [RFC 7617] "The 'Basic' Authentication Scheme".
@@ -18,8 +19,8 @@ const MIN_TOKEN_LENGTH = 16;
 const MAX_TOKEN_LENGTH = 512;
 /** Every lookup scans all tokens. */
 const MAX_TOKENS = 1000;
-const NAME = /^[A-Za-z0-9._-]{1,64}$/;
-const TOKEN = /^[A-Za-z0-9._~+/-]+=*$/;
+const NAME_PATTERN = /^[A-Za-z0-9._-]{1,64}$/;
+const TOKEN_PATTERN = /^[A-Za-z0-9._~+/-]+=*$/;
 const BEARER = /^Bearer +(\S+) *$/i;
 const BASIC = /^Basic +([\w+/]+=*) *$/i;
 
@@ -33,8 +34,8 @@ export interface BearerToken {
   /** SHA-256 of the token. */
   readonly digest: Buffer;
   /**
-   * Returns the plaintext token, which signature verification needs. A function, so that it is never logged by
-   * accident.
+   * Returns the plaintext token for signature verification. This is a function so that serializing the object cannot
+   * leak the token.
    */
   readonly reveal: () => string;
 }
@@ -51,16 +52,16 @@ export function parseBearerTokens(text: string): readonly BearerToken[] {
     const fail = (detail: string): never => {
       throw new DhtError('DHT_ERR_SETTING_INVALID', `Invalid gateway tokens file, line ${i + 1}: ${detail}`);
     };
-    const at = line.indexOf(':');
-    const name = line.slice(0, Math.max(at, 0)).trim();
-    const token = line.slice(at + 1).trim();
-    if (!NAME.test(name))
+    const colonIndex = line.indexOf(':');
+    const name = line.slice(0, Math.max(colonIndex, 0)).trim();
+    const token = line.slice(colonIndex + 1).trim();
+    if (!NAME_PATTERN.test(name))
       fail('expected name:token, where the name is 1 to 64 letters, digits, dots, dashes or underscores');
     if (token.length < MIN_TOKEN_LENGTH || token.length > MAX_TOKEN_LENGTH)
       fail(
         `the token of ${name} has ${token.length} characters, expected ${MIN_TOKEN_LENGTH} to ` + `${MAX_TOKEN_LENGTH}`,
       );
-    if (!TOKEN.test(token))
+    if (!TOKEN_PATTERN.test(token))
       fail(`the token of ${name} has characters other than letters, digits, -._~+/ and trailing =`);
     if (isGuessable(token, MIN_TOKEN_LENGTH * 0.75))
       fail(`the token of ${name} is too weak; generate one with: openssl rand -hex 32`);

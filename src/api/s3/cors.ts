@@ -9,7 +9,7 @@ import type { XmlElement, XmlNode } from './xml.ts';
 
 /** Bounds the work of an unauthenticated preflight, which compares each header with every AllowedHeader. */
 const MAX_PREFLIGHT_HEADERS = 100;
-/** Limits a rule's method and exposed header lists, which are sent in the headers of every matching response. */
+/** Limits the size of a rule's AllowedMethod and ExposeHeader lists, which every matching response includes. */
 const MAX_RESPONSE_LIST_BYTES = 4096;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
@@ -21,7 +21,7 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
         if (isValid(text)) return text;
         throw new S3Error('InvalidRequest', `${name} "${text.slice(0, 100)}" ${requirement}.`);
       });
-    const isPattern = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
+    const hasAtMostOneWildcard = (text: string): boolean => text.indexOf('*') === text.lastIndexOf('*');
     const headerValues = [...rule.childrenNamed('AllowedMethod'), ...rule.childrenNamed('ExposeHeader')]
       .map(({ text }) => text)
       .join(', ');
@@ -32,9 +32,9 @@ export function parseCors(root: XmlElement): readonly CorsRule[] {
       );
     return {
       id: rule.childText('ID'),
-      origins: parseAll('AllowedOrigin', isPattern, 'can not have more than one wildcard'),
+      origins: parseAll('AllowedOrigin', hasAtMostOneWildcard, 'can not have more than one wildcard'),
       methods: parseAll('AllowedMethod', (text) => METHODS.includes(text), 'is an unsupported HTTP method'),
-      headers: parseAll('AllowedHeader', isPattern, 'can not have more than one wildcard'),
+      headers: parseAll('AllowedHeader', hasAtMostOneWildcard, 'can not have more than one wildcard'),
       // These values are sent in a response header, so they must be printable ASCII.
       exposedHeaders: parseAll('ExposeHeader', (text) => /^[\x20-\x7e]*$/.test(text), 'is not a header name'),
       maxAgeSeconds: rule.childInteger('MaxAgeSeconds', 0),
@@ -129,8 +129,8 @@ function matchesOrigin({ origins }: CorsRule, origin: string): boolean {
 
 /** Matches a pattern that contains at most one "*" wildcard. */
 function matchesPattern(text: string, pattern: string): boolean {
-  const at = pattern.indexOf('*');
-  if (at < 0) return text === pattern;
-  const end = pattern.slice(at + 1);
-  return text.length >= pattern.length - 1 && text.startsWith(pattern.slice(0, at)) && text.endsWith(end);
+  const wildcardIndex = pattern.indexOf('*');
+  if (wildcardIndex < 0) return text === pattern;
+  const suffix = pattern.slice(wildcardIndex + 1);
+  return text.length >= pattern.length - 1 && text.startsWith(pattern.slice(0, wildcardIndex)) && text.endsWith(suffix);
 }

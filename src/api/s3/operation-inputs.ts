@@ -36,8 +36,8 @@ export const UNSUPPORTED_INPUTS = new InputSet([
 ]);
 
 /**
- * Inputs that make a write conditional. An operation that does not declare one rejects it, because the write would
- * otherwise happen unconditionally.
+ * Inputs that make a write conditional. These are rejected unless the operation declares them, because ignoring a
+ * precondition would make the write unconditional.
  */
 const PRECONDITIONS = new InputSet([
   'if-match',
@@ -48,8 +48,8 @@ const PRECONDITIONS = new InputSet([
 ]);
 
 /**
- * Inputs that select what a write applies to. An operation that does not declare one rejects it, because the write
- * would otherwise replace or delete the whole current version. See [RFC 9110] "Partial PUT".
+ * Inputs that select a version, part, byte range or copy source. These are rejected unless the operation declares them,
+ * because the write would otherwise replace or delete the whole current version. See [RFC 9110] "Partial PUT".
  */
 const SELECTORS = new InputSet(['content-range', 'x-amz-copy-source*', '?versionId', '?partNumber']);
 
@@ -64,17 +64,17 @@ export function selectInputs(
 ): RequestInputs {
   const isDeclared = (input: string): boolean => {
     if (operation.inputs.has(input)) return true;
-    if (operation.isWrite) rejectIfSignificant(operation.name, input);
+    if (operation.isWrite) rejectIfUnsafeToIgnore(operation.name, input);
     return false;
   };
   const headers: IncomingHttpHeaders = {};
   for (const name in request.headers) if (isDeclared(name)) headers[name] = request.headers[name];
   const query = new Map<string, string>();
   for (const [name, value] of request.query) if (isDeclared(`?${name}`)) query.set(name, value);
-  // Node decodes only the chunked coding and would pass the others on as object data.
-  const coding = request.headers['transfer-encoding'];
-  if (coding !== undefined && coding.toLowerCase() !== 'chunked')
-    throw unsupported(operation.name, 'transfer-encoding');
+  // Node.js decodes only chunked encoding. Data in any other transfer encoding would be stored undecoded.
+  const transferEncoding = request.headers['transfer-encoding'];
+  if (transferEncoding !== undefined && transferEncoding.toLowerCase() !== 'chunked')
+    throw createUnsupportedHeaderError(operation.name, 'transfer-encoding');
   return { headers, query };
 }
 
@@ -93,14 +93,14 @@ export function rejectQueryHeaders(operation: Parameters<typeof selectInputs>[0]
       });
 }
 
-function rejectIfSignificant(operation: string, input: string): void {
-  if (UNSUPPORTED_INPUTS.has(input) || PRECONDITIONS.has(input)) throw unsupported(operation, input);
+function rejectIfUnsafeToIgnore(operation: string, input: string): void {
+  if (UNSUPPORTED_INPUTS.has(input) || PRECONDITIONS.has(input)) throw createUnsupportedHeaderError(operation, input);
   if (!SELECTORS.has(input)) return;
   const name = input.replace(/^\?/, '');
   throw new S3Error('InvalidArgument', `${operation} does not accept ${name}.`, { details: { ArgumentName: name } });
 }
 
-function unsupported(operation: string, header: string): S3Error {
+function createUnsupportedHeaderError(operation: string, header: string): S3Error {
   return new S3Error('NotImplemented', `The ${header} header is not supported for ${operation}.`, {
     details: { Header: header },
   });

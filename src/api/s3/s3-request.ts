@@ -38,7 +38,7 @@ export interface S3Service {
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
   readonly accessKey: (id: string) => Promise<ResolvedAccessKey | null>;
-  /** Limits failed POST Object signatures. Omitted: no limit. */
+  /** Rate-limits POST Object requests with invalid signatures. No limit applies if omitted. */
   readonly throttle?: SignInThrottle;
 }
 
@@ -55,7 +55,7 @@ export class S3Request {
   /** The request headers or, for POST Object, the form fields. */
   readonly headers: IncomingHttpHeaders;
   readonly service: S3Service;
-  #s3Values: ConditionValues | undefined;
+  #s3ConditionValues: ConditionValues | undefined;
 
   constructor(
     exchange: Exchange,
@@ -121,12 +121,12 @@ export class S3Request {
    * @throws S3Error InvalidArgument for any value other than true or false.
    */
   parseFlag(input: string): boolean {
-    const text = this.#input(input);
+    const text = this.#getInput(input);
     if (!/^(?:true|false|)$/i.test(text)) throw invalidArgument(input, text, 'The value must be true or false.');
     return text.toLowerCase() === 'true';
   }
 
-  #input(input: string): string {
+  #getInput(input: string): string {
     return (input.startsWith('?') ? this.query.get(input.slice(1)) : this.header(input)) ?? '';
   }
 
@@ -162,8 +162,8 @@ export class S3Request {
 
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
-    this.#s3Values ??= createS3ConditionValues(this, () => this.exchange.wallNow());
-    return createConditionValues(this.exchange, this.#s3Values)(name);
+    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.exchange.wallNow());
+    return createConditionValues(this.exchange, this.#s3ConditionValues)(name);
   };
 
   /**
@@ -223,7 +223,7 @@ export function invalidArgument(input: string, value: string, message: string): 
 }
 
 /**
- * Returns a request's values for the s3: condition keys, in the form in which the handlers act on them.
+ * Returns a request's values for the `s3:` policy condition keys, normalized in the same way as in the handlers.
  *
  * @param nowMs - Returns the time from which the remaining retention is measured.
  */
@@ -263,9 +263,14 @@ function getInputValues(
  * @throws S3Error InvalidURI.
  */
 export function splitCopySource(header: string): { readonly path: string; readonly versionId: string | null } {
-  const at = header.lastIndexOf('?versionId=');
-  const path = decodeText((at < 0 ? header : header.slice(0, at)).replaceAll('+', '%20')).replace(/^\//, '');
-  return { path, versionId: at < 0 ? null : (parseQuery(header.slice(at + 1)).get('versionId') ?? null) };
+  const separatorIndex = header.lastIndexOf('?versionId=');
+  const path = decodeText(
+    (separatorIndex < 0 ? header : header.slice(0, separatorIndex)).replaceAll('+', '%20'),
+  ).replace(/^\//, '');
+  return {
+    path,
+    versionId: separatorIndex < 0 ? null : (parseQuery(header.slice(separatorIndex + 1)).get('versionId') ?? null),
+  };
 }
 
 export function accessDenied(): S3Error {
@@ -284,14 +289,16 @@ function buildContentLengthHeader(body: Buffer): readonly string[] {
  */
 export function parseAddress(path: string, hostBucket: string): Address {
   if (hostBucket === '' && path.startsWith('//')) throw new S3Error('InvalidURI', "Couldn't parse the specified URI.");
-  const at = path.indexOf('/', 1);
-  const bucket = hostBucket !== '' ? hostBucket : decodeText(at < 0 ? path.slice(1) : path.slice(1, at));
-  const key = hostBucket !== '' ? path.slice(1) : at < 0 ? '' : path.slice(at + 1);
+  const separatorIndex = path.indexOf('/', 1);
+  const bucket =
+    hostBucket !== '' ? hostBucket : decodeText(separatorIndex < 0 ? path.slice(1) : path.slice(1, separatorIndex));
+  const key = hostBucket !== '' ? path.slice(1) : separatorIndex < 0 ? '' : path.slice(separatorIndex + 1);
   return { bucket: bucket === '' ? null : bucket, key: key === '' ? null : parseKey(decodeText(key)) };
 }
 
 export function parseKey(key: string, maxBytes = MAX_OBJECT_KEY_BYTES): string {
-  // NUL separates the key from the version in stored names, so it could alias another object's versions.
+  // Internal names use NUL to separate the key from the version ID, so such a key could collide with a version of
+  // another object.
   if (key.includes('\0')) throw new S3Error('InvalidArgument', 'An object key must not contain NUL.');
   const byteCount = Buffer.byteLength(key);
   if (byteCount > maxBytes)
@@ -311,9 +318,11 @@ export function parseParameters(query: string): readonly (readonly [name: string
     .split('&')
     .filter((part) => part !== '')
     .map((part) => {
-      const at = part.indexOf('=');
+      const separatorIndex = part.indexOf('=');
       const decode = (text: string): string => decodeText(text.replaceAll('+', '%20'));
-      return at < 0 ? [decode(part), ''] : [decode(part.slice(0, at)), decode(part.slice(at + 1))];
+      return separatorIndex < 0
+        ? [decode(part), '']
+        : [decode(part.slice(0, separatorIndex)), decode(part.slice(separatorIndex + 1))];
     });
 }
 

@@ -1,4 +1,4 @@
-/** Routes for users and access keys. All require the admin role, whose public name is "own". */
+/** Routes for users and access keys. All require the admin role, which the public API calls "own". */
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';

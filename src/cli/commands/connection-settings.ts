@@ -61,7 +61,7 @@ export async function resolveClusterSecret(context: CommandContext): Promise<str
   return ((await readSettingFile(context, file)) ?? fromEnvironment(context, 'DHT_CLUSTER_SECRET'))?.value ?? null;
 }
 
-/** Reads the root key from the same variables as `dht node`. */
+/** Reads the root access key from the environment variables that `dht node` also uses. */
 function findRootKey(context: CommandContext): Setting | null {
   const id = fromEnvironment(context, 'DHT_ROOT_ACCESS_KEY');
   const secret = fromEnvironment(context, 'DHT_ROOT_SECRET_KEY');

@@ -1,13 +1,13 @@
 /**
- * Lifeguard local health score.
+ * The local health score of Lifeguard, an extension of the SWIM failure detector.
  *
  * A node with a stalled event loop (garbage collection, CPU throttling, a paused container) processes acks late and
- * would suspect healthy peers. Late timers therefore raise `awareness` (0 to 8), which scales the probe timeouts, and
- * suppress new suspicions for one period. Being falsely suspected also raises the score. Each period without a stall
- * lowers it by one.
+ * would suspect healthy peers. A late timer therefore raises the score and suppresses new suspicions for one ping
+ * period. The score ranges from 0 (healthy) to 8 and scales the probe timeouts. Being falsely suspected also raises the
+ * score. Each period without a stall lowers the score by one.
  *
- * Rejected: raising the score on missed acks, because a dead neighbor would degrade a healthy node's score.
- * Source: [Lifeguard] "Local Health Multiplier"; [memberlist] `awareness.go`.
+ * Missed acks do not raise the score, because a dead peer would then degrade a healthy node's score. Source:
+ * [Lifeguard] "Local Health Multiplier"; [memberlist] `awareness.go`, which calls the score "awareness".
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
@@ -48,7 +48,7 @@ export class LocalHealth {
     return false;
   }
 
-  /** Records that a peer falsely suspected this node, which suggests that it is responding slowly. */
+  /** Records that a peer falsely suspected this node. That suggests that this node is responding slowly. */
   recordFalseSuspicion(): void {
     this.#awareness = Math.min(MAX_AWARENESS, this.#awareness + 1);
   }

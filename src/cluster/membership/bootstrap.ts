@@ -3,17 +3,16 @@
  * partitions.
  *
  * Only the first node in the initial node list, the bootstrap node, may create the cluster. Every other initial node
- * requests the bootstrap node's ID and durably promises to follow the ID in the latest reply. The bootstrap node
- * proceeds when, within one round of queries, all the others are empty and have promised to follow it. The initial
- * layout contains all initial nodes, so the first write is fully replicated. A node that has promised accepts its first
- * layout only from the bootstrap node or from the cluster that it created.
+ * queries the bootstrap node's ID and durably promises to follow the ID in the latest reply. The bootstrap node
+ * proceeds when, within one round of queries, all the others are empty and have made that promise. The initial layout
+ * (membership and token assignment) contains all initial nodes, so the first write is fully replicated. After
+ * promising, a node accepts its first layout only from the bootstrap node or from a member of that node's cluster.
  *
  * If the installation records its cluster ID (in a Kubernetes Secret), bootstrap also needs authorization. This stops
  * wiped nodes from creating a second cluster.
  *
- * Rejected: bootstrapping with a majority of the initial nodes. One wiped disk plus one partitioned node can form a
- * second majority of empty nodes.
- * Source: protocol#bootstrap, I2.
+ * A majority of the initial nodes would not be enough: one wiped disk plus one partitioned node can form a second
+ * majority of empty nodes. Source: protocol#bootstrap, I2.
  */
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
@@ -40,9 +39,9 @@ export class Bootstrap {
   #isAuthorized: boolean;
   #denialReason: string | null = null;
 
-  constructor(deps: BootstrapDeps, promised: NodeId | null) {
+  constructor(deps: BootstrapDeps, promisedNodeId: NodeId | null) {
     this.#deps = deps;
-    this.#promisedNodeId = promised;
+    this.#promisedNodeId = promisedNodeId;
     this.#isAuthorized = !deps.options.needsBootstrapAuthorization;
   }
 
@@ -98,8 +97,8 @@ export class Bootstrap {
   }
 
   /**
-   * The node that this node promised to follow. If that node joined an existing cluster instead of creating one, this
-   * node must fetch its first layout from it.
+   * The bootstrap node that this node promised to follow. If the bootstrap node joins an existing cluster instead of
+   * creating one, it is also the source of this node's first layout.
    */
   get bootstrapNode(): PeerTarget | null {
     const [first] = this.#initialNames;
@@ -150,11 +149,11 @@ export class Bootstrap {
       return null;
     const members = others.map((name) => this.#emptyReplies.get(name)).filter((reply) => reply !== undefined);
     if (new Set([self.nodeId, ...members.map((reply) => reply.from.nodeId)]).size !== others.length + 1) return null;
-    const mismatched = members.find((reply) => reply.keyBits !== this.#deps.options.ring.keyBits);
-    if (mismatched !== undefined) {
-      this.#log('Initial node has a different M (key bits)', {
-        member: mismatched.from.name,
-        keyBits: mismatched.keyBits,
+    const mismatchedReply = members.find((reply) => reply.keyBits !== this.#deps.options.ring.keyBits);
+    if (mismatchedReply !== undefined) {
+      this.#log('Initial node is configured with a different number of key bits (M)', {
+        member: mismatchedReply.from.name,
+        keyBits: mismatchedReply.keyBits,
       });
       return null;
     }

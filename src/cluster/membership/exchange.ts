@@ -1,8 +1,9 @@
 /**
  * Matches the membership state machine's outgoing requests and disk writes with their results. The state machine does
- * no I/O: it emits effects, each with a tag that identifies the callback for its result.
+ * no I/O. Instead it emits effects for a driver to execute. Each effect has a correlation ID (`tag`) that identifies
+ * the callback for its result.
  *
- * Each callback runs at most once. The driver applies a timeout to every request, so none waits forever.
+ * Each callback runs at most once. The driver applies a timeout to every request, so no request waits forever.
  */
 import { must } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -32,7 +33,6 @@ interface PendingWrite {
 
 export class Exchange {
   #nextTag = 1;
-  /** Tag of the most recent write. */
   #lastWriteTag = 0;
   readonly #pendingRequests = new Map<number, ResultCallback>();
   readonly #pendingWrites = new Map<number, PendingWrite>();
@@ -101,23 +101,23 @@ export class Exchange {
       return;
     }
     this.#pendingWrites.set(this.#lastWriteTag, {
-      onDurable: (at) => {
-        write.onDurable(at);
-        callback(at);
+      onDurable: (completedAt) => {
+        write.onDurable(completedAt);
+        callback(completedAt);
       },
-      onRejected: (at) => {
-        write.onRejected(at);
-        callback(at);
+      onRejected: (completedAt) => {
+        write.onRejected(completedAt);
+        callback(completedAt);
       },
     });
   }
 
   onReply(tag: number, from: NodeId, reply: PeerReply, now: MonotonicMs): void {
-    this.#settle(tag, { kind: 'reply', from, reply }, now);
+    this.#completeRequest(tag, { kind: 'reply', from, reply }, now);
   }
 
   onFailure(tag: number, failure: CallFailureKind, detail: string, now: MonotonicMs): void {
-    this.#settle(tag, { kind: 'none', failure, detail }, now);
+    this.#completeRequest(tag, { kind: 'none', failure, detail }, now);
   }
 
   onPersisted(tag: number, now: MonotonicMs): void {
@@ -128,10 +128,10 @@ export class Exchange {
     this.#takeWrite(tag).onRejected(now);
   }
 
-  #settle(tag: number, result: RawResult, now: MonotonicMs): void {
-    const settle = must(this.#pendingRequests.get(tag), `request with tag ${tag}`);
+  #completeRequest(tag: number, result: RawResult, now: MonotonicMs): void {
+    const callback = must(this.#pendingRequests.get(tag), `request with tag ${tag}`);
     this.#pendingRequests.delete(tag);
-    settle(result, now);
+    callback(result, now);
   }
 
   #takeWrite(tag: number): PendingWrite {

@@ -12,7 +12,7 @@ import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
 export interface DurableState {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
-  /** End tokens of the ranges that this node has finished streaming in this epoch. */
+  /** End tokens of the token ranges that this node has finished streaming for the current layout. */
   readonly caughtUp: ReadonlySet<Position>;
   readonly promisedBootstrapNode: NodeId | null;
 }
@@ -63,10 +63,11 @@ export interface MembershipTimes {
   /** Timeout of forced-recovery requests, whose receiver may have to persist a layout before replying. */
   readonly recoveryTimeoutMs: number;
   /**
-   * How long a node abstains from layout votes after agreeing to a forced recovery. Must cover both recovery phases.
+   * How long a node abstains from layout votes after agreeing to a forced recovery (an operator's removal of members
+   * after quorum loss). Must be long enough for both phases of the recovery.
    */
   readonly recoverFenceMs: number;
-  /** Interval for polling the addresses of members removed by a recovery. */
+  /** Interval for polling the members that a forced recovery removed, to detect a split brain. */
   readonly forkPollMs: number;
   /** Retry interval for join, bootstrap and leave. */
   readonly retryMs: number;
@@ -78,14 +79,14 @@ export interface MembershipTimes {
   readonly joinContactTimeoutMs: number;
   /** Interval at which a node resends its streaming progress, so that a new layout leader receives it. */
   readonly progressReportIntervalMs: number;
-  /** Delay, plus jitter, before another voter proposes a change that the layout leader has not completed. */
+  /** Delay (plus jitter) before another node takes over a layout change that the leader has not completed. */
   readonly takeoverDelayMs: number;
   /** Initial backoff after a failed voting round. Doubles up to proposalBackoffMaxMs. */
   readonly proposalBackoffMs: number;
   readonly proposalBackoffMaxMs: number;
-  /** Age at which a blocked rebalance is aborted (L6). */
+  /** Time after which a blocked rebalance is aborted. Source: protocol L6. */
   readonly abortAfterMs: number;
-  /** How long a rebalance that could complete waits for the remaining live replicas to finish streaming. */
+  /** How long a rebalance that is ready to complete waits for the remaining live replicas to finish streaming. */
   readonly catchUpWaitMs: number;
 }
 

@@ -1,6 +1,9 @@
 /**
- * Binary encoding of an object record. The wire and the log use the same format, so replicas transfer exactly what was
- * stored. The first byte is the format version.
+ * Binary encoding of an object record. The peer protocol and the write-ahead log use the same format, so replicas
+ * transfer exactly what was stored. The first byte is the format version.
+ *
+ * A record includes the key's recent writes (`ops`), which are used to deduplicate retries. `historyWatermark` marks
+ * the point at which that history was truncated.
  */
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_OBJECT_BYTES } from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
@@ -9,7 +12,10 @@ import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 
 const RECORD_ENCODING_VERSION = 1;
-/** Maximum chunk CRCs in a record. A larger table would not fit in a frame header and is kept in the body file only. */
+/**
+ * Maximum number of chunk CRCs in a record. A longer list would not fit in an RPC frame header, so it is stored only in
+ * the body file.
+ */
 const MAX_CHUNK_CRCS = 8192;
 
 const OP_KINDS = ['created', 'replaced', 'deleted'] as const;
@@ -54,7 +60,7 @@ export function readRecord(reader: BinaryReader): ObjectRecord {
   if (location > 1) throw new DecodeError(`invalid body location ${location}`);
   const chunkCrcs = reader.list(MAX_CHUNK_CRCS, 4, (r) => r.u32());
   const body: RecordBody = { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
-  // Allow twice the limit, because older releases measured it in characters, which could take two bytes each.
+  // Allow twice the limit: older releases counted characters instead of bytes, and a character can take two bytes.
   const contentType = reader.text(2 * MAX_CONTENT_TYPE_BYTES);
   const meta = reader.list(MAX_META_BYTES, 4, (r) => [r.text(MAX_META_BYTES), r.text(MAX_META_BYTES)] as const);
   const createdMs = reader.u64();

@@ -1,6 +1,6 @@
 /**
- * Result of buffering a body up to the inline limit to classify it as small or large. A large body is returned as a
- * source that replays the buffered chunks first, so nothing is copied or read twice.
+ * Result of buffering the start of an object body. A small body fits within the limit for inline storage in the log. A
+ * large body is returned as a source that replays the buffered chunks first, so nothing is copied or read twice.
  */
 import type { BodySource } from '../../common/domain/object-operation.ts';
 

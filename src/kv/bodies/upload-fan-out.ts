@@ -139,7 +139,7 @@ export class UploadFanOut {
     const rejection = check(size, () => sha256);
     if (rejection !== null) return this.#reject(rejection);
     for (const { sender } of this.#replicas) sender.end(size, sha256);
-    if (!(await this.#waitForQuorum(({ state }) => state === 'held'))) return this.#rejectWithoutQuorum();
+    if (!(await this.#waitForQuorum(({ state }) => state === 'stored'))) return this.#rejectWithoutQuorum();
     return {
       kind: 'staged',
       body: { bodyId: this.#bodyId, size, sha256, where: 'file', chunkCrcs: [] },
@@ -225,7 +225,7 @@ export class UploadFanOut {
   #onChange(): void {
     this.#freeChunks();
     for (const { nodeId, sender } of this.#replicas) {
-      if (sender.state === 'held' && !this.#holders.includes(nodeId)) this.#holders.push(nodeId);
+      if (sender.state === 'stored' && !this.#holders.includes(nodeId)) this.#holders.push(nodeId);
     }
     const wake = this.#wake;
     this.#wake = null;

@@ -47,8 +47,8 @@ export class UploadSender {
   readonly #options: UploadSenderOptions;
   readonly #name: string;
   readonly #bodyId: BodyId;
-  #state: 'sending' | 'held' | 'dropped' = 'sending';
-  #flow: 'open' | 'draining' | 'probing' = 'open';
+  #state: 'sending' | 'stored' | 'dropped' = 'sending';
+  #flowState: 'open' | 'draining' | 'probing' = 'open';
   /** In offset order, including chunks not yet sent. */
   #unackedChunks: Chunk[] = [];
   #ackedBytes = 0;
@@ -56,7 +56,7 @@ export class UploadSender {
   #trailer: Trailer | null = null;
   /** Time of the first failure since the last progress, or null while healthy. */
   #failingSince: MonotonicMs | null = null;
-  #outOfSpace: WriteRejection | null = null;
+  #outOfSpaceRejection: WriteRejection | null = null;
   #hasFailed = false;
 
   constructor(deps: UploadSenderDeps, options: UploadSenderOptions, target: PeerTarget, name: string, bodyId: BodyId) {
@@ -67,13 +67,13 @@ export class UploadSender {
     this.#bodyId = bodyId;
   }
 
-  get state(): 'sending' | 'held' | 'dropped' {
+  get state(): 'sending' | 'stored' | 'dropped' {
     return this.#state;
   }
 
   /** The rejection, if the replica was dropped for lack of space. */
   get outOfSpace(): WriteRejection | null {
-    return this.#outOfSpace;
+    return this.#outOfSpaceRejection;
   }
 
   /** Bytes that the replica has written. */
@@ -81,7 +81,10 @@ export class UploadSender {
     return this.#ackedBytes;
   }
 
-  /** Whether any send failed. If so, a connection may still reference chunk buffers that were already acknowledged. */
+  /**
+   * Whether any send failed. If so, a connection may still reference acknowledged chunks, so their buffers must not be
+   * reused.
+   */
   get hasFailed(): boolean {
     return this.#hasFailed;
   }
@@ -90,16 +93,18 @@ export class UploadSender {
     if (this.#state !== 'sending') return;
     const chunk = { offset, bytes };
     this.#unackedChunks.push(chunk);
-    if (this.#flow === 'open') this.#send(chunk);
+    if (this.#flowState === 'open') this.#send(chunk);
   }
 
   /** Marks the body complete, so that the replica verifies it and makes it durable. */
   end(size: number, sha256: string): void {
     this.#trailer = { size, sha256 };
-    if (this.#state === 'sending' && this.#flow === 'open') this.#sendEnd(this.#trailer);
+    if (this.#state === 'sending' && this.#flowState === 'open') this.#sendEnd(this.#trailer);
   }
 
-  /** Drops the replica from the upload. It keeps its partial data, from which a later download can resume. */
+  /**
+   * Drops the replica from the upload. The replica keeps its partial data, so a later repair can resume the transfer.
+   */
   drop(): void {
     if (this.#state !== 'sending') return;
     this.#state = 'dropped';
@@ -132,9 +137,9 @@ export class UploadSender {
 
   /** Drops a replica that is out of space, because retrying cannot help. Returns whether it was dropped. */
   #dropIfOutOfSpace(outcome: CallOutcome<'stage' | 'stage-end'>): boolean {
-    this.#outOfSpace = parseOutOfSpace(outcome.kind === 'reply' ? outcome.reply : null);
-    if (this.#outOfSpace !== null) this.drop();
-    return this.#outOfSpace !== null;
+    this.#outOfSpaceRejection = parseOutOfSpace(outcome.kind === 'reply' ? outcome.reply : null);
+    if (this.#outOfSpaceRejection !== null) this.drop();
+    return this.#outOfSpaceRejection !== null;
   }
 
   #handleReply(reply: StageReply | null): void {
@@ -144,13 +149,13 @@ export class UploadSender {
     }
     const isAcknowledged = reply !== null && this.#acknowledge(reply.length);
     if (this.#state !== 'sending') return;
-    if (reply?.state === 'ok' && this.#flow === 'probing') {
-      this.#flow = 'open';
+    if (reply?.state === 'ok' && this.#flowState === 'probing') {
+      this.#flowState = 'open';
       for (const chunk of this.#unackedChunks) this.#send(chunk);
       if (this.#trailer !== null) this.#sendEnd(this.#trailer);
     } else if (reply?.state !== 'ok') {
       this.#fail();
-    } else if (this.#flow === 'draining') {
+    } else if (this.#flowState === 'draining') {
       this.#recover();
     }
     if (isAcknowledged) this.#deps.onChange();
@@ -159,8 +164,8 @@ export class UploadSender {
   /** Records that the replica has written `length` bytes. Returns whether that is progress. */
   #acknowledge(length: number): boolean {
     if (length <= this.#ackedBytes) {
-      // The replica restarted and lost bytes that are no longer buffered here.
-      if (length < this.#ackedBytes && this.#flow === 'probing') this.drop();
+      // The replica restarted and lost bytes that this sender no longer has.
+      if (length < this.#ackedBytes && this.#flowState === 'probing') this.drop();
       return false;
     }
     let count = 0;
@@ -182,8 +187,9 @@ export class UploadSender {
       if (this.#state !== 'sending') return;
       if (this.#dropIfOutOfSpace(outcome)) return;
       const reply = outcome.kind === 'reply' && outcome.reply.kind === 'stage-end-reply' ? outcome.reply : null;
+      // "held" is the protocol's name for a durably stored body.
       if (reply?.state === 'held') {
-        this.#state = 'held';
+        this.#state = 'stored';
         this.#ackedBytes = size;
         this.#unackedChunks = [];
         this.#deps.onChange();
@@ -197,7 +203,7 @@ export class UploadSender {
 
   #fail(): void {
     this.#hasFailed = true;
-    this.#flow = 'draining';
+    this.#flowState = 'draining';
     this.#recover();
   }
 
@@ -214,7 +220,7 @@ export class UploadSender {
     void sleeper.wait(this.#options.retryMs).then(() => {
       if (this.#state !== 'sending') return;
       const first = this.#unackedChunks[0];
-      this.#flow = first === undefined ? 'open' : 'probing';
+      this.#flowState = first === undefined ? 'open' : 'probing';
       if (first !== undefined) this.#send(first);
       else if (this.#trailer !== null) this.#sendEnd(this.#trailer);
     });

@@ -1,10 +1,11 @@
 /**
  * Coordinates client requests with a key's replicas. Any node can coordinate any request. The coordinator assigns
- * operation and body IDs, serializes writes per key, runs the operation (WriteRun, ReadRun) and reports its outcome.
+ * operation and body IDs, serializes writes per key, runs the read or the Paxos write, and reports the outcome.
  *
- * Invariants: a write is reported as `not-applied` only if nothing was proposed or a chosen value proves it. Any other
- * incomplete write is `unknown` and is resolved in the background. At most `operationsMax` operations are in flight;
- * further ones are rejected before anything is sent. Source: protocol#writes; [CASPaxos] "The protocol".
+ * A write is reported as `not-applied` only if it was never proposed, or if the value that Paxos chose shows that the
+ * write did not take effect. Any other incomplete write is reported as `unknown` and is resolved in the background. At
+ * most `operationsMax` operations are in flight; additional operations are rejected before anything is sent. Source:
+ * protocol#writes; [CASPaxos] "The protocol".
  */
 import { hash } from 'node:crypto';
 import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -172,9 +173,9 @@ export class Coordinator {
     const clockError = this.#checkClientClock(request);
     if (clockError !== null) return this.#recordFailure(clockError);
     this.#inFlight++;
-    const collected = await readInline(request.source, this.#options.bodies.inlineBytesMax);
+    const collectedBody = await readInline(request.source, this.#options.bodies.inlineBytesMax);
     this.#inFlight--;
-    switch (collected.kind) {
+    switch (collectedBody.kind) {
       case 'aborted':
         return this.#recordFailure({
           kind: 'not-applied',
@@ -182,16 +183,16 @@ export class Coordinator {
           detail: 'the client aborted the upload',
         });
       case 'small': {
-        const { bytes } = collected;
+        const { bytes } = collectedBody;
         const rejection = validateBody(request, bytes.length, () => hash('sha256', bytes, 'hex'));
         return rejection === null
           ? this.put({ ...request, meta: mergeMetadata(request), body: bytes })
           : this.#recordFailure({ kind: 'not-applied', ...rejection });
       }
       case 'large':
-        return this.#putLarge({ ...request, source: collected.source });
+        return this.#putLarge({ ...request, source: collectedBody.source });
       default:
-        return assertNever(collected);
+        return assertNever(collectedBody);
     }
   }
 
@@ -223,7 +224,7 @@ export class Coordinator {
     const record = outcome.kind === 'found' ? outcome.record : null;
     if (isConditionMet(condition, record)) return null;
     // If the client is retrying, its earlier attempt may have written the current record. Only the Paxos round can
-    // detect that.
+    // detect that case. (`hlc` is a hybrid logical clock timestamp.)
     const { firstSent } = this.#getRequester(request);
     const isFirstAttempt =
       firstSent === null || (firstSent.isCertain && record !== null && record.version.hlc < firstSent.hlc);
@@ -231,7 +232,11 @@ export class Coordinator {
     return { kind: 'precondition-failed', current: record?.version ?? null };
   }
 
-  #putRecord(request: Omit<PutRequest, 'body' | 'sha256'>, body: RecordBody, staged: WriteBody): Promise<PutOutcome> {
+  #putRecord(
+    request: Omit<PutRequest, 'body' | 'sha256'>,
+    body: RecordBody,
+    stagedBody: WriteBody,
+  ): Promise<PutOutcome> {
     const { name, condition, contentType, meta, onReplace } = request;
     const clockError = this.#checkClientClock(request);
     if (clockError !== null) return Promise.resolve(this.#recordFailure(clockError));
@@ -241,7 +246,7 @@ export class Coordinator {
       this.#write(
         name,
         intent,
-        staged,
+        stagedBody,
         this.#getRequester(request),
         (outcome) => {
           const op = getAppliedOp(outcome);
@@ -324,19 +329,20 @@ export class Coordinator {
   }
 
   /**
-   * Runs a write-back: a Paxos round that re-proposes the key's current value with a ballot higher than `above`.
+   * Runs a write-back: a Paxos round that re-proposes the key's current value with a ballot higher than `minBallot`.
    * Resolves to true once a value, or its absence, is chosen. Never rejects.
    */
-  writeBack(name: string, above: Ballot): Promise<boolean> {
+  writeBack(name: string, minBallot: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#runWriteBack(name, above, this.#newDeadline(), (outcome) => {
+      this.#runWriteBack(name, minBallot, this.#newDeadline(), (outcome) => {
         resolve(outcome.kind === 'settled' && outcome.result.kind === 'unchanged');
       });
     });
   }
 
   /**
-   * Writes back the key's current value and reports whether it has one. Fails if the round ran in a different epoch.
+   * Runs a write-back and reports whether the key has a value. Fails if the round ran in a layout epoch other than
+   * `epoch`.
    */
   settle(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
     return new Promise((resolve) => {
@@ -363,9 +369,9 @@ export class Coordinator {
   #checkCapacity(name: string): WriteRejection | null {
     const view = this.#context.views.current();
     if (view === null || view.overload.full.size === 0) return null;
-    const sets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
-    if (!isTooFull(view, sets, [])) return null;
-    const names = sets.all
+    const replicaSets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
+    if (!isTooFull(view, replicaSets, [])) return null;
+    const names = replicaSets.all
       .filter((id) => view.overload.full.has(id))
       .map((id) => findMember(view.layout, id)?.name ?? id)
       .join(', ');
@@ -407,8 +413,8 @@ export class Coordinator {
     return plusMs(this.#context.clock.monotonicNow(), this.#options.operationDeadlineMs);
   }
 
-  #runWriteBack(name: string, above: Ballot, deadline: MonotonicMs, done: (outcome: WriteRunResult) => void): void {
-    const isQueued = this.#enqueue(name, { kind: 'identity' }, null, above, deadline, INTERNAL_REQUESTER, done);
+  #runWriteBack(name: string, minBallot: Ballot, deadline: MonotonicMs, done: (outcome: WriteRunResult) => void): void {
+    const isQueued = this.#enqueue(name, { kind: 'identity' }, null, minBallot, deadline, INTERNAL_REQUESTER, done);
     if (!isQueued) done({ kind: 'aborted', isProposed: false, reason: 'no-quorum' });
   }
 
@@ -438,7 +444,7 @@ export class Coordinator {
     name: string,
     intent: WriteIntent,
     body: WriteBody,
-    above: Ballot,
+    minBallot: Ballot,
     deadline: MonotonicMs,
     requester: WriteRequester,
     done: (outcome: WriteRunResult) => void,
@@ -447,7 +453,7 @@ export class Coordinator {
       new WriteRun(this.#context, name, intent, body, deadline, requester, (outcome) => {
         done(outcome);
         this.#queue.leave(name);
-      }).begin(above);
+      }).begin(minBallot);
     });
   }
 
@@ -532,11 +538,11 @@ function getAppliedOp(outcome: WriteRunResult): OpResult | null {
 }
 
 function buildReceipt(name: string, body: RecordBody, op: OpResult, round: FinalRound): WriteReceipt {
-  const { view, sets, position, chosenBy } = round;
+  const { view, sets: replicaSets, position, chosenBy } = round;
   const version = formatBallot(op.version);
   const getNodeName = (nodeId: NodeId): string => findMember(view.layout, nodeId)?.name ?? nodeId;
-  const owner = findOwner(view, position) ?? sets.old[0];
-  const replicas = sets.all.map((nodeId) => ({ node: getNodeName(nodeId), durable: chosenBy.includes(nodeId) }));
+  const owner = findOwner(view, position) ?? replicaSets.old[0];
+  const replicas = replicaSets.all.map((nodeId) => ({ node: getNodeName(nodeId), durable: chosenBy.includes(nodeId) }));
   return {
     name,
     key: position,

@@ -5,11 +5,11 @@ import type { Counter, Meter } from '../../common/ports/meter.ts';
 import { TimeAtRisk } from '../status/time-at-risk.ts';
 
 export interface NodeCounters {
-  /** Detected corruptions, labeled by `stage`. */
+  /** Detected corruptions. The `stage` label is the activity that found the corruption: read, scrub or startup. */
   readonly corruptions: Counter;
   /** Records the result of scrubbing one object. */
   readonly onScrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
-  /** Records the membership changes in a newly adopted layout. */
+  /** Counts the membership changes in a new cluster layout (the versioned membership and token assignment). */
   readonly onLayout: (layout: Layout) => void;
   readonly timeAtRisk: TimeAtRisk;
 }
@@ -40,7 +40,7 @@ export function registerNodeCounters(meter: Meter): NodeCounters {
 
 const CHANGES = ['join', 'leave', 'replace', 'remove', 'recover'] as const;
 
-/** Counts each membership change once, when the layout that completes it is adopted. */
+/** Counts each membership change once, when its rebalance finishes (the layout goes from `moving` to `stable`). */
 function registerLayoutCounters(meter: Meter): (layout: Layout) => void {
   const changes = meter.counter({
     name: 'dht_ring_changes_total',

@@ -1,7 +1,6 @@
 /**
  * One client connection of an HTTP server. Pipelined requests ([RFC 9112] "Pipelining") are served sequentially, and
- * reading is paused while any are queued. A connection therefore uses one slot regardless of how many requests it
- * sends.
+ * reading is paused while any are queued. A connection therefore has at most one active request.
  *
  * The parser emits all requests from one socket read at once. Queued requests consume memory before authentication, so
  * the server limits their total across all connections.
@@ -34,9 +33,9 @@ export class PipelinedRequests {
 }
 
 /**
- * Tracks requests whose response was sent before their body finished arriving. The parser keeps each in memory until
- * its body ends, and no other limit counts them. Any anonymous client can cause this by sending an upload that is
- * denied.
+ * Limits the number of requests whose response was sent before the request body finished arriving. The parser keeps
+ * such a request in memory until its body ends, and no other limit applies to it. An anonymous client can create one
+ * simply by sending an upload that is denied.
  */
 export class DiscardedBodies {
   readonly #max: number;
@@ -71,9 +70,9 @@ function getQueueWeight({ req: { url = '', rawHeaders } }: HttpExchange): number
 }
 
 /**
- * Aborts the HTTP parser through a private Node field, because no public API can. Node otherwise parses the rest of a
- * read after the socket is destroyed, and retains those requests (thousands per read) until the close event. An
- * integration test fails if Node changes this field.
+ * Aborts the HTTP parser through a private Node.js field, because there is no public API for this. Otherwise Node.js
+ * parses the remaining buffered input after the socket is destroyed, and retains those requests (possibly thousands)
+ * until the close event. An integration test fails if Node.js changes this field.
  */
 function stopParsing(socket: Socket): void {
   const { parser } = socket as Socket & { parser?: { onIncoming: () => number } | null };
@@ -149,7 +148,7 @@ export class HttpConnection {
 
   readonly #onResponseClose = (): void => {
     this.#exchange = null;
-    // After "Connection: close", the next response would get no socket and never emit the event that frees its memory.
+    // After "Connection: close", do not start another response. It would never emit "close", and so would leak memory.
     if (this.socket.destroyed || this.socket.writableEnded) return;
     const next = this.#queue.shift();
     if (next !== undefined) {

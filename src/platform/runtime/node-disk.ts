@@ -1,14 +1,15 @@
 /**
- * Implements the Disk port with positional reads and vectored writes. It completes partial writes, syncs each level of
- * a new directory, distinguishes descriptor or memory exhaustion from disk failure, and locks the data directory.
+ * Implements the Disk interface with Node.js positional reads and vectored writes. It completes partial writes, syncs
+ * each level of a new directory, and locks the data directory. File descriptor or memory exhaustion (a resource
+ * shortage) is retried instead of being treated as a disk failure.
  *
- * The lock is a Unix socket in the directory, because Node has no flock and PID files do not work across containers. A
- * socket that accepts no connections is stale and is renamed; if its holder turns out to be alive (two concurrent
- * starts), it is restored. Socket paths are limited to 108 bytes on Linux and 104 elsewhere, so long paths go through
- * /proc/self/fd.
+ * The lock is a Unix socket in the directory, because Node.js has no flock and PID files do not work across containers.
+ * A socket that accepts no connections is considered stale and is renamed. If a concurrently starting process turns out
+ * to be listening on the renamed socket, the rename is undone. Socket paths are limited to 108 bytes on Linux and 104
+ * elsewhere, so long paths go through /proc/self/fd.
  *
- * Volumes without Unix sockets (exFAT, SMB) or without directory fsync are rejected. Two nodes sharing a directory, or
- * a log file lost in a power failure, would lose data.
+ * Volumes without Unix sockets (exFAT, SMB) or without directory fsync are rejected. Data would be lost if two nodes
+ * shared a directory or if a log file disappeared in a power failure.
  */
 import { constants } from 'node:fs';
 import * as fs from 'node:fs/promises';
@@ -51,15 +52,15 @@ class NodeDiskFile implements DiskFile {
 
   async read(position: number, length: number): Promise<Buffer> {
     const buffer = Buffer.allocUnsafe(length);
-    let filled = 0;
-    while (filled < length) {
+    let bytesFilled = 0;
+    while (bytesFilled < length) {
       const { bytesRead } = await retryOnShortage(() =>
-        this.#handle.read(buffer, filled, length - filled, position + filled),
+        this.#handle.read(buffer, bytesFilled, length - bytesFilled, position + bytesFilled),
       );
       if (bytesRead === 0) break;
-      filled += bytesRead;
+      bytesFilled += bytesRead;
     }
-    return filled === length ? buffer : buffer.subarray(0, filled);
+    return bytesFilled === length ? buffer : buffer.subarray(0, bytesFilled);
   }
 
   async write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
@@ -73,8 +74,8 @@ class NodeDiskFile implements DiskFile {
   }
 
   /**
-   * Writes with O_DIRECT and returns the number of bytes written. Copying to the page cache would dominate the cost of
-   * a large body.
+   * Writes with O_DIRECT, because copying to the page cache would dominate the cost of writing a large object. Returns
+   * the number of bytes written.
    */
   async #writeDirect(position: number, chunks: readonly Uint8Array[]): Promise<number> {
     const directHandle = await (this.#directHandle ??= openDirect(this.#path));
@@ -98,7 +99,7 @@ class NodeDiskFile implements DiskFile {
   }
 
   sync(): Promise<void> {
-    return syncOnce(() => this.#handle.datasync());
+    return syncWithoutRetry(() => this.#handle.datasync());
   }
 
   truncate(length: number): Promise<void> {
@@ -123,7 +124,7 @@ async function openDirect(file: string): Promise<fs.FileHandle | null> {
 }
 
 /** Never retries: after a failed fsync the kernel may mark dirty pages clean, so a retry would falsely succeed. */
-async function syncOnce(sync: () => Promise<void>): Promise<void> {
+async function syncWithoutRetry(sync: () => Promise<void>): Promise<void> {
   try {
     await sync();
   } catch (error) {
@@ -188,7 +189,7 @@ export class NodeDisk implements Disk {
   async syncDirectory(directory: string): Promise<void> {
     const handle = await retryOnShortage(() => fs.open(directory, constants.O_RDONLY));
     try {
-      await syncOnce(() => handle.sync());
+      await syncWithoutRetry(() => handle.sync());
     } catch (error) {
       // Here EIO indicates a disk failure rather than an unsupported operation.
       if (getErrnoCode(error) === 'EIO' || !UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
@@ -246,7 +247,7 @@ function getSocketDirectory(directory: string, fd: number): string {
 /** Returns null if a running process holds the lock. */
 async function lockBySocket(directory: string, socketDir: string): Promise<net.Server | null> {
   try {
-    return (await listenOn(path.join(socketDir, LOCK_NAME))) ?? (await replaceStale(directory, socketDir));
+    return (await listenOn(path.join(socketDir, LOCK_NAME))) ?? (await replaceStaleLock(directory, socketDir));
   } catch (error) {
     if (!UNSUPPORTED_CODES.includes(getErrnoCode(error))) throw error;
     throw createUnsupportedVolumeError(directory, 'cannot be locked because it does not support Unix sockets', error);
@@ -300,7 +301,7 @@ function isListening(socket: string): Promise<boolean> {
 }
 
 /** Takes over the lock of a dead process. Returns null if the holder is alive. */
-async function replaceStale(directory: string, socketDir: string): Promise<net.Server | null> {
+async function replaceStaleLock(directory: string, socketDir: string): Promise<net.Server | null> {
   if (await isListening(path.join(socketDir, LOCK_NAME))) return null;
   const lockPath = path.join(directory, LOCK_NAME);
   const stalePath = path.join(directory, STALE_LOCK_NAME);

@@ -36,7 +36,7 @@ export function createConnectionPools({ dataConnectionsMax, bodyConnectionsMax }
  * Selects a pool. Requests with the same ordering key always use the same pool. Other requests use the
  * least loaded pool, preferring one with an open connection.
  */
-export function selectPool(request: PeerRequest, pools: PoolsByChannel, mayDial: boolean): ConnectionPool {
+export function selectPool(request: PeerRequest, pools: PoolsByChannel, canOpenConnection: boolean): ConnectionPool {
   const candidates = pools[getChannel(request.kind)];
   if (candidates.length === 1) return candidates[0];
   const orderingKey = getOrderingKey(request);
@@ -44,16 +44,16 @@ export function selectPool(request: PeerRequest, pools: PoolsByChannel, mayDial:
   if (orderedPool !== undefined) return orderedPool;
   let best: ConnectionPool | null = null;
   for (const pool of candidates) {
-    const isOpen = pool.connections.size > 0;
-    if (!isOpen && !mayDial) continue;
+    const hasConnection = pool.connections.size > 0;
+    if (!hasConnection && !canOpenConnection) continue;
     const loadDifference = best === null ? 1 : countCalls(best) - countCalls(pool);
-    if (loadDifference > 0 || (loadDifference === 0 && isOpen && best?.connections.size === 0)) best = pool;
+    if (loadDifference > 0 || (loadDifference === 0 && hasConnection && best?.connections.size === 0)) best = pool;
   }
   return best ?? candidates[0];
 }
 
 /**
- * Returns the ready connection with the fewest calls in flight, preferring one that is not busy. Null if none is ready.
+ * Returns the ready connection with the fewest calls in flight, or null. Connections that are not busy take precedence.
  */
 export function findLeastLoaded(pool: ConnectionPool): ClientConnection | null {
   let best: ClientConnection | null = null;

@@ -1,12 +1,14 @@
 /**
- * Manages the files that store large bodies, one file per body. BodyFileWriter writes them and BodyHandles reads them.
+ * Manages the files that store large bodies (object data), one file per body. BodyFileWriter writes them and
+ * BodyHandles reads them. A body is written to a staging file and moved to its final path on commit.
  *
- * The log (StoreState) determines which bodies are stored. A file is unlinked only after the record that removes its
- * last reference is durable (R7). Until the unlink completes, writers of the same body get `busy`, so that a new file
- * is never mistaken for the old one.
+ * The write-ahead log determines which bodies are stored. A file is unlinked only after the log record that removes its
+ * last reference is durable. Until the unlink completes, writers of the same body get `busy`, so that a new file is
+ * never mistaken for the old one.
  *
- * Orphans are unreferenced files, left for example by an interrupted transfer or a crash before the log record. They do
- * not count as stored. They are kept so that a transfer can resume, until the staging TTL expires or space runs low.
+ * Orphans are unreferenced files, left for example by an interrupted transfer or by a crash before the log record was
+ * written. They do not count as stored. They are kept so that a transfer can resume, until the staging TTL expires or
+ * space runs low.
  *
  * Source: protocol#body-files, R6, R7.
  */
@@ -32,7 +34,7 @@ export interface BodyFilesDeps {
   readonly onFailure: (error: unknown) => void;
   /** Called when a body is rejected for lack of space. */
   readonly onOutOfSpace: (detail: string) => void;
-  /** Drops expired staged bodies and returns those that have files. */
+  /** Expires staged bodies that were never committed. Returns the IDs of those whose files must be unlinked. */
   readonly dropExpired: () => readonly BodyId[];
 }
 
@@ -53,18 +55,18 @@ export class BodyFiles {
   readonly #deps: BodyFilesDeps;
   readonly #options: BodyFilesOptions;
   readonly #writers = new Map<BodyId, BodyFileWriter | null>();
-  readonly #unlinking = new Set<BodyId>();
+  readonly #unlinksInFlight = new Set<BodyId>();
   /**
    * Bodies that lost their last reference while a writer was open. Each is kept until the log record that removed the
    * reference is durable, because a crash before then would restore the reference.
    */
   readonly #pendingOrphans = new Map<BodyId, Promise<void>>();
   /** Quarantine moves in flight. Writers wait for them, so that a new, valid file is not quarantined by mistake. */
-  readonly #quarantining = new Map<BodyId, Promise<void>>();
+  readonly #quarantinesInFlight = new Map<BodyId, Promise<void>>();
   readonly #handles: BodyHandles;
-  /** Staged files with no writer and unreferenced body files, with the time each became an orphan. */
+  /** The time at which each orphan (an abandoned staging file or an unreferenced body file) was detected. */
   readonly #orphans = new Map<BodyId, MonotonicMs>();
-  readonly #background = new Set<Promise<unknown>>();
+  readonly #backgroundTasks = new Set<Promise<unknown>>();
   #gcTimer: Timer;
   #isClosed = false;
 
@@ -88,13 +90,14 @@ export class BodyFiles {
     onCommit: (size: number, sha256: string) => Promise<void>,
     isReferenced: () => boolean,
   ): Promise<BodyWriter | 'busy'> {
-    await this.#quarantining.get(bodyId);
+    await this.#quarantinesInFlight.get(bodyId);
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
-    if (this.#writers.has(bodyId) || this.#unlinking.has(bodyId) || this.#writers.size >= MAX_WRITERS) return 'busy';
+    if (this.#writers.has(bodyId) || this.#unlinksInFlight.has(bodyId) || this.#writers.size >= MAX_WRITERS)
+      return 'busy';
     this.#writers.set(bodyId, null);
-    const opening = this.#openWriter(bodyId, check, onCommit, isReferenced);
-    this.#runInBackground(opening);
-    return opening;
+    const writerPromise = this.#openWriter(bodyId, check, onCommit, isReferenced);
+    this.#runInBackground(writerPromise);
+    return writerPromise;
   }
 
   async #openWriter(
@@ -104,7 +107,7 @@ export class BodyFiles {
     isReferenced: () => boolean,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
-    // An unreferenced file may also exist at the final path. It must be collected along with the staged file.
+    // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
     let wasOrphan = false;
     try {
       await this.#ensureSpace(0);
@@ -121,11 +124,11 @@ export class BodyFiles {
             this.#handles.invalidate(bodyId);
             await onCommit(size, sha256);
           },
-          onReleased: (leftover) => {
+          onReleased: (partialFileAction) => {
             this.#writers.delete(bodyId);
             if (isReferenced()) {
-              if (leftover === 'keep') this.removeStaged([bodyId]);
-            } else if (leftover === 'keep' || wasOrphan) {
+              if (partialFileAction === 'keep') this.removeStaged([bodyId]);
+            } else if (partialFileAction === 'keep' || wasOrphan) {
               this.addOrphan(bodyId);
             }
           },
@@ -156,33 +159,33 @@ export class BodyFiles {
     return this.#handles.read(bodyId, offset, length);
   }
 
-  /** Unlinks the files of unreferenced bodies once `durable` resolves. */
-  unlink(bodyIds: readonly BodyId[], durable: Promise<void>): void {
+  /** Unlinks the files of unreferenced bodies once `whenDurable` resolves. */
+  unlink(bodyIds: readonly BodyId[], whenDurable: Promise<void>): void {
     for (const bodyId of bodyIds) {
-      if (this.#unlinking.has(bodyId)) continue;
+      if (this.#unlinksInFlight.has(bodyId)) continue;
       if (this.#writers.has(bodyId)) {
-        this.#orphanWhenDurable(bodyId, durable);
+        this.#orphanWhenDurable(bodyId, whenDurable);
         continue;
       }
-      this.#unlinking.add(bodyId);
+      this.#unlinksInFlight.add(bodyId);
       this.#handles.linger(bodyId);
       this.#runInBackground(
-        durable
+        whenDurable
           .then(() => this.#unlink(bodyId))
           .catch(() => undefined)
           .finally(() => {
-            this.#unlinking.delete(bodyId);
+            this.#unlinksInFlight.delete(bodyId);
           }),
       );
     }
   }
 
-  /** Marks the body as an orphan once `durable` resolves, unless its writer commits it first. */
-  #orphanWhenDurable(bodyId: BodyId, durable: Promise<void>): void {
-    this.#pendingOrphans.set(bodyId, durable);
+  /** Marks the body as an orphan once `whenDurable` resolves, unless an open writer commits the body first. */
+  #orphanWhenDurable(bodyId: BodyId, whenDurable: Promise<void>): void {
+    this.#pendingOrphans.set(bodyId, whenDurable);
     this.#runInBackground(
-      durable.then(() => {
-        if (this.#pendingOrphans.get(bodyId) !== durable) return;
+      whenDurable.then(() => {
+        if (this.#pendingOrphans.get(bodyId) !== whenDurable) return;
         this.#pendingOrphans.delete(bodyId);
         this.addOrphan(bodyId);
       }),
@@ -191,8 +194,8 @@ export class BodyFiles {
 
   /** Moves a corrupt file to the quarantine directory for inspection, freeing its path for a repaired replica. */
   quarantine(bodyId: BodyId): void {
-    if (this.#unlinking.has(bodyId) || this.#quarantining.has(bodyId)) return;
-    // The file is unreferenced, so the open writer replaces it or it is collected as an orphan.
+    if (this.#unlinksInFlight.has(bodyId) || this.#quarantinesInFlight.has(bodyId)) return;
+    // A writer is open for this body. Either the writer replaces the corrupt file, or the file is deleted as an orphan.
     if (this.#writers.has(bodyId)) return void this.addOrphan(bodyId);
     this.#handles.invalidate(bodyId);
     const move = quarantineBody(this.#deps.disk, this.#options.directory, bodyId)
@@ -201,9 +204,9 @@ export class BodyFiles {
         this.addOrphan(bodyId);
       })
       .finally(() => {
-        this.#quarantining.delete(bodyId);
+        this.#quarantinesInFlight.delete(bodyId);
       });
-    this.#quarantining.set(bodyId, move);
+    this.#quarantinesInFlight.set(bodyId, move);
     this.#runInBackground(move);
   }
 
@@ -215,14 +218,14 @@ export class BodyFiles {
   removeStaged(bodyIds: readonly BodyId[]): void {
     const { directory } = this.#options;
     for (const bodyId of bodyIds) {
-      this.#unlinking.add(bodyId);
+      this.#unlinksInFlight.add(bodyId);
       const remove = async (): Promise<void> => {
         for (const path of [stagedPath(directory, bodyId), checksumsPath(directory, bodyId)])
           await removeIfExists(this.#deps.disk, path);
       };
       this.#runInBackground(
         remove().finally(() => {
-          this.#unlinking.delete(bodyId);
+          this.#unlinksInFlight.delete(bodyId);
         }),
       );
     }
@@ -232,7 +235,7 @@ export class BodyFiles {
     this.#isClosed = true;
     this.#gcTimer.cancel();
     for (const writer of [...this.#writers.values()]) await writer?.abort('keep');
-    while (this.#background.size > 0) await Promise.all(this.#background);
+    while (this.#backgroundTasks.size > 0) await Promise.all(this.#backgroundTasks);
     await this.#handles.close();
   }
 
@@ -262,7 +265,7 @@ export class BodyFiles {
     for (const [bodyId, orphanedAt] of [...this.#orphans]) {
       if (elapsedMs(orphanedAt, clock.monotonicNow()) < minAgeMs || this.#isInUse(bodyId)) continue;
       this.#orphans.delete(bodyId);
-      this.#unlinking.add(bodyId);
+      this.#unlinksInFlight.add(bodyId);
       try {
         for (const path of [
           stagedPath(directory, bodyId),
@@ -274,13 +277,13 @@ export class BodyFiles {
         log.warn('Failed to remove a body file', { bodyId, error: String(error) });
         this.addOrphan(bodyId);
       } finally {
-        this.#unlinking.delete(bodyId);
+        this.#unlinksInFlight.delete(bodyId);
       }
     }
   }
 
   #isInUse(bodyId: BodyId): boolean {
-    return this.#writers.has(bodyId) || this.#unlinking.has(bodyId) || this.#pendingOrphans.has(bodyId);
+    return this.#writers.has(bodyId) || this.#unlinksInFlight.has(bodyId) || this.#pendingOrphans.has(bodyId);
   }
 
   /**
@@ -305,11 +308,11 @@ export class BodyFiles {
   }
 
   #runInBackground(work: Promise<unknown>): void {
-    const tracked: Promise<unknown> = work
+    const trackedTask: Promise<unknown> = work
       .catch(() => undefined)
       .finally(() => {
-        this.#background.delete(tracked);
+        this.#backgroundTasks.delete(trackedTask);
       });
-    this.#background.add(tracked);
+    this.#backgroundTasks.add(trackedTask);
   }
 }

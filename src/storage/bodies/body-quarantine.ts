@@ -1,5 +1,6 @@
 /**
- * Moves corrupt body files to `quarantine/<body ID>` for later inspection, so that a repaired replica can replace them.
+ * Moves corrupt object data files to `quarantine/<body ID>` for later inspection. This frees the original path for
+ * repair.
  *
  * Source: protocol#corruption.
  */

@@ -15,14 +15,14 @@ import { readIdentity, writeIdentity } from './identity-file.ts';
 import { SALT_BYTES } from '../log/log-format.ts';
 
 /**
- * Renews the identity, if a valid one exists. Disk errors propagate.
+ * Assigns a new node ID, if the directory has a valid identity file. Disk errors propagate.
  *
- * @param rejoin - Addresses (`host:port`) of the cluster members.
+ * @param memberAddresses - The `host:port` of each cluster member. Stored as `rejoin`.
  */
 export async function renewIdentity(
   deps: { readonly disk: Disk; readonly random: Random },
   directory: string,
-  rejoin: readonly string[],
+  memberAddresses: readonly string[],
 ): Promise<void> {
   const { disk, random } = deps;
   const existing = await readIdentity(disk, directory);
@@ -37,6 +37,6 @@ export async function renewIdentity(
     logSalt: random.hex(SALT_BYTES),
     logName: `log-${nodeId}`,
     hasLog: false,
-    rejoin,
+    rejoin: memberAddresses,
   });
 }

@@ -1,6 +1,6 @@
 /**
- * Validates the committed render in k8s/base against the Kubernetes schema and the node settings, and checks its
- * cross-references.
+ * Validates the rendered manifests in k8s/base against the Kubernetes schema and the node settings, and checks the
+ * references between them.
  */
 import { describe, expect, test } from '@jest/globals';
 import path from 'node:path';
@@ -76,8 +76,8 @@ const getManifest = <T extends Manifest>(kind: string, name: string): T => {
   return match as T;
 };
 const statefulSet = getManifest<StatefulSet>('StatefulSet', 'dht');
-const headless = getManifest<Service>('Service', 'dht-headless');
-const client = getManifest<Service>('Service', 'dht');
+const headlessService = getManifest<Service>('Service', 'dht-headless');
+const clientService = getManifest<Service>('Service', 'dht');
 const pod = statefulSet.spec.template.spec;
 const [container] = pod.containers;
 const isSubset = (part: Readonly<Record<string, string>>, whole: Readonly<Record<string, string>>): boolean =>
@@ -89,14 +89,17 @@ test('all manifests match the Kubernetes schema', () => {
 });
 
 test('schema validation detects injected errors', () => {
-  const invalid = { ...statefulSet, spec: { ...statefulSet.spec, replicas: 'three', podManagmentPolicy: 'Parallel' } };
-  expect(validateManifest(invalid)).toEqual([
+  const invalidManifest = {
+    ...statefulSet,
+    spec: { ...statefulSet.spec, replicas: 'three', podManagmentPolicy: 'Parallel' },
+  };
+  expect(validateManifest(invalidManifest)).toEqual([
     'StatefulSet.spec.replicas: expected number, got "three"',
     'StatefulSet.spec.podManagmentPolicy: unknown field',
   ]);
-  expect(validateManifest({ ...headless, spec: { ...headless.spec, ports: [{ port: 80, targetport: 'x' }] } })).toEqual(
-    ['Service.spec.ports[0].targetport: unknown field'],
-  );
+  expect(
+    validateManifest({ ...headlessService, spec: { ...headlessService.spec, ports: [{ port: 80, targetport: 'x' }] } }),
+  ).toEqual(['Service.spec.ports[0].targetport: unknown field']);
 });
 
 test('the production NetworkPolicy matches the Kubernetes schema', () => {
@@ -107,31 +110,36 @@ test('the production NetworkPolicy matches the Kubernetes schema', () => {
 describe('cross-references', () => {
   test('selectors match the pods and use only version-independent labels', () => {
     const { labels } = statefulSet.spec.template.metadata;
-    for (const selector of [statefulSet.spec.selector.matchLabels, headless.spec.selector, client.spec.selector])
+    for (const selector of [
+      statefulSet.spec.selector.matchLabels,
+      headlessService.spec.selector,
+      clientService.spec.selector,
+    ])
       expect(isSubset(selector, labels)).toBe(true);
-    for (const immutable of [
+    for (const immutableLabels of [
       statefulSet.spec.selector.matchLabels,
       labels,
       ...statefulSet.spec.volumeClaimTemplates.map(({ metadata }) => metadata.labels),
     ]) {
-      expect(Object.keys(immutable).filter((label) => /version|chart/.test(label))).toEqual([]);
+      expect(Object.keys(immutableLabels).filter((label) => /version|chart/.test(label))).toEqual([]);
     }
   });
 
   test('the StatefulSet uses the headless Service, which publishes unready pods', () => {
-    expect(statefulSet.spec.serviceName).toBe(headless.metadata.name);
+    expect(statefulSet.spec.serviceName).toBe(headlessService.metadata.name);
     expect([
-      headless.spec.clusterIP,
-      headless.spec.publishNotReadyAddresses,
-      client.spec.publishNotReadyAddresses,
+      headlessService.spec.clusterIP,
+      headlessService.spec.publishNotReadyAddresses,
+      clientService.spec.publishNotReadyAddresses,
     ]).toEqual(['None', true, undefined]);
     expect(statefulSet.spec.podManagementPolicy).toBe('Parallel');
   });
 
   test('Services target named container ports, and the client Service omits the admin port', () => {
     const names = container.ports.map(({ name }) => name);
-    for (const { targetPort } of [...headless.spec.ports, ...client.spec.ports]) expect(names).toContain(targetPort);
-    expect(client.spec.ports.map(({ name }) => name)).toEqual(['http', 'console']);
+    for (const { targetPort } of [...headlessService.spec.ports, ...clientService.spec.ports])
+      expect(names).toContain(targetPort);
+    expect(clientService.spec.ports.map(({ name }) => name)).toEqual(['http', 'console']);
     for (const name of names) expect(name.length).toBeLessThanOrEqual(15);
   });
 
@@ -161,11 +169,11 @@ describe('node configuration', () => {
   );
 
   test('all environment variables are recognized and form valid settings', () => {
-    const known = new Set<string>([
+    const knownVariables = new Set<string>([
       ...Object.values(SETTINGS).map(({ environment: name }) => name),
       ...COMMAND_LINE_ENVIRONMENT,
     ]);
-    for (const { name } of container.env) if (name.startsWith('DHT_')) expect(known).toContain(name);
+    for (const { name } of container.env) if (name.startsWith('DHT_')) expect(knownVariables).toContain(name);
     const outcome = parseSettings([], environment);
     expect(outcome.kind === 'invalid' ? outcome.message : outcome.kind).toBe('settings');
   });
@@ -201,14 +209,14 @@ describe('node configuration', () => {
 
 test('the Role grants exactly the API calls that the node makes', () => {
   const { rules } = getManifest<Role>('Role', 'dht');
-  const allowed = rules
+  const allowedCalls = rules
     .flatMap(({ resources, verbs }) => resources.flatMap((resource) => verbs.map((verb) => `${resource} ${verb}`)))
     .sort();
   const source = readText(path.join(ROOT, 'src/platform/kubernetes/kubernetes-cluster-info.ts'));
   const apiCalls = [...source.matchAll(/#call\('(\w+)', '(\w+)'/g)].map(
     ([, resource, verb]) => `${resource ?? ''} ${verb ?? ''}`,
   );
-  expect([...new Set(apiCalls)].sort()).toEqual(allowed);
+  expect([...new Set(apiCalls)].sort()).toEqual(allowedCalls);
   expect(rules.filter(({ resourceNames }) => resourceNames?.length !== 1)).toMatchObject([
     { resources: ['persistentvolumeclaims'], verbs: ['list'] },
   ]);
@@ -231,7 +239,7 @@ test('the pod meets the restricted Pod Security Standard', () => {
     capabilities: { drop: ['ALL'] },
   });
   expect(pod.enableServiceLinks).toBe(false);
-  // Keeps the node from being PID 1, which would ignore SIGTERM until its handler is installed.
+  // With a shared process namespace, the node is not PID 1. PID 1 ignores SIGTERM until it installs a handler.
   expect(pod.shareProcessNamespace).toBe(true);
   expect(Object.keys(container.resources.limits)).toEqual(['memory']);
   const text = readText(BASE);
@@ -265,8 +273,8 @@ test('the chart defaults to the local image tag used in the documentation', () =
 test('the image runs as non-root and the build context is an allowlist', () => {
   const dockerfile = readText(path.join(ROOT, 'Dockerfile'));
   expect(dockerfile).toMatch(/^USER 10001:0$/m);
-  const ignored = readText(path.join(ROOT, '.dockerignore')).split('\n');
-  expect(ignored[0]).toBe('*');
-  for (const line of ignored.filter((entry) => entry.startsWith('!')))
+  const ignoreLines = readText(path.join(ROOT, '.dockerignore')).split('\n');
+  expect(ignoreLines[0]).toBe('*');
+  for (const line of ignoreLines.filter((entry) => entry.startsWith('!')))
     expect(readdirSync(ROOT)).toContain(line.slice(1));
 });

@@ -32,7 +32,7 @@ export async function scrapeMetric(url: string, name: string, labels = ''): Prom
 export interface WatchResult {
   /** Unavailable token ranges at each scrape, summed over the pods. */
   readonly unavailable: readonly number[];
-  /** Each stable layout observed, in epoch order. */
+  /** Each cluster layout observed while no rebalance was running, oldest first. */
   readonly stable: readonly RingView[];
   /** Bytes streamed since the watch started, including by pods that have since terminated. */
   readonly movedBytes: number;
@@ -42,10 +42,10 @@ export class RingWatch {
   readonly #client: KubeClient;
   readonly #release: string;
   #isRunning = true;
-  readonly #unavailable: number[] = [];
-  readonly #stable: RingView[] = [];
-  readonly #movedBefore = new Map<string, number>();
-  readonly #movedNow = new Map<string, number>();
+  readonly #unavailableRangeCounts: number[] = [];
+  readonly #stableLayouts: RingView[] = [];
+  readonly #initialStreamedBytesByPod = new Map<string, number>();
+  readonly #streamedBytesByPod = new Map<string, number>();
   readonly #loops: readonly Promise<void>[];
 
   private constructor(client: KubeClient, release: string) {
@@ -57,7 +57,7 @@ export class RingWatch {
   static async start(client: KubeClient, release: string): Promise<RingWatch> {
     const watch = new RingWatch(client, release);
     await watch.#scrape();
-    for (const [uid, bytes] of watch.#movedNow) watch.#movedBefore.set(uid, bytes);
+    for (const [uid, bytes] of watch.#streamedBytesByPod) watch.#initialStreamedBytesByPod.set(uid, bytes);
     return watch;
   }
 
@@ -66,11 +66,11 @@ export class RingWatch {
     await Promise.all(this.#loops);
     await this.#scrape();
     await this.#pollLayout();
-    const movedBytes = [...this.#movedNow].reduce(
-      (sum, [uid, bytes]) => sum + bytes - (this.#movedBefore.get(uid) ?? 0),
+    const movedBytes = [...this.#streamedBytesByPod].reduce(
+      (sum, [uid, bytes]) => sum + bytes - (this.#initialStreamedBytesByPod.get(uid) ?? 0),
       0,
     );
-    return { unavailable: this.#unavailable, stable: this.#stable, movedBytes };
+    return { unavailable: this.#unavailableRangeCounts, stable: this.#stableLayouts, movedBytes };
   }
 
   async #repeat(delayMs: number, run: () => Promise<void>): Promise<void> {
@@ -88,15 +88,16 @@ export class RingWatch {
     for (const { ip, uid } of pods) {
       unavailable += (await scrapeMetric(adminUrl(ip), 'dht_ring_ranges', 'status="unavailable"')) ?? 0;
       const streamedBytes = await scrapeMetric(adminUrl(ip), 'dht_rebalance_transferred_bytes_total', 'direction="in"');
-      if (streamedBytes !== null) this.#movedNow.set(uid, streamedBytes);
+      if (streamedBytes !== null) this.#streamedBytesByPod.set(uid, streamedBytes);
     }
-    this.#unavailable.push(unavailable);
+    this.#unavailableRangeCounts.push(unavailable);
   }
 
   async #pollLayout(): Promise<void> {
-    const first = (await this.#client.listPods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
-    if (first === undefined) return;
-    const ring = await fetchAdminJson<RingView>(first.ip, '/v1/ring');
-    if (ring.phase === 'stable' && ring.epoch > (this.#stable.at(-1)?.epoch ?? 0)) this.#stable.push(ring);
+    const readyPod = (await this.#client.listPods(this.#release)).find(({ ip, isReady }) => ip !== '' && isReady);
+    if (readyPod === undefined) return;
+    const ring = await fetchAdminJson<RingView>(readyPod.ip, '/v1/ring');
+    if (ring.phase === 'stable' && ring.epoch > (this.#stableLayouts.at(-1)?.epoch ?? 0))
+      this.#stableLayouts.push(ring);
   }
 }

@@ -10,8 +10,8 @@ import { runLocally } from './local-run.ts';
 import { summarizeRun, renderChaosReport, type ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
 
-const HEALTHY_TIMEOUT_MS = 180_000;
-const BUSY_HEALTHY_TIMEOUT_MS = 600_000;
+const RECOVERY_TIMEOUT_MS = 180_000;
+const BUSY_HOST_RECOVERY_TIMEOUT_MS = 600_000;
 
 const USAGE = `Usage: npm run chaos -- --scenario NAME [OPTION...]
        npm run chaos -- --all | --short | --list
@@ -57,7 +57,7 @@ if (values.list) {
   console.log('\nScenario 23, a crash at every disk operation, is simulated in test/integration/crash.');
   process.exit(0);
 }
-const selected: Scenario[] = values.all
+const selectedScenarios: Scenario[] = values.all
   ? [...SCENARIOS]
   : values.short
     ? SCENARIOS.filter(({ isShort }) => isShort)
@@ -69,7 +69,7 @@ const selected: Scenario[] = values.all
         }
         return scenario;
       });
-if (selected.length === 0) {
+if (selectedScenarios.length === 0) {
   console.error('Specify --scenario NAME, --short or --all; see --list.');
   process.exit(2);
 }
@@ -80,7 +80,7 @@ const startedAt = new Date().toISOString();
 const results: ScenarioResult[] = [];
 for (let round = 0; round < Number(values.times); round++) {
   const seed = Number(values.seed) + round;
-  for (const scenario of selected) {
+  for (const scenario of selectedScenarios) {
     console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
     const result = await runLocally(scenario, {
       api,
@@ -90,7 +90,7 @@ for (let round = 0; round < Number(values.times); round++) {
       print: (line) => {
         console.log(line);
       },
-      healthyTimeoutMs: values.busy ? BUSY_HEALTHY_TIMEOUT_MS : HEALTHY_TIMEOUT_MS,
+      healthyTimeoutMs: values.busy ? BUSY_HOST_RECOVERY_TIMEOUT_MS : RECOVERY_TIMEOUT_MS,
       enforcesTiming: !values.busy,
     });
     results.push(result);

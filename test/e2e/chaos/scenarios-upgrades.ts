@@ -1,4 +1,4 @@
-/** Scenarios 25 and 29: rolling upgrades, certificate renewal and cluster secret rotation under load. */
+/** Chaos scenarios for rolling upgrades, certificate renewal and cluster secret rotation under load. */
 import { connect } from 'node:tls';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import type { ChaosRing } from './chaos-ring.ts';
@@ -19,11 +19,11 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
     number: 25,
     name: 'mixed-versions',
     description:
-      'a rolling upgrade that is rolled back halfway and repeated; every operation works through every node of ' +
-      'the mixed cluster',
+      'a rolling upgrade that is rolled back halfway and then repeated; every node serves all operations while ' +
+      'versions are mixed',
     replicas: 3,
     needs: ['versions'],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       const { min: oldVersion, max: newVersion } = PROTOCOL_VERSIONS;
       for (const [phase, steps] of [
         [
@@ -57,20 +57,20 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
           async () => {
             for (const [ordinal, version] of steps) {
               context.note(`node ${ordinal} restarts with version ${version}`);
-              await ring.setProtocolVersion(ordinal, version);
-              await ring.restart(ordinal);
-              await ring.waitUntilReady([ordinal], READY_TIMEOUT_MS);
-              const reportedVersion = (await ring.nodes[ordinal]?.view())?.protocolMax;
+              await cluster.setProtocolVersion(ordinal, version);
+              await cluster.restart(ordinal);
+              await cluster.waitUntilReady([ordinal], READY_TIMEOUT_MS);
+              const reportedVersion = (await cluster.nodes[ordinal]?.view())?.protocolMax;
               if (reportedVersion !== version)
                 context.fail(`node ${ordinal} reports version ${reportedVersion ?? 'none'}, expected ${version}`);
-              await checkOperations(ring, context, `with node ${ordinal} at version ${version}`);
+              await checkOperations(cluster, context, `with node ${ordinal} at version ${version}`);
             }
           },
           LOOSE_LIMITS,
         );
       }
-      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-      context.report(`healthy ${(ms / 1000).toFixed(1)} s after the last upgrade`);
+      const recoveryMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      context.report(`healthy ${(recoveryMs / 1000).toFixed(1)} s after the last upgrade`);
     },
   },
   {
@@ -79,23 +79,23 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
     description: 'replaces the gateway certificate and then its key; no handshake fails and no process restarts',
     replicas: 3,
     needs: ['certificate'],
-    steps: async (ring, context) => {
-      const before = await fetchFingerprints(ring);
+    steps: async (cluster, context) => {
+      const oldFingerprints = await fetchFingerprints(cluster);
       await context.observe(
         'certificate renewal',
         async () => {
           for (const step of CERTIFICATE_STEPS) {
             context.note(`certificate step on all nodes: ${step}`);
-            for (const { ordinal } of ring.nodes) await ring.replaceCertificate(ordinal, step);
+            for (const { ordinal } of cluster.nodes) await cluster.replaceCertificate(ordinal, step);
             await context.sleep(CERTIFICATE_STEP_MS);
           }
           const deadline = performance.now() + RELOAD_TIMEOUT_MS;
-          let current = await fetchFingerprints(ring);
-          while (current.some((fingerprint, i) => fingerprint === before[i]) && performance.now() < deadline) {
+          let current = await fetchFingerprints(cluster);
+          while (current.some((fingerprint, i) => fingerprint === oldFingerprints[i]) && performance.now() < deadline) {
             await context.sleep(250);
-            current = await fetchFingerprints(ring);
+            current = await fetchFingerprints(cluster);
           }
-          if (current.some((fingerprint, i) => fingerprint === before[i]))
+          if (current.some((fingerprint, i) => fingerprint === oldFingerprints[i]))
             context.fail(`a node still serves the old certificate ${RELOAD_TIMEOUT_MS} ms after the renewal`);
         },
         { ...STRICT_LIMITS, maxErrorRate: 0 },
@@ -108,20 +108,20 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
     description: 'rotates the cluster secret in three rolling restarts; no handshake is rejected',
     replicas: 3,
     needs: ['secret'],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       for (const step of SECRET_STEPS) {
         await context.observe(
           `secret: ${step}`,
           async () => {
             context.note(`the secret is ${step}`);
-            await ring.rotateSecret(step);
-            for (const { ordinal } of ring.nodes) {
-              await checkNoRejectedHandshakes(ring, context, step);
-              await ring.restart(ordinal);
-              await ring.waitUntilReady([ordinal], READY_TIMEOUT_MS);
+            await cluster.rotateSecret(step);
+            for (const { ordinal } of cluster.nodes) {
+              await checkNoRejectedHandshakes(cluster, context, step);
+              await cluster.restart(ordinal);
+              await cluster.waitUntilReady([ordinal], READY_TIMEOUT_MS);
             }
-            await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-            await checkNoRejectedHandshakes(ring, context, step);
+            await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+            await checkNoRejectedHandshakes(cluster, context, step);
           },
           LOOSE_LIMITS,
         );
@@ -131,10 +131,10 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
 ];
 
 /** Writes a key through each node, reads it through all nodes, and deletes it through another node. */
-async function checkOperations(ring: ChaosRing, context: ScenarioContext, label: string): Promise<void> {
-  const { nodes } = ring;
+async function checkOperations(cluster: ChaosRing, context: ScenarioContext, label: string): Promise<void> {
+  const { nodes } = cluster;
   const key = (i: number): string => `mixed/${i}`;
-  const call = async (
+  const sendRequest = async (
     i: number,
     j: number,
     method: string,
@@ -153,21 +153,21 @@ async function checkOperations(ring: ChaosRing, context: ScenarioContext, label:
     return text;
   };
   const indexes = nodes.map((_, i) => i);
-  for (const i of indexes) await call(i, i, 'PUT', [200, 201], `${label}, ${i}`);
+  for (const i of indexes) await sendRequest(i, i, 'PUT', [200, 201], `${label}, ${i}`);
   for (const i of indexes) {
     for (const j of indexes) {
-      const text = await call(i, j, 'GET', [200]);
+      const text = await sendRequest(i, j, 'GET', [200]);
       if (text !== `${label}, ${j}`) context.fail(`${label}: ${key(j)} through node ${i} is "${text.slice(0, 200)}"`);
     }
   }
-  for (const i of indexes) await call(i, (i + 1) % nodes.length, 'DELETE', [200, 204]);
-  for (const i of indexes) for (const j of indexes) await call(i, j, 'GET', [404]);
+  for (const i of indexes) await sendRequest(i, (i + 1) % nodes.length, 'DELETE', [200, 204]);
+  for (const i of indexes) for (const j of indexes) await sendRequest(i, j, 'GET', [404]);
 }
 
 /** Returns the fingerprint of the certificate that each gateway serves. */
-function fetchFingerprints(ring: ChaosRing): Promise<readonly string[]> {
+function fetchFingerprints(cluster: ChaosRing): Promise<readonly string[]> {
   return Promise.all(
-    ring.nodes.map(
+    cluster.nodes.map(
       ({ url }) =>
         new Promise<string>((resolve, reject) => {
           const { hostname, port } = new URL(url);
@@ -181,8 +181,8 @@ function fetchFingerprints(ring: ChaosRing): Promise<readonly string[]> {
   );
 }
 
-async function checkNoRejectedHandshakes(ring: ChaosRing, context: ScenarioContext, step: string): Promise<void> {
-  for (const node of ring.nodes) {
+async function checkNoRejectedHandshakes(cluster: ChaosRing, context: ScenarioContext, step: string): Promise<void> {
+  for (const node of cluster.nodes) {
     const rejections = await node.metric('dht_peer_handshake_failures_total', 'reason="auth"');
     if (rejections !== 0) context.fail(`${step}: ${node.name} rejected ${rejections ?? 'unknown'} handshakes`);
   }

@@ -16,7 +16,7 @@ describeWithBrowser('console users', () => {
 
   afterAll(() => fixture.stop());
 
-  test('a user with a bucket grant sees that bucket, and not the Users view that the admin left open', async () => {
+  test("a user with a bucket grant sees that bucket and cannot open the admin's Users view", async () => {
     await createBucket(page, 'photos');
     await page.getByRole('link', { name: 'Users' }).click();
     await page.getByRole('button', { name: 'Create user' }).click();
@@ -38,7 +38,7 @@ describeWithBrowser('console users', () => {
     expect(await page.getByRole('button', { name: 'Create user' }).count()).toBe(0);
   });
 
-  test('a sign-in link works in an open console and is removed from the URL', async () => {
+  test('a sign-in link works while the console is already loaded, and is removed from the URL', async () => {
     const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
     const response = await fetch(`${fixture.ring.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
     const { path: link } = (await response.json()) as { path: string };

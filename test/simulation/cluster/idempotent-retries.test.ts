@@ -1,7 +1,7 @@
 /**
- * Tests the Idempotency-Key guarantees. Replicas keep a bounded history of each object's recent writes. A retried write
- * returns its original result while it is in that history. After that, the retry returns "unknown" if its idempotency
- * key has a timestamp, and is applied again if it has none.
+ * Tests the Idempotency-Key guarantees. Replicas keep a bounded history of each object's recent writes. While a write
+ * is in that history, a retry returns the original result. After the write is evicted, a retry returns "unknown" if the
+ * idempotency key contains a timestamp. Without a timestamp, the retry is applied as a new write.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -14,7 +14,7 @@ import { Scenario } from '../../support/scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const RETRIED_OP_ID = 'a'.repeat(32) as OpId;
-/** Number of recent writes stored in each record. Replicas cache more in memory until they restart. */
+/** Number of recent writes persisted with each object. Replicas keep a longer history in memory until they restart. */
 const RECORD_HISTORY_LENGTH = 8;
 const UNCONDITIONAL: WriteCondition = { kind: 'none' };
 const IF_ABSENT: WriteCondition = { kind: 'absent' };

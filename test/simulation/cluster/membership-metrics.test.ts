@@ -7,29 +7,29 @@ import { METERED_NAMES, MeteredRing } from '../../support/metered-ring.ts';
 /** Time for a failed node to become suspect (`SUSPECT_MS`) and then be declared down (`DOWN_MS`). */
 const SUSPECT_MS = 4_000;
 const DOWN_MS = 12_000;
-const DETECTOR = 'dht_failure_detector';
+const DETECTOR_PREFIX = 'dht_failure_detector';
 
 describe('a healthy cluster', () => {
   test('counts acknowledged probes and gossip traffic, and raises no suspicions', async () => {
     const cluster = new MeteredRing();
     await cluster.run(async ([a]) => {
-      const value = (name: string, labels: Labels = {}): number => cluster.value(a, name, labels);
+      const readMetric = (name: string, labels: Labels = {}): number => cluster.value(a, name, labels);
       const before = {
-        acks: value(`${DETECTOR}_probes_total`, { kind: 'direct', result: 'ack' }),
-        bytes: value('dht_gossip_bytes_total', { direction: 'in' }),
+        acks: readMetric(`${DETECTOR_PREFIX}_probes_total`, { kind: 'direct', result: 'ack' }),
+        bytes: readMetric('dht_gossip_bytes_total', { direction: 'in' }),
       };
       await cluster.scenario.sleep(5_000);
-      const acks = value(`${DETECTOR}_probes_total`, { kind: 'direct', result: 'ack' });
+      const acks = readMetric(`${DETECTOR_PREFIX}_probes_total`, { kind: 'direct', result: 'ack' });
       // Two peers, each pinged every 500 ms.
       expect(acks - before.acks).toBeGreaterThanOrEqual(18);
       expect(acks - before.acks).toBeLessThanOrEqual(22);
-      expect(value(`${DETECTOR}_probe_duration_seconds`, { kind: 'direct' })).toBe(acks);
+      expect(readMetric(`${DETECTOR_PREFIX}_probe_duration_seconds`, { kind: 'direct' })).toBe(acks);
       for (const direction of ['in', 'out']) {
         for (const type of ['ping', 'ping-reply'])
-          expect(value('dht_gossip_messages_total', { direction, type })).toBeGreaterThanOrEqual(acks - 2);
-        expect(value('dht_gossip_messages_total', { direction, type: 'prepare' })).toBe(0);
+          expect(readMetric('dht_gossip_messages_total', { direction, type })).toBeGreaterThanOrEqual(acks - 2);
+        expect(readMetric('dht_gossip_messages_total', { direction, type: 'prepare' })).toBe(0);
       }
-      expect(value('dht_gossip_bytes_total', { direction: 'in' }) - before.bytes).toBeGreaterThan(20 * 100);
+      expect(readMetric('dht_gossip_bytes_total', { direction: 'in' }) - before.bytes).toBeGreaterThan(20 * 100);
       for (const name of [
         'suspicions_total',
         'refutations_total',
@@ -37,16 +37,16 @@ describe('a healthy cluster', () => {
         'detection_duration_seconds',
         'local_health_score',
       ])
-        expect([name, value(`${DETECTOR}_${name}`)]).toEqual([name, 0]);
-      expect(value('dht_gossip_queue_messages')).toBe(0);
+        expect([name, readMetric(`${DETECTOR_PREFIX}_${name}`)]).toEqual([name, 0]);
+      expect(readMetric('dht_gossip_queue_messages')).toBe(0);
     });
   });
 
   test('reports the same ring checksum on all nodes, and a new one after a layout change', async () => {
     const cluster = new MeteredRing();
     await cluster.run(async (nodes) => {
-      const checksums = (): readonly number[] => nodes.map((node) => cluster.value(node, 'dht_ring_checksum'));
-      const [first = 0, ...others] = checksums();
+      const readChecksums = (): readonly number[] => nodes.map((node) => cluster.value(node, 'dht_ring_checksum'));
+      const [first = 0, ...others] = readChecksums();
       expect(first).toBeGreaterThan(0);
       expect(others).toEqual([first, first]);
       expect(cluster.value(nodes[0], 'dht_ring_tokens')).toBe(1);
@@ -56,7 +56,7 @@ describe('a healthy cluster', () => {
       expect(cluster.value(nodes[0], 'dht_ring_last_change_timestamp_seconds')).toBe(changedAt);
       cluster.scenario.add('d:1', METERED_NAMES, 1);
       await cluster.scenario.waitUntilQuiescent();
-      const [second, ...rest] = checksums();
+      const [second, ...rest] = readChecksums();
       expect(second).not.toBe(first);
       expect(rest).toEqual([second, second]);
       expect(cluster.value(nodes[0], 'dht_ring_last_change_timestamp_seconds')).toBeGreaterThan(changedAt + 5);
@@ -66,17 +66,17 @@ describe('a healthy cluster', () => {
   test('counts join attempts by result', async () => {
     const cluster = new MeteredRing();
     await cluster.run(async ([a]) => {
-      const attempts = (node: SimNode): readonly number[] =>
+      const readJoinAttempts = (node: SimNode): readonly number[] =>
         ['ok', 'no_ring', 'rejected', 'unreachable'].map((result) =>
           cluster.value(node, 'dht_ring_join_attempts_total', { result }),
         );
-      expect(attempts(a)[0]).toBe(1);
-      expect(attempts(a)[1]).toBeGreaterThan(0);
+      expect(readJoinAttempts(a)[0]).toBe(1);
+      expect(readJoinAttempts(a)[1]).toBeGreaterThan(0);
       expect(cluster.value(a, 'dht_ring_join_duration_seconds')).toBe(1);
       const d = cluster.scenario.add('d:1', ['absent:1', 'a:1'], 1);
       await cluster.scenario.waitUntilQuiescent();
-      expect(attempts(d).slice(0, 3)).toEqual([1, 0, 0]);
-      expect(attempts(d)[3]).toBeGreaterThan(0);
+      expect(readJoinAttempts(d).slice(0, 3)).toEqual([1, 0, 0]);
+      expect(readJoinAttempts(d)[3]).toBeGreaterThan(0);
       expect(cluster.value(d, 'dht_ring_join_duration_seconds')).toBe(1);
       await cluster.scenario.sleep(3_000);
       expect(cluster.value(d, 'dht_ring_join_duration_seconds')).toBe(1);
@@ -88,30 +88,30 @@ describe('a crashed member', () => {
   test('is suspected and then marked down, and its restart is not counted as a refutation', async () => {
     const cluster = new MeteredRing();
     await cluster.run(async ([a, b, c]) => {
-      // Detection time is measured from the last contact, so let one happen first.
+      // Detection time is measured from the last contact, so wait for a successful ping first.
       await cluster.scenario.sleep(1_000);
       c.crash();
       await cluster.scenario.sleep(SUSPECT_MS);
       for (const node of [a, b]) {
-        expect(cluster.value(node, `${DETECTOR}_detection_duration_seconds`)).toBe(1);
-        expect(cluster.value(node, `${DETECTOR}_suspicions_total`)).toBe(1);
+        expect(cluster.value(node, `${DETECTOR_PREFIX}_detection_duration_seconds`)).toBe(1);
+        expect(cluster.value(node, `${DETECTOR_PREFIX}_suspicions_total`)).toBe(1);
         expect(cluster.value(node, 'dht_peer_suspicion_level', { peer: cluster.nodeId(node === a ? b : a) })).toBe(0);
       }
       const failedProbes = ['timeout', 'error'].map((result) =>
-        cluster.value(a, `${DETECTOR}_probes_total`, { kind: 'direct', result }),
+        cluster.value(a, `${DETECTOR_PREFIX}_probes_total`, { kind: 'direct', result }),
       );
       expect(failedProbes.reduce((sum, count) => sum + count)).toBeGreaterThanOrEqual(3);
       expect(
-        cluster.value(a, `${DETECTOR}_probes_total`, { kind: 'indirect', result: 'timeout' }) +
-          cluster.value(b, `${DETECTOR}_probes_total`, { kind: 'indirect', result: 'timeout' }),
+        cluster.value(a, `${DETECTOR_PREFIX}_probes_total`, { kind: 'indirect', result: 'timeout' }) +
+          cluster.value(b, `${DETECTOR_PREFIX}_probes_total`, { kind: 'indirect', result: 'timeout' }),
       ).toBeGreaterThan(0);
       await cluster.scenario.sleep(DOWN_MS);
-      for (const node of [a, b]) expect(cluster.value(node, `${DETECTOR}_down_total`)).toBe(1);
+      for (const node of [a, b]) expect(cluster.value(node, `${DETECTOR_PREFIX}_down_total`)).toBe(1);
       c.start();
       await cluster.scenario.waitUntilQuiescent();
       await cluster.scenario.sleep(1_000);
       for (const node of [a, b]) {
-        expect(cluster.value(node, `${DETECTOR}_refutations_total`)).toBe(0);
+        expect(cluster.value(node, `${DETECTOR_PREFIX}_refutations_total`)).toBe(0);
         expect(cluster.value(node, 'dht_peer_suspicion_level', { peer: cluster.nodeId(c) })).toBe(0);
       }
     });
@@ -121,16 +121,16 @@ describe('a crashed member', () => {
     const cluster = new MeteredRing();
     await cluster.run(async ([a, b, c]) => {
       const peer = cluster.nodeId(c);
-      const contact = (): number => cluster.value(a, 'dht_peer_last_contact_timestamp_seconds', { peer });
-      const initialContact = contact();
+      const readLastContact = (): number => cluster.value(a, 'dht_peer_last_contact_timestamp_seconds', { peer });
+      const initialContact = readLastContact();
       await cluster.scenario.sleep(2_000);
-      expect(contact()).toBeGreaterThan(initialContact + 1);
+      expect(readLastContact()).toBeGreaterThan(initialContact + 1);
       c.crash();
       await cluster.scenario.sleep(SUSPECT_MS);
-      const lastContact = contact();
+      const lastContact = readLastContact();
       expect(cluster.value(a, 'dht_peer_suspicion_level', { peer })).toBe(1);
       await cluster.scenario.sleep(DOWN_MS);
-      expect(contact()).toBe(lastContact);
+      expect(readLastContact()).toBe(lastContact);
       expect(cluster.value(a, 'dht_peer_suspicion_level', { peer })).toBe(2);
       expect(cluster.value(b, 'dht_peer_suspicion_level', { peer: cluster.nodeId(a) })).toBe(0);
     });
@@ -144,8 +144,8 @@ test('a graceful shutdown is not counted as a failure', async () => {
     await c.stop();
     await cluster.scenario.sleep(SUSPECT_MS);
     for (const node of [a, b]) {
-      expect(cluster.value(node, `${DETECTOR}_detection_duration_seconds`)).toBe(0);
-      expect(cluster.value(node, `${DETECTOR}_suspicions_total`)).toBe(0);
+      expect(cluster.value(node, `${DETECTOR_PREFIX}_detection_duration_seconds`)).toBe(0);
+      expect(cluster.value(node, `${DETECTOR_PREFIX}_suspicions_total`)).toBe(0);
     }
   });
 });
@@ -154,7 +154,7 @@ test.each([
   ['suspected', SUSPECT_MS],
   ['down', DOWN_MS],
 ])(
-  'a partitioned member that is marked %s refutes it once, and a peer relays the refutation',
+  'a partitioned member that is marked %s refutes that status once, and a peer relays the refutation',
   async (_state, partitionMs) => {
     const cluster = new MeteredRing();
     await cluster.run(async ([a, b, c]) => {
@@ -164,13 +164,17 @@ test.each([
       await cluster.scenario.sleep(partitionMs);
       cluster.scenario.heal(b, c);
       await cluster.scenario.sleep(SUSPECT_MS);
-      // Node a can reach c only through b, so a still reports c as suspect.
+      // Node A can reach node C only through node B, so A still reports C as suspect.
       expect(cluster.value(a, 'dht_peer_suspicion_level', { peer: cluster.nodeId(c) })).toBe(1);
       for (const node of [a, b]) {
-        // Each node counts at most two events. One is about c, and one is about the peer that c suspected.
+        // Each node counts at most two events: one for node C, and one for the peer that C suspected while partitioned.
         for (const name of ['suspicions_total', 'refutations_total'])
-          expect([node.name, name, cluster.value(node, `${DETECTOR}_${name}`) <= 2]).toEqual([node.name, name, true]);
-        expect(cluster.value(node, `${DETECTOR}_refutations_total`)).toBeGreaterThanOrEqual(1);
+          expect([node.name, name, cluster.value(node, `${DETECTOR_PREFIX}_${name}`) <= 2]).toEqual([
+            node.name,
+            name,
+            true,
+          ]);
+        expect(cluster.value(node, `${DETECTOR_PREFIX}_refutations_total`)).toBeGreaterThanOrEqual(1);
       }
     });
   },
@@ -183,8 +187,8 @@ test('a process pause temporarily raises the local health score', async () => {
     await cluster.scenario.sleep(1_500);
     a.resume();
     await cluster.scenario.sleep(100);
-    expect(cluster.value(a, `${DETECTOR}_local_health_score`)).toBeGreaterThan(0);
+    expect(cluster.value(a, `${DETECTOR_PREFIX}_local_health_score`)).toBeGreaterThan(0);
     await cluster.scenario.sleep(20_000);
-    expect(cluster.value(a, `${DETECTOR}_local_health_score`)).toBe(0);
+    expect(cluster.value(a, `${DETECTOR_PREFIX}_local_health_score`)).toBe(0);
   });
 });

@@ -1,6 +1,7 @@
 /**
- * Entry point of `npm run sim`. Replays one full-node run from a seed or case file and prints its transcript, counters
- * and digest. `--shrink` first minimizes a failing run, saves it as a case file, and prints its message chart.
+ * Entry point of `npm run sim`. Replays one cluster simulation from a seed or a saved test case, and prints its
+ * transcript, counters and digest. `--shrink` first minimizes a failing run, saves it as a test case file, and prints
+ * its message sequence chart.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
@@ -40,10 +41,12 @@ const { values } = parseToolArguments(USAGE, {
   },
 });
 
-let current: WholeNodeRun | null = null;
-process.on('unhandledRejection', (error) => current?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
+let currentRun: WholeNodeRun | null = null;
+process.on('unhandledRejection', (error) => currentRun?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
 
-const dropped = values.drop.split(',').filter((rule): rule is keyof Rules & string => rule !== '' && rule in ALL_RULES);
+const disabledRules = values.drop
+  .split(',')
+  .filter((rule): rule is keyof Rules & string => rule !== '' && rule in ALL_RULES);
 const linesMax = Number(values.lines);
 
 /** Returns the case to replay or shrink, or null to run directly from the seed. */
@@ -51,12 +54,12 @@ function loadCase(): RunCase | null {
   if (values.case !== undefined) return parseCase(readFileSync(values.case, 'utf8'));
   const seed = Number(values.seed);
   if (!values.shrink) return null;
-  return seedToCase(seed, dropped);
+  return seedToCase(seed, disabledRules);
 }
 
 /** Executes and prints the run. Returns whether it passed. */
 async function runAndPrint(run: WholeNodeRun, chart: MessageChart | null): Promise<boolean> {
-  current = run;
+  currentRun = run;
   if (chart !== null) run.attachChart(chart);
   const result = await run.run();
   if (chart === null) for (const line of result.lines) console.log(line);
@@ -68,39 +71,39 @@ async function runAndPrint(run: WholeNodeRun, chart: MessageChart | null): Promi
 }
 
 const initialCase = loadCase();
-let passed: boolean;
+let hasPassed: boolean;
 if (values.shrink && initialCase !== null) {
-  const minimized = await shrinkRun(
+  const minimalCase = await shrinkRun(
     initialCase,
     SHRINK_OPTIONS,
     (run) => {
-      current = run;
+      currentRun = run;
     },
     (text) => {
       console.error(text);
     },
   );
-  if (minimized === null) {
+  if (minimalCase === null) {
     console.log('nothing to shrink: the run passes');
-    passed = true;
+    hasPassed = true;
   } else {
-    const file = values.out ?? `sim-case-${minimized.seed}.json`;
-    writeFileSync(file, serializeCase(minimized));
-    passed = await runAndPrint(createCaseRun(minimized, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
+    const file = values.out ?? `sim-case-${minimalCase.seed}.json`;
+    writeFileSync(file, serializeCase(minimalCase));
+    hasPassed = await runAndPrint(createCaseRun(minimalCase, 0), new MessageChart(Number(values.chart ?? CHART_ROWS)));
     console.log(
-      `${minimized.plan.faults.length} faults: ` +
-        `${minimized.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${formatFault(fault)}`).join('; ')}`,
+      `${minimalCase.plan.faults.length} faults: ` +
+        `${minimalCase.plan.faults.map(({ atMs, fault }) => `${atMs} ms ${formatFault(fault)}`).join('; ')}`,
     );
-    console.log(`operations: ${minimized.operations?.join(' ') ?? 'all'}`);
+    console.log(`operations: ${minimalCase.operations?.join(' ') ?? 'all'}`);
     console.log(`replay: npm run sim -- --case ${file}`);
   }
 } else {
   const chart = values.chart === undefined ? null : new MessageChart(Number(values.chart));
-  passed = await runAndPrint(
+  hasPassed = await runAndPrint(
     initialCase === null
-      ? createSwarmRun({ seed: Number(values.seed), linesMax, rules: getCaseRules({ dropped }) })
+      ? createSwarmRun({ seed: Number(values.seed), linesMax, rules: getCaseRules({ dropped: disabledRules }) })
       : createCaseRun(initialCase, linesMax),
     chart,
   );
 }
-process.exitCode = passed ? 0 : 1;
+process.exitCode = hasPassed ? 0 : 1;

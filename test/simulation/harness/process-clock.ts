@@ -1,26 +1,26 @@
 /**
- * Per-process clock. Monotonic time starts at boot, wall time includes the machine's skew, and timers never fire after
- * the process dies.
+ * Clock of one simulated process. Monotonic time starts when the process starts, and wall time includes the machine's
+ * skew. Timers are delivered through the ProcessGate, so they never fire after the process dies.
  */
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { ProcessGate } from './process-gate.ts';
 import type { SimClock } from './sim-clock.ts';
 
-/** A machine's wall clock error. Persists across restarts and may be changed by the fault plan at any time. */
+/** A machine's wall clock error. It persists across restarts, and fault injection may change it at any time. */
 export interface WallSkew {
   skewMs: number;
 }
 
 export class ProcessClock implements Clock {
   readonly #simClock: SimClock;
-  readonly #gate: ProcessGate;
+  readonly #processGate: ProcessGate;
   readonly #skew: WallSkew;
   readonly #bootMs: number;
 
-  constructor(simClock: SimClock, gate: ProcessGate, skew: WallSkew) {
+  constructor(simClock: SimClock, processGate: ProcessGate, skew: WallSkew) {
     this.#simClock = simClock;
-    this.#gate = gate;
+    this.#processGate = processGate;
     this.#skew = skew;
     this.#bootMs = simClock.nowMs();
   }
@@ -34,24 +34,24 @@ export class ProcessClock implements Clock {
   }
 
   after(delayMs: number, fn: () => void): Timer {
-    const gate = this.#gate;
-    if (gate.isDead()) return { cancel: () => {} };
-    gate.count('timer', 1);
-    let isLive = true;
-    const settle = (): boolean => {
-      if (!isLive) return false;
-      isLive = false;
-      gate.count('timer', -1);
+    const processGate = this.#processGate;
+    if (processGate.isDead()) return { cancel: () => {} };
+    processGate.count('timer', 1);
+    let isPending = true;
+    const deactivate = (): boolean => {
+      if (!isPending) return false;
+      isPending = false;
+      processGate.count('timer', -1);
       return true;
     };
     const timer = this.#simClock.after(delayMs, () => {
-      gate.deliver(() => {
-        if (settle()) fn();
+      processGate.deliver(() => {
+        if (deactivate()) fn();
       });
     });
     return {
       cancel: () => {
-        if (settle()) timer.cancel();
+        if (deactivate()) timer.cancel();
       },
     };
   }

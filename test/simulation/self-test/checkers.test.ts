@@ -1,4 +1,7 @@
-/** Runs each checker on a valid state and on one that violates its invariant. */
+/**
+ * Runs each of the simulator's invariant checkers on a valid state and on an invalid one. Codes such as I8 refer to the
+ * invariants in docs/internals/protocol.md.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
 import { formatBallot } from '../../../src/common/domain/ballot.ts';
@@ -16,7 +19,7 @@ import type { RegisterSummary } from '../../../src/storage/register-store.ts';
 const KEY_BITS = 48;
 const node = (n: number): NodeId => String(n).padStart(32, '0') as NodeId;
 const ballot = (hlc: number, epoch = 1): Ballot => ({ epoch, hlc, nodeId: node(1) });
-const BODY = 'b'.repeat(32) as BodyId;
+const BODY_ID = 'b'.repeat(32) as BodyId;
 const KEY: ObjectKey = objectKey('file', KEY_BITS);
 
 function createLayout(change: Partial<Layout> = {}): Layout {
@@ -47,7 +50,7 @@ function createLayout(change: Partial<Layout> = {}): Layout {
   } as unknown as Layout;
 }
 
-const createHead = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null = BODY): RegisterSummary => ({
+const createSummary = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null = BODY_ID): RegisterSummary => ({
   promised,
   accepted,
   version: accepted,
@@ -57,10 +60,10 @@ const createHead = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null = 
   recordAt: null,
 });
 
-function createStore(head: RegisterSummary | null, watermark = ZERO_BALLOT): CheckedStore {
+function createStore(summary: RegisterSummary | null, watermark = ZERO_BALLOT): CheckedStore {
   return {
-    scan: () => ({ entries: head === null ? [] : [{ key: KEY, ...head }], isLast: true }),
-    head: () => head,
+    scan: () => ({ entries: summary === null ? [] : [{ key: KEY, ...summary }], isLast: true }),
+    head: () => summary,
     watermark: () => watermark,
     flushed: () => Promise.resolve(),
   };
@@ -79,43 +82,49 @@ async function checkSamples(
 }
 
 describe('RegisterChecker', () => {
-  const stable = createLayout();
-  const before = [stable, 1, createStore(createHead(ballot(5), ballot(5)))] as const;
+  const stableLayout = createLayout();
+  const initialSample = [stableLayout, 1, createStore(createSummary(ballot(5), ballot(5)))] as const;
 
-  test('accepts increasing ballots, purged tombstones and ranges discarded by a layout', async () => {
+  test('accepts increasing ballots, purged tombstones and data discarded after a layout change', async () => {
     expect(
       await checkSamples(
-        before,
-        [stable, 1, createStore(createHead(ballot(9), ballot(5)))],
-        [stable, 1, createStore(createHead(ballot(9), ballot(9)))],
+        initialSample,
+        [stableLayout, 1, createStore(createSummary(ballot(9), ballot(5)))],
+        [stableLayout, 1, createStore(createSummary(ballot(9), ballot(9)))],
       ),
     ).toBe('');
-    expect(await checkSamples(before, [stable, 1, createStore(null, ballot(5))])).toBe('');
-    expect(await checkSamples(before, [createLayout({ epoch: 2 }), 1, createStore(null)])).toBe('');
+    expect(await checkSamples(initialSample, [stableLayout, 1, createStore(null, ballot(5))])).toBe('');
+    expect(await checkSamples(initialSample, [createLayout({ epoch: 2 }), 1, createStore(null)])).toBe('');
   });
 
   test('detects regressed promised and accepted ballots (I8)', async () => {
-    expect(await checkSamples(before, [stable, 1, createStore(createHead(ballot(4), ballot(4)))])).toMatch(/regressed/);
-    expect(await checkSamples(before, [stable, 1, createStore(createHead(ballot(5), ballot(3)))])).toMatch(/regressed/);
-    expect(await checkSamples(before, [stable, 1, createStore(null)])).toMatch(/regressed .* to nothing/);
+    expect(
+      await checkSamples(initialSample, [stableLayout, 1, createStore(createSummary(ballot(4), ballot(4)))]),
+    ).toMatch(/regressed/);
+    expect(
+      await checkSamples(initialSample, [stableLayout, 1, createStore(createSummary(ballot(5), ballot(3)))]),
+    ).toMatch(/regressed/);
+    expect(await checkSamples(initialSample, [stableLayout, 1, createStore(null)])).toMatch(/regressed .* to nothing/);
   });
 
   test('ignores samples that never became durable', async () => {
     const unsyncedStore = {
-      ...createStore(createHead(ballot(5), ballot(5))),
+      ...createStore(createSummary(ballot(5), ballot(5))),
       flushed: () => new Promise<void>(() => {}),
     };
-    expect(await checkSamples([stable, 1, unsyncedStore], [stable, 1, createStore(null)])).toBe('');
+    expect(await checkSamples([stableLayout, 1, unsyncedStore], [stableLayout, 1, createStore(null)])).toBe('');
   });
 
   test('detects two values under one ballot (I9)', async () => {
-    const other = createStore(createHead(ballot(5), ballot(5), 'd'.repeat(32) as BodyId));
-    expect(await checkSamples(before, [stable, 2, createStore(createHead(ballot(5), ballot(5)))])).toBe('');
-    expect(await checkSamples(before, [stable, 2, other])).toMatch(/under one ballot/);
+    const other = createStore(createSummary(ballot(5), ballot(5), 'd'.repeat(32) as BodyId));
+    expect(await checkSamples(initialSample, [stableLayout, 2, createStore(createSummary(ballot(5), ballot(5)))])).toBe(
+      '',
+    );
+    expect(await checkSamples(initialSample, [stableLayout, 2, other])).toMatch(/under one ballot/);
   });
 
   test('detects a ballot from an epoch that the node has not reached (I11)', async () => {
-    expect(await checkSamples([stable, 1, createStore(createHead(ballot(5, 2), ballot(5)))])).toMatch(
+    expect(await checkSamples([stableLayout, 1, createStore(createSummary(ballot(5, 2), ballot(5)))])).toMatch(
       /in epoch 1 holds the ballot 2-/,
     );
   });
@@ -129,12 +138,12 @@ describe('acknowledged write checker (I14)', () => {
     hasBody = true,
   ): Parameters<typeof checkAcknowledged>[3][number] => ({
     nodeId: node(n),
-    store: { head: () => createHead(accepted, accepted), hasBody: () => hasBody, watermark: () => ZERO_BALLOT },
+    store: { head: () => createSummary(accepted, accepted), hasBody: () => hasBody, watermark: () => ZERO_BALLOT },
   });
   const check = (...nodes: Parameters<typeof checkAcknowledged>[3][number][]): string | null =>
     checkAcknowledged('file', version, createLayout(), nodes);
 
-  test('accepts a majority, counting newer values and nodes that are down', () => {
+  test('accepts a write that is on a majority, counting replicas that have a newer value or are down', () => {
     expect(check(createReplica(1, ballot(5)), createReplica(2, ballot(9)), createReplica(3, ballot(1)))).toBeNull();
     expect(check(createReplica(1, ballot(5)), createReplica(3, ballot(1)))).toBeNull();
   });
@@ -150,13 +159,13 @@ describe('acknowledged write checker (I14)', () => {
 });
 
 describe('orphaned file checker (I20)', () => {
-  const store = createStore(createHead(ballot(5), ballot(5)));
+  const store = createStore(createSummary(ballot(5), ballot(5)));
 
   test('reports only staged files and unreferenced bodies', () => {
     expect(
-      checkOrphanedFiles('node:1', [`/data/node_1/bodies/bb/bb/${BODY}`, '/data/node_1/log/000001.seg'], store),
+      checkOrphanedFiles('node:1', [`/data/node_1/bodies/bb/bb/${BODY_ID}`, '/data/node_1/log/000001.seg'], store),
     ).toEqual([]);
-    expect(checkOrphanedFiles('node:1', [`/data/node_1/staging/${BODY}`], store)).toEqual([
+    expect(checkOrphanedFiles('node:1', [`/data/node_1/staging/${BODY_ID}`], store)).toEqual([
       expect.stringContaining('still has staged file'),
     ]);
     expect(checkOrphanedFiles('node:1', [`/data/node_1/bodies/ee/ee/${'e'.repeat(32)}`], store)).toEqual([
@@ -169,16 +178,18 @@ describe('layout checkers', () => {
   const [range] = createLayout().ranges;
 
   test('detect duplicate, non-member and missing replicas (I3)', () => {
-    const withSet = (ids: readonly NodeId[]): Layout =>
+    const withReplicas = (ids: readonly NodeId[]): Layout =>
       createLayout({ ranges: range === undefined ? [] : [{ ...range, old: ids, new: ids }] });
     expect(checkReplicaSets(createLayout())).toEqual([]);
-    expect(checkReplicaSets(withSet([node(1), node(1), node(2)]))).toEqual([
+    expect(checkReplicaSets(withReplicas([node(1), node(1), node(2)]))).toEqual([
       expect.stringContaining('duplicate replica'),
     ]);
-    expect(checkReplicaSets(withSet([node(1), node(2), node(9)]))).toEqual([
+    expect(checkReplicaSets(withReplicas([node(1), node(2), node(9)]))).toEqual([
       expect.stringContaining('non-member replica'),
     ]);
-    expect(checkReplicaSets(withSet([node(1), node(2)]))).toEqual([expect.stringContaining('2 replicas instead of 3')]);
+    expect(checkReplicaSets(withReplicas([node(1), node(2)]))).toEqual([
+      expect.stringContaining('2 replicas instead of 3'),
+    ]);
   });
 
   test('detect two layouts in one epoch, a regressed epoch (I1), and two clusters (I2)', () => {

@@ -24,7 +24,7 @@ describe('parseBearerTokens', () => {
     expect(JSON.stringify(tokens)).not.toContain(TOKEN);
   });
 
-  test('maps tokens to S3 access keys, and gives only "first" the admin role', () => {
+  test('maps tokens to S3 access keys, and gives the admin role only to the token named "first"', () => {
     // "own" and "see" are the public names of the admin and viewer roles.
     const tokens = parseBearerTokens(`first:${TOKEN}1\nanna:${TOKEN}2`);
     expect(findTokenKey('first', tokens)).toMatchObject({

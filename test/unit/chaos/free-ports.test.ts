@@ -1,4 +1,4 @@
-/** Concurrent test processes allocate loopback ports some time before they bind them, so ports must be reserved. */
+/** Tests run concurrently and bind a port some time after choosing it, so each chosen port must be reserved. */
 import { afterEach, expect, jest, test } from '@jest/globals';
 import { reservePorts } from '../../support/real-ring.ts';
 

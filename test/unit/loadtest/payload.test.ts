@@ -12,7 +12,7 @@ test('payloads are deterministic', () => {
   );
 });
 
-test('the payload depends on the key, generation and size', () => {
+test('the payload depends on the key, the write number and the size', () => {
   const digests = [
     payload('a', 1, 5000),
     payload('b', 1, 5000),

@@ -1,4 +1,7 @@
-/** Checks ring arithmetic, preference lists and layouts against reference implementations (invariants I3, I4). */
+/**
+ * Checks ring arithmetic, preference lists and cluster layouts against reference implementations. I3 and I4 are
+ * invariants in docs/internals/protocol.md.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
@@ -34,31 +37,31 @@ const members = fc
   .map((list) => list.map(({ tokens, zone }, i) => buildMember(`n${i}`, tokens, `z${zone}`)));
 const replicaCount = fc.integer({ min: 1, max: 5 });
 
-/** Reference implementation: walks tokens clockwise, taking unused zones first and then the skipped nodes. */
-function naiveList(ringMembers: readonly LayoutMember[], pos: number, count: number): NodeId[] {
+/** Reference implementation. Walks the tokens clockwise and picks one node per zone, then the nodes that it skipped. */
+function buildReferenceList(ringMembers: readonly LayoutMember[], pos: number, count: number): NodeId[] {
   const order = ringMembers
     .flatMap((m) =>
       m.tokens.map((token) => ({ nodeId: m.nodeId, zone: m.zone, distance: (token - pos + RING_SIZE) % RING_SIZE })),
     )
     .sort((x, y) => x.distance - y.distance || (x.nodeId < y.nodeId ? -1 : 1));
   const zoneCount = new Set(ringMembers.map((m) => m.zone)).size;
-  const chosen: NodeId[] = [];
+  const chosenNodes: NodeId[] = [];
   const zones = new Set<string>();
-  let skipped: NodeId[] = [];
+  let skippedNodes: NodeId[] = [];
   for (const { nodeId, zone } of order) {
-    if (chosen.includes(nodeId) || skipped.includes(nodeId)) continue;
+    if (chosenNodes.includes(nodeId) || skippedNodes.includes(nodeId)) continue;
     if (zones.size < zoneCount && zones.has(zone)) {
-      skipped.push(nodeId);
+      skippedNodes.push(nodeId);
       continue;
     }
     zones.add(zone);
-    chosen.push(nodeId);
+    chosenNodes.push(nodeId);
     if (zones.size === zoneCount) {
-      chosen.push(...skipped);
-      skipped = [];
+      chosenNodes.push(...skippedNodes);
+      skippedNodes = [];
     }
   }
-  return chosen.slice(0, Math.min(count, ringMembers.length));
+  return chosenNodes.slice(0, Math.min(count, ringMembers.length));
 }
 
 describe('any ring', () => {
@@ -66,7 +69,7 @@ describe('any ring', () => {
     fc.assert(
       fc.property(members, replicaCount, fc.nat(RING_SIZE - 1), (ringMembers, n, pos) => {
         const list = buildPreferenceList(buildTokenRing(ringMembers), position(pos), n);
-        expect(list).toEqual(naiveList(ringMembers, pos, n));
+        expect(list).toEqual(buildReferenceList(ringMembers, pos, n));
         expect(new Set(list).size).toBe(Math.min(n, ringMembers.length));
         const zoneByNode = new Map(ringMembers.map((m) => [m.nodeId, m.zone]));
         const zoneCount = new Set(zoneByNode.values()).size;
@@ -85,16 +88,16 @@ describe('any ring', () => {
     );
   });
 
-  test('is covered exactly once by its token ranges, and placement finds the right range', () => {
+  test('is covered exactly once by its token ranges, and each position maps to the range that contains it', () => {
     fc.assert(
       fc.property(members, replicaCount, (ringMembers, replicas) => {
         const layout = buildStableLayout(ringMembers, { keyBits: KEY_BITS, replicas });
         const ends = layout.ranges.map((range) => range.end);
         expect(ends).toEqual([...new Set(ends)].sort((x, y) => x - y));
         for (let pos = 0; pos < RING_SIZE; pos++) {
-          const covering = getAllReplicaSets(layout).filter((sets) => isInTokenRange(pos, sets.from, sets.end));
-          expect(covering).toEqual([findReplicaSets(layout, position(pos))]);
-          expect(covering[0]?.old).toEqual(naiveList(ringMembers, pos, replicas));
+          const coveringRanges = getAllReplicaSets(layout).filter((sets) => isInTokenRange(pos, sets.from, sets.end));
+          expect(coveringRanges).toEqual([findReplicaSets(layout, position(pos))]);
+          expect(coveringRanges[0]?.old).toEqual(buildReferenceList(ringMembers, pos, replicas));
         }
         const nodeShares = [...computeRingShares(layout).values()];
         expect(nodeShares.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
@@ -105,9 +108,13 @@ describe('any ring', () => {
         const countCoverage = (ranges: readonly TokenRange[]): number[] =>
           positions.map((pos) => ranges.filter((range) => isInTokenRange(pos, range.from, range.to)).length);
         for (const { nodeId } of ringMembers) {
-          const isHeld = positions.map((pos) => findReplicaSets(layout, position(pos)).all.includes(nodeId));
-          expect(countCoverage(findRangesHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 1 : 0)));
-          expect(countCoverage(findRangesNotHeldBy(layout, nodeId))).toEqual(isHeld.map((held) => (held ? 0 : 1)));
+          const isReplicaAt = positions.map((pos) => findReplicaSets(layout, position(pos)).all.includes(nodeId));
+          expect(countCoverage(findRangesHeldBy(layout, nodeId))).toEqual(
+            isReplicaAt.map((isReplica) => (isReplica ? 1 : 0)),
+          );
+          expect(countCoverage(findRangesNotHeldBy(layout, nodeId))).toEqual(
+            isReplicaAt.map((isReplica) => (isReplica ? 0 : 1)),
+          );
         }
       }),
       { numRuns: 40 },
@@ -116,29 +123,29 @@ describe('any ring', () => {
 
   test('forms one cycle of successors and predecessors whose intervals cover the ring once (I4)', () => {
     fc.assert(
-      fc.property(members, fc.array(fc.nat(8)), (ringMembers, down) => {
+      fc.property(members, fc.array(fc.nat(8)), (ringMembers, downIndexes) => {
         const layout = buildStableLayout(ringMembers, { keyBits: KEY_BITS });
-        const unreachable = new Set(down.map((i) => toSortableNodeId(`n${i}`)));
-        const up = layout.members.filter((m) => !unreachable.has(m.nodeId));
-        let covered = 0;
+        const unreachable = new Set(downIndexes.map((i) => toSortableNodeId(`n${i}`)));
+        const reachableMembers = layout.members.filter((m) => !unreachable.has(m.nodeId));
+        let coveredLength = 0;
         const visited = new Set<NodeId>();
-        let pos = up[0]?.nodeId;
+        let pos = reachableMembers[0]?.nodeId;
         while (pos !== undefined && !visited.has(pos)) {
           visited.add(pos);
           const nodeNeighbors = computeNeighbors(layout, pos, unreachable);
           if (nodeNeighbors === null) throw new Error('Expected neighbors for a member.');
           expect(computeNeighbors(layout, nodeNeighbors.successor.nodeId, unreachable)?.predecessor.nodeId).toBe(pos);
-          expect(nodeNeighbors.successors).toHaveLength(Math.max(1, Math.min(4, up.length - 1)));
-          const self = up.find((m) => m.nodeId === pos);
+          expect(nodeNeighbors.successors).toHaveLength(Math.max(1, Math.min(4, reachableMembers.length - 1)));
+          const self = reachableMembers.find((m) => m.nodeId === pos);
           const distance =
             ((self?.tokens[0] ?? 0) - (nodeNeighbors.predecessor.tokens[0] as number) + RING_SIZE) % RING_SIZE;
-          covered += distance;
+          coveredLength += distance;
           pos = nodeNeighbors.successor.nodeId;
         }
-        expect(visited.size).toBe(up.length);
-        // The sum is 0 if all reachable nodes have the same key. One interval is then the whole ring.
-        if (up.length > 0) expect([RING_SIZE, 0]).toContain(covered);
-        if (new Set(up.map((m) => m.tokens[0])).size > 1) expect(covered).toBe(RING_SIZE);
+        expect(visited.size).toBe(reachableMembers.length);
+        // The sum is 0 if all reachable nodes have the same token, in which case one interval covers the whole ring.
+        if (reachableMembers.length > 0) expect([RING_SIZE, 0]).toContain(coveredLength);
+        if (new Set(reachableMembers.map((m) => m.tokens[0])).size > 1) expect(coveredLength).toBe(RING_SIZE);
       }),
     );
   });
@@ -147,7 +154,7 @@ describe('any ring', () => {
 describe('a membership change', () => {
   const options = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
-  function decideNext(layout: Layout, change: Partial<LayoutPlanInput>): Layout {
+  function planNext(layout: Layout, change: Partial<LayoutPlanInput>): Layout {
     const ids = [...layout.members.map((m) => m.nodeId), ...(change.joins ?? []).map((j) => j.nodeId)];
     const result = planNextLayout(
       layout,
@@ -172,7 +179,7 @@ describe('a membership change', () => {
     fc.assert(
       fc.property(fc.integer({ min: 3, max: 8 }), fc.nat(1000), (count, salt) => {
         const name = (i: number): string => `n${salt}-${i}:1`;
-        const start = createInitialLayout({
+        const initialLayout = createInitialLayout({
           clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'],
           keyBits: 16,
           replicas: 3,
@@ -181,14 +188,14 @@ describe('a membership change', () => {
           members: Array.from({ length: count }, (_, i) => buildJoiningNode(name(i))),
         });
         const joiningNode = buildJoiningNode(name(count));
-        const joining = decideNext(start, { joins: [joiningNode] });
-        for (const sets of getAllReplicaSets(joining)) {
+        const joinLayout = planNext(initialLayout, { joins: [joiningNode] });
+        for (const sets of getAllReplicaSets(joinLayout)) {
           expect(sets.new.filter((id) => !sets.old.includes(id) && id !== joiningNode.nodeId)).toEqual([]);
           expect(sets.isMoving).toBe(sets.new.includes(joiningNode.nodeId));
         }
         const leavingNode = toHashedNodeId(name(0));
-        const leaving = decideNext(decideNext(joining, {}), { leaves: new Set([leavingNode]) });
-        for (const sets of getAllReplicaSets(leaving)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
+        const leaveLayout = planNext(planNext(joinLayout, {}), { leaves: new Set([leavingNode]) });
+        for (const sets of getAllReplicaSets(leaveLayout)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
       }),
       { numRuns: 40 },
     );
@@ -209,19 +216,25 @@ describe('a membership change', () => {
           const id = toHashedNodeId(`n${step}:1`);
           const isMember = layout.members.some((m) => m.nodeId === id);
           if (isMember && layout.members.length === 1) continue;
-          const moving = decideNext(
+          const transitionalLayout = planNext(
             layout,
             isMember ? { leaves: new Set([id]) } : { joins: [buildJoiningNode(`n${step}:1`)] },
           );
-          const stable = decideNext(moving, {});
-          expect([moving.epoch, stable.epoch]).toEqual([layout.epoch + 1, layout.epoch + 2]);
+          const stableLayout = planNext(transitionalLayout, {});
+          expect([transitionalLayout.epoch, stableLayout.epoch]).toEqual([layout.epoch + 1, layout.epoch + 2]);
           for (let pos = 0; pos < RING_SIZE; pos++) {
-            expect(findReplicaSets(moving, position(pos)).old).toEqual(findReplicaSets(layout, position(pos)).old);
-            expect(findReplicaSets(moving, position(pos)).new).toEqual(findReplicaSets(stable, position(pos)).old);
-            expect(findReplicaSets(stable, position(pos)).old).toHaveLength(Math.min(3, stable.members.length));
+            expect(findReplicaSets(transitionalLayout, position(pos)).old).toEqual(
+              findReplicaSets(layout, position(pos)).old,
+            );
+            expect(findReplicaSets(transitionalLayout, position(pos)).new).toEqual(
+              findReplicaSets(stableLayout, position(pos)).old,
+            );
+            expect(findReplicaSets(stableLayout, position(pos)).old).toHaveLength(
+              Math.min(3, stableLayout.members.length),
+            );
           }
-          expect(computeNeighbors(stable, stable.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();
-          layout = stable;
+          expect(computeNeighbors(stableLayout, stableLayout.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();
+          layout = stableLayout;
         }
       }),
       { numRuns: 40 },

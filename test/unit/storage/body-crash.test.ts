@@ -1,7 +1,7 @@
 /**
- * Crashes at every disk operation of workloads with large bodies. An acknowledged body must stay readable until its
- * record is replaced, no file may be unlinked before its replacement is durable, and a crash must not be reported as
- * corruption.
+ * Injects a crash at every disk operation of workloads with large bodies (object data). An acknowledged body must stay
+ * readable until its record is replaced, no file may be unlinked before its replacement is durable, and a crash must
+ * not be reported as corruption.
  */
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
@@ -15,13 +15,13 @@ import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-s
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
 import { testRandom, testSimDisk } from './test-disk.ts';
 
-const CHUNK = 300;
+const CHUNK_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   maintenance: { checkpointBytes: 2000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
-  bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK, lagBytesMax: 1200 },
+  bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK_BYTES, lagBytesMax: 1200 },
 };
 
 const isInline = (n: number): boolean => n % 3 === 0;
@@ -51,10 +51,10 @@ async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void
   if (isInline(n)) return store.stage(key, bodyId(n), bytes);
   const writer = await store.openBody(key, bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
-  for (let offset = writer.length; offset < bytes.length; offset += CHUNK) {
-    await writer.append(bytes.subarray(offset, offset + CHUNK));
+  for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES) {
+    await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
     // Some transfers are interrupted and resumed.
-    if (n % 5 === 0 && offset === CHUNK) {
+    if (n % 5 === 0 && offset === CHUNK_BYTES) {
       await writer.abort('keep');
       return stage(store, key, n);
     }
@@ -62,7 +62,7 @@ async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void
   if ((await writer.finish({ size: bytes.length, sha256: sha256(bytes) })) !== 'held') throw new Error('mismatch');
 }
 
-async function step(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
+async function runStep(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
   const key = makeKey(random.below(3));
   if (random.below(4) === 0) {
     await store.accept(key, `key ${key}`, ballot(n), tombstone(ballot(n)));
@@ -73,20 +73,20 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
   model.staged.set(n, key);
   expect(store.hasBody(key, bodyId(n))).toBe(true);
   if (random.below(4) === 0) return;
-  const done = store.accept(key, `key ${key}`, ballot(n), makeRecord(n));
+  const acceptPromise = store.accept(key, `key ${key}`, ballot(n), makeRecord(n));
   model.staged.delete(n);
-  await done;
+  await acceptPromise;
   model.accepted.set(key, { n, isTombstone: false });
 }
 
-async function check(store: LocalStore, model: Model): Promise<void> {
+async function verifyStore(store: LocalStore, model: Model): Promise<void> {
   for (const [key, expected] of model.accepted) {
-    const head = store.head(key);
-    expect(compareBallots(head?.accepted ?? ballot(0), ballot(expected.n))).toBeGreaterThanOrEqual(0);
-    if (head?.bodyId === null || head === null) continue;
-    expect(store.hasBody(key, head.bodyId)).toBe(true);
-    const n = Number(`0x${head.bodyId}`);
-    expect((await store.readBody(key, head.bodyId, 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
+    const summary = store.head(key);
+    expect(compareBallots(summary?.accepted ?? ballot(0), ballot(expected.n))).toBeGreaterThanOrEqual(0);
+    if (summary?.bodyId === null || summary === null) continue;
+    expect(store.hasBody(key, summary.bodyId)).toBe(true);
+    const n = Number(`0x${summary.bodyId}`);
+    expect((await store.readBody(key, summary.bodyId, 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
   }
   for (const [n, key] of model.staged) {
     expect((await store.readBody(key, bodyId(n), 0, 1e6))?.bytes.equals(makeBody(n))).toBe(true);
@@ -99,8 +99,10 @@ async function check(store: LocalStore, model: Model): Promise<void> {
   expect(names).toEqual(accepted.sort());
 }
 
-/** Runs one process lifetime, until it finishes or crashes. After a crash its promises never settle. */
-async function runLifetime(
+/**
+ * Runs the store from startup until the workload finishes or crashes. After a crash, the store's promises never settle.
+ */
+async function runProcess(
   disk: SimDisk,
   model: Model,
   random: Random,
@@ -118,9 +120,9 @@ async function runLifetime(
         throw error as Error;
       },
     });
-    await check(store, model);
-    for (let n = first; n < first + steps; n++) await step(store, model, n, random);
-    await check(store, model);
+    await verifyStore(store, model);
+    for (let n = first; n < first + steps; n++) await runStep(store, model, n, random);
+    await verifyStore(store, model);
     await store.close();
   })().finally(() => {
     isFinished = true;
@@ -132,9 +134,11 @@ async function runLifetime(
 /** Checks that there is exactly one body file per stored large body. */
 function expectNoLeftovers(disk: SimDisk, model: Model): void {
   const files = [...disk.snapshot().keys()].filter((path) => path.startsWith(`${DIRECTORY}/bodies/`)).length;
-  const referenced = [...model.accepted.values()].filter(({ n, isTombstone }) => !isTombstone && !isInline(n)).length;
+  const referencedCount = [...model.accepted.values()].filter(
+    ({ n, isTombstone }) => !isTombstone && !isInline(n),
+  ).length;
   const staged = [...model.staged.keys()].filter((n) => !isInline(n)).length;
-  expect(files).toBe(referenced + staged);
+  expect(files).toBe(referencedCount + staged);
 }
 
 async function runWithCrash(seed: string, crashAt: number, steps: number): Promise<number> {
@@ -147,14 +151,14 @@ async function runWithCrash(seed: string, crashAt: number, steps: number): Promi
     disk.crash();
   });
   const model = new Model();
-  await runLifetime(disk, model, testRandom(`${seed} workload`), 1, steps, () => hasCrashed);
+  await runProcess(disk, model, testRandom(`${seed} workload`), 1, steps, () => hasCrashed);
   if (crashAt === Infinity) {
     expectNoLeftovers(disk, model);
     return operations;
   }
   hasCrashed = false;
-  await runLifetime(disk, model, testRandom(`${seed} second`), 1000, 3, () => false);
-  await runLifetime(disk, model, testRandom(`${seed} third`), 2000, 0, () => false);
+  await runProcess(disk, model, testRandom(`${seed} second`), 1000, 3, () => false);
+  await runProcess(disk, model, testRandom(`${seed} third`), 2000, 0, () => false);
   return operations;
 }
 
@@ -186,7 +190,7 @@ describe('crashes with large bodies', () => {
       for (let lifetime = 1; lifetime < 8; lifetime++) {
         hasCrashed = false;
         crashAt = random.below(3) > 0 ? operations + 10 + random.below(600) : Infinity;
-        await runLifetime(disk, model, random, lifetime * 1000, 10, () => hasCrashed);
+        await runProcess(disk, model, random, lifetime * 1000, 10, () => hasCrashed);
       }
     }
   }, 60_000);
@@ -194,21 +198,21 @@ describe('crashes with large bodies', () => {
   test('detects data loss if files are unlinked before their replacement is durable', async () => {
     let lostCount = 0;
     for (let seed = 0; seed < 60; seed++) {
-      let crashIn = Infinity;
+      let operationsUntilCrash = Infinity;
       let hasCrashed = false;
       const disk = testSimDisk(`early ${seed}`, () => {
-        if (--crashIn > 0) return;
-        crashIn = Infinity;
+        if (--operationsUntilCrash > 0) return;
+        operationsUntilCrash = Infinity;
         hasCrashed = true;
         disk.crash();
       });
       const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
       await stage(store, makeKey(1), 1);
       await store.accept(makeKey(1), 'n', ballot(1), makeRecord(1));
-      crashIn = 1 + (seed % 4);
+      operationsUntilCrash = 1 + (seed % 4);
       void store.accept(makeKey(1), 'n', ballot(2), tombstone(ballot(2)));
       for (let i = 0; i < 20 && !hasCrashed; i++) await new Promise((resolve) => setImmediate(resolve));
-      crashIn = Infinity;
+      operationsUntilCrash = Infinity;
       const reopened = await mustOpenStore(disk.boot(), OPTIONS);
       if (reopened.head(makeKey(1))?.kind === 'object' && !reopened.hasBody(makeKey(1), bodyId(1))) lostCount++;
     }

@@ -1,6 +1,9 @@
 /**
- * The lifecycle configuration operations. A rule is either applied with all of its conditions or rejected.
- * Source: [S3] "Lifecycle configuration elements".
+ * The lifecycle configuration operations. A rule with an unsupported condition is rejected, never partly applied.
+ *
+ * Some stored field names differ from the S3 element names: `markers` and `keepsMarkers` mean that
+ * ExpiredObjectDeleteMarker is true and false respectively, `kept` is NewerNoncurrentVersions, and `form` is the XML
+ * syntax that the filter used. Source: [S3] "Lifecycle configuration elements".
  */
 import { DAY_MS, type LifecycleRule } from '../../../model/objects/lifecycle-rules.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
@@ -94,28 +97,28 @@ function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
 
 type Filter = Pick<LifecycleRule, 'prefix' | 'tags' | 'sizeAbove' | 'sizeBelow' | 'form' | 'hasPrefixElement'>;
 
-/** Clients put conditions in Rule, Filter and And, sometimes in several at once. An object must meet all of them. */
+/** Merges the conditions in the <Rule>, <Filter> and <And> elements, because some clients use several at once. */
 function parseFilter(rule: XmlElement): Filter {
   const filter = rule.child('Filter');
-  const and = filter?.child('And') ?? null;
-  const scopes = [rule, filter, and].filter((scope) => scope !== null);
+  const andElement = filter?.child('And') ?? null;
+  const scopes = [rule, filter, andElement].filter((scope) => scope !== null);
   const prefixes = scopes.flatMap((scope) => scope.childText('Prefix') ?? []);
   if (filter === null && prefixes.length === 0) throw malformedXml('Rule requires Filter');
-  if (and?.children.length === 0) throw malformedXml('And requires a condition');
+  if (andElement?.children.length === 0) throw malformedXml('And requires a condition');
   const prefix = prefixes.reduce((longest, other) => (other.length > longest.length ? other : longest), '');
   if (!prefixes.every((other) => prefix.startsWith(other)))
     throw new S3Error('InvalidRequest', 'The rule has conflicting prefixes.');
   const tags = [...new Map(scopes.flatMap(parseTags).map((tag) => [JSON.stringify(tag), tag])).values()];
   checkTags(tags);
-  const bound = (name: string, strictest: (...values: number[]) => number): number | null => {
+  const parseSizeBound = (name: string, strictest: (...values: number[]) => number): number | null => {
     const values = scopes.flatMap((scope) => scope.childInteger(name, 0, Number.MAX_SAFE_INTEGER) ?? []);
     return values.length === 0 ? null : strictest(...values);
   };
-  const sizeAbove = bound('ObjectSizeGreaterThan', Math.max);
-  const sizeBelow = bound('ObjectSizeLessThan', Math.min);
+  const sizeAbove = parseSizeBound('ObjectSizeGreaterThan', Math.max);
+  const sizeBelow = parseSizeBound('ObjectSizeLessThan', Math.min);
   if (sizeAbove !== null && sizeBelow !== null && sizeAbove >= sizeBelow)
     throw new S3Error('InvalidArgument', 'ObjectSizeGreaterThan must be less than ObjectSizeLessThan.');
-  const form = filter === null ? 'prefix' : and === null ? 'filter' : 'and';
+  const form = filter === null ? 'prefix' : andElement === null ? 'filter' : 'and';
   return { prefix, tags, sizeAbove, sizeBelow, form, ...(prefix === '' && { hasPrefixElement: prefixes.length > 0 }) };
 }
 

@@ -2,9 +2,9 @@
  * POST /v1/objects uploads a multipart form, as sent by a browser or `curl -F`. Files are streamed to storage in order,
  * each under its file name. The response has a result for every file.
  *
- * Invariants: 200 means that every part was stored, and 207 that all files were stored but other fields were skipped.
- * Any other response is an RFC 9457 problem document whose `parts` field has the results. A truncated file is never
- * stored. Memory use is bounded regardless of the size of the form.
+ * Status 200 means that every part was stored. Status 207 means that all files were stored but non-file fields were
+ * skipped. Any other response is an RFC 9457 problem document with the results in its `parts` field. A truncated file
+ * is never stored. Memory use is bounded regardless of the size of the form.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
@@ -22,7 +22,7 @@ import { RequestBody } from './request-body.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
-/** Each name is stored twice (results and duplicate detection), at up to two bytes per character. */
+/** Each file name is kept in memory twice (in the results and to detect duplicates), at up to 2 bytes per character. */
 const MEMORY_PER_RESPONSE_BYTE = 4;
 const MAX_ECHOED_LENGTH = 100;
 /** These headers only make sense for a single object. They are rejected, because ignoring them would be unsafe. */
@@ -142,7 +142,9 @@ const createPartProblem = (
   fields: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
 ): PartProblem => ({ name, ...toProblemJson({ outcome: 'not-applied', requestId: exchange.requestId, ...fields }) });
 
-/** Skips a non-file field and returns a problem for it. Returns null if it is empty, as an unused file input is. */
+/**
+ * Skips a non-file field and returns an error result. Returns null for an empty field, such as an unused file input.
+ */
 async function skipField(exchange: Exchange, part: FormPart): Promise<PartProblem | null> {
   await part.skip();
   if (part.byteCount === 0) return null;
@@ -163,27 +165,30 @@ async function storeFile(
   fullName: string,
   progress: FileProgress,
 ): Promise<PartResult> {
-  const problem = (fields: Parameters<typeof createPartProblem>[2]): PartProblem =>
+  const toPartProblem = (fields: Parameters<typeof createPartProblem>[2]): PartProblem =>
     createPartProblem(exchange, fullName, fields);
   const name = validateObjectName(fullName);
-  if (name.kind === 'rejected') return problem(name);
+  if (name.kind === 'rejected') return toPartProblem(name);
   const { contentType, encoding } = file.headers;
   if (!PLAIN_ENCODINGS.includes(encoding))
-    return problem({
+    return toPartProblem({
       code: 'DHT_ERR_REQUEST_INVALID',
       detail: 'Content-Transfer-Encoding is not supported. Send the part unencoded.',
     });
   if (!CONTENT_TYPE.test(contentType))
-    return problem({ code: 'DHT_ERR_REQUEST_INVALID', detail: "The part's Content-Type has a control character." });
+    return toPartProblem({
+      code: 'DHT_ERR_REQUEST_INVALID',
+      detail: "The part's Content-Type has a control character.",
+    });
   if (Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES)
-    return problem({
+    return toPartProblem({
       code: 'DHT_ERR_REQUEST_INVALID',
       detail: `The part's Content-Type exceeds ${MAX_CONTENT_TYPE_BYTES} bytes.`,
     });
   try {
     const authz = await authorizeWrite(name.name);
     if (authz === null)
-      return problem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
+      return toPartProblem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
     const outcome = await store.objects.putStream(authz, {
       source: file,
@@ -199,19 +204,19 @@ async function storeFile(
       progress.createdVersionId = outcome.versionId;
       return outcome.receipt;
     }
-    return problem(file.isTooLarge ? TOO_LARGE : toWriteProblem(outcome));
+    return toPartProblem(file.isTooLarge ? TOO_LARGE : toWriteProblem(outcome));
   } catch (error) {
-    if (file.isTooLarge) return problem(TOO_LARGE);
-    if (error instanceof DhtError) return problem({ code: error.code, detail: error.message });
+    if (file.isTooLarge) return toPartProblem(TOO_LARGE);
+    if (error instanceof DhtError) return toPartProblem({ code: error.code, detail: error.message });
     exchange.log.error('Failed to store a file from a form upload', {
       requestId: exchange.requestId,
       error: error instanceof Error ? error.stack : String(error),
     });
-    return problem({ code: 'DHT_ERR_INTERNAL', detail: 'See the node log for details.', outcome: 'unknown' });
+    return toPartProblem({ code: 'DHT_ERR_INTERNAL', detail: 'See the node log for details.', outcome: 'unknown' });
   }
 }
 
-/** Duplicates can be accidental: files may come from different directories, and browsers encode a"b like a%22b. */
+/** Duplicate names can be accidental, for example when the files come from different directories. */
 const DUPLICATE_NAME = {
   code: 'DHT_ERR_REQUEST_INVALID',
   detail: 'Duplicate file name in the form. Rename the file, or upload it separately to overwrite the first one.',

@@ -28,14 +28,14 @@ const META_PREFIX = 'x-dht-meta-';
 const DEFAULT_CONTENT_TYPE = 'application/octet-stream';
 /** In characters. A UUID has 36. */
 const MAX_IDEMPOTENCY_KEY_LENGTH = 256;
-const FORM = /^\s*multipart\/form-data\s*(?:;|$)/i;
+const FORM_DATA_PATTERN = /^\s*multipart\/form-data\s*(?:;|$)/i;
 const NO_CONDITION: WriteCondition = { kind: 'none' };
 const NO_META: readonly (readonly [string, string])[] = [];
 
 /** Returns the parsed headers, or an error message. Idempotency keys are scoped to `user`. */
 export function parsePutHeaders(headers: IncomingHttpHeaders, user: string | null): PutHeaders | string {
-  const write = parseWriteHeaders(headers, 'PUT', user);
-  if (typeof write === 'string') return write;
+  const writeHeaders = parseWriteHeaders(headers, 'PUT', user);
+  if (typeof writeHeaders === 'string') return writeHeaders;
   const encoding = headers['content-encoding'];
   if (encoding !== undefined && encoding !== 'identity')
     return 'Content-Encoding is not supported. Send the body exactly as it should be stored.';
@@ -44,7 +44,7 @@ export function parsePutHeaders(headers: IncomingHttpHeaders, user: string | nul
   const typeBytes = Buffer.byteLength(contentType);
   if (typeBytes > MAX_CONTENT_TYPE_BYTES)
     return `Content-Type has ${typeBytes} bytes (limit ${MAX_CONTENT_TYPE_BYTES}).`;
-  if (FORM.test(contentType))
+  if (FORM_DATA_PATTERN.test(contentType))
     return (
       'PUT does not accept multipart/form-data. Send the raw file, as "curl -T FILE" does, or POST the form to ' +
       '/v1/objects.'
@@ -53,7 +53,7 @@ export function parsePutHeaders(headers: IncomingHttpHeaders, user: string | nul
   if (typeof meta === 'string') return meta;
   const digests = parseDigestHeaders(headers);
   if (typeof digests === 'string') return digests;
-  return { ...write, contentType, meta, digests };
+  return { ...writeHeaders, contentType, meta, digests };
 }
 
 export function parseWriteHeaders(
@@ -71,7 +71,8 @@ export function parseWriteHeaders(
     condition,
     identity: {
       opId: deriveOpId(`${user ?? ''}\n${key}`),
-      // The operation ID that nodes of release 0.1 derive for the same write.
+      // Release 0.1 (protocol version 1) derived the ID differently. Matching both IDs detects retries across an
+      // upgrade.
       opIdInVersion1: deriveOpId(`${method} ${key}`),
       firstSentMs: parseKeyTimestamp(key),
     },

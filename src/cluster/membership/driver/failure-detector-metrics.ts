@@ -2,17 +2,17 @@
  * Prometheus metrics for the failure detector. Each node reports its own view, so summing across nodes counts one
  * failure several times.
  *
- * The two per-peer gauges are optional because n nodes produce n² series each. They are labeled by node ID, as in
- * dht_node_info, and removed when the member leaves.
+ * The two per-peer gauges are optional because each has n² series in a cluster of n nodes. Their series are labeled by
+ * node ID, as in dht_node_info, and are removed when the member leaves.
  */
 import type { MembershipMetrics, PeerSuspicion } from '../membership-metrics.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
 
 const KINDS = ['direct', 'indirect'] as const;
 const RESULTS = ['ack', 'timeout', 'error'] as const;
-const PROBE_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
+const PROBE_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
 /** Detection needs three missed pings, which take 1 to 2 s, or up to 8 times longer if the local node is stalling. */
-const DETECTION_SECONDS = [0.25, 0.5, 0.75, 1, 1.25, 1.5, 1.75, 2, 2.5, 3, 4, 5, 7.5, 10, 15, 30, 60];
+const DETECTION_BUCKETS_SECONDS = [0.25, 0.5, 0.75, 1, 1.25, 1.5, 1.75, 2, 2.5, 3, 4, 5, 7.5, 10, 15, 30, 60];
 
 export interface FailureDetectorSnapshot {
   readonly awareness: number;
@@ -26,11 +26,11 @@ export interface FailureDetectorMetricsOptions {
   readonly isPerPeer: boolean;
 }
 
-/** @param source - Returns null until the node is initialized. */
+/** @param getSnapshot - Returns null until the node is initialized. */
 export function registerFailureDetectorMetrics(
   meter: Meter,
   options: FailureDetectorMetricsOptions,
-  source: () => FailureDetectorSnapshot | null,
+  getSnapshot: () => FailureDetectorSnapshot | null,
 ): Omit<MembershipMetrics, 'recordJoinAttempt'> {
   const probes = meter.counter({
     name: 'dht_failure_detector_probes_total',
@@ -43,7 +43,7 @@ export function registerFailureDetectorMetrics(
     help: 'Round-trip time of successful probes.',
     labelNames: ['kind'],
     initial: KINDS.map((kind) => ({ kind })),
-    buckets: PROBE_SECONDS,
+    buckets: PROBE_BUCKETS_SECONDS,
   });
   const suspicions = meter.counter({
     name: 'dht_failure_detector_suspicions_total',
@@ -53,16 +53,16 @@ export function registerFailureDetectorMetrics(
     name: 'dht_failure_detector_refutations_total',
     help: 'Suspicions refuted by the suspected process.',
   });
-  const downs = meter.counter({
+  const downTransitions = meter.counter({
     name: 'dht_failure_detector_down_total',
     help: 'Times this node marked a member as down.',
   });
   const detection = meter.histogram({
     name: 'dht_failure_detector_detection_duration_seconds',
     help: 'Time from the last contact with a monitored member until this node marked it unreachable.',
-    buckets: DETECTION_SECONDS,
+    buckets: DETECTION_BUCKETS_SECONDS,
   });
-  registerDetectorGauges(meter, options, source);
+  registerDetectorGauges(meter, options, getSnapshot);
   return {
     recordProbe: (kind, result, durationMs) => {
       probes.add(1, { kind, result });
@@ -75,7 +75,7 @@ export function registerFailureDetectorMetrics(
       refutations.add(1);
     },
     recordDown: () => {
-      downs.add(1);
+      downTransitions.add(1);
     },
     recordDetection: (latencyMs) => {
       detection.observe(latencyMs / 1000);
@@ -86,7 +86,7 @@ export function registerFailureDetectorMetrics(
 function registerDetectorGauges(
   meter: Meter,
   options: FailureDetectorMetricsOptions,
-  source: () => FailureDetectorSnapshot | null,
+  getSnapshot: () => FailureDetectorSnapshot | null,
 ): void {
   const health = meter.gauge({
     name: 'dht_failure_detector_local_health_score',
@@ -98,7 +98,7 @@ function registerDetectorGauges(
   });
   const updatePeerGauges = options.isPerPeer ? registerPerPeerGauges(meter) : () => undefined;
   meter.onScrape(() => {
-    const snapshot = source();
+    const snapshot = getSnapshot();
     if (snapshot === null) return;
     health.set(snapshot.awareness);
     gossipQueue.set(snapshot.gossipQueueLength);

@@ -1,13 +1,15 @@
 /**
- * State space of one key's Paxos register. It covers every order of client operations (actors), anti-entropy, tombstone
- * GC and rebalancing. A cell is the state of one replica, actor or background task.
+ * Model-checking state space of one key's Paxos register. It covers every interleaving of client operations (actors),
+ * anti-entropy, tombstone GC and rebalancing. A cell is the state of one replica, actor or background task. A layout is
+ * one version of the replica assignment, and a tag is the label that identifies a written value.
  *
  * Messages may be lost, delayed or reordered. A request and its reply form one action, because a reply changes only the
  * requester. A lost reply is modeled separately only for the ACCEPT of an operation that can retry. A crashed
  * coordinator takes no further steps, but its messages stay in flight.
  *
  * In every state, the checker computes what each quorum would return to a new read, which detects lost and resurrected
- * values (I17). It also checks that each ballot has one value (I9) and that the history is linearizable (I7, I13).
+ * values. It also checks that each ballot has one value and that the history is linearizable. Source: protocol I7, I9,
+ * I13, I17.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
@@ -52,11 +54,11 @@ import {
 
 type Visit = (next: string, action: () => string) => void;
 
-/** A state as interned cell IDs: replicas, actors, catch-ups, then the remaining components. */
-type Packed = number[];
+/** A state as an array of interned cell IDs, in the order given by `#offsets`. */
+type StateVector = number[];
 
 /** Sentinel cell ID for a rejected request. */
-const NONE = -1;
+const REJECTED = -1;
 
 export class RegisterSpace implements StateSpace {
   readonly #scope: RegisterScope;
@@ -70,10 +72,10 @@ export class RegisterSpace implements StateSpace {
   readonly #inversePermutations: readonly (readonly number[])[];
   readonly #permutedActors: readonly Memo<number>[];
   readonly #permutedOthers: readonly Memo<number>[];
-  readonly #steps = new Memo<{ readonly cell: number; readonly step: ActorStep }>();
-  readonly #begun = new Memo<number>();
-  readonly #prepared = new Memo<number>();
-  readonly #accepted = new Memo<number>();
+  readonly #stepCache = new Memo<{ readonly cell: number; readonly step: ActorStep }>();
+  readonly #beginCache = new Memo<number>();
+  readonly #prepareCache = new Memo<number>();
+  readonly #acceptCache = new Memo<number>();
   /** Replica indexes per layout. */
   readonly #members: readonly (readonly number[])[];
   readonly #quorums: readonly (readonly (readonly number[])[])[];
@@ -112,10 +114,10 @@ export class RegisterSpace implements StateSpace {
     this.initial = this.#pack(this.#createInitialState());
   }
 
-  #createInitialState(): Packed {
+  #createInitialState(): StateVector {
     const { replicas, layouts, initial, staleNodes, actors } = this.#scope;
     const members = must(layouts[0], 'a layout').old;
-    const state: Packed = [];
+    const state: StateVector = [];
     for (let i = 0; i < replicas; i++) {
       const id = replicaId(i);
       const isStale = staleNodes.includes(id);
@@ -148,74 +150,74 @@ export class RegisterSpace implements StateSpace {
     return state;
   }
 
-  // ------------------------------------------------------------------------------------------------------- actions
-
   successors(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
-    this.#actorActions(state, visit);
-    if (this.#scope.hasCrashes) this.#crashActions(state, visit);
-    if (this.#scope.maxRepairs > 0) this.#repairActions(state, visit);
-    if (this.#scope.hasTombstoneGc) this.#tombstoneGcActions(state, visit);
-    if (this.#scope.layouts.length > 1) this.#layoutActions(state, visit);
+    this.#visitActorActions(state, visit);
+    if (this.#scope.hasCrashes) this.#visitCrashActions(state, visit);
+    if (this.#scope.maxRepairs > 0) this.#visitRepairActions(state, visit);
+    if (this.#scope.hasTombstoneGc) this.#visitTombstoneGcActions(state, visit);
+    if (this.#scope.layouts.length > 1) this.#visitLayoutActions(state, visit);
   }
 
-  #actorActions(state: Packed, visit: Visit): void {
-    const decided = state[this.#offsets.layout] as number;
+  #visitActorActions(state: StateVector, visit: Visit): void {
+    const latestLayout = state[this.#offsets.layout] as number;
     for (let actor = 0; actor < this.#scope.actors.length; actor++) {
       const id = state[this.#offsets.actor + actor] as number;
       const cell = this.#actors.cells.value(id);
       const isNew = cell.phase === 'idle';
-      const after = isNew ? this.#invoke(state, actor) : state;
+      const nextState = isNew ? this.#invoke(state, actor) : state;
       if (this.#actors.canStartRound(cell)) {
-        for (let layout = cell.layout; layout <= decided; layout++) {
-          this.#prepareEverywhere(
-            after,
-            this.#begun.get(id, layout, () => this.#actors.cells.id(this.#actors.begin(cell, layout))),
+        for (let layout = cell.layout; layout <= latestLayout; layout++) {
+          this.#visitPrepares(
+            nextState,
+            this.#beginCache.get(id, layout, () => this.#actors.cells.id(this.#actors.begin(cell, layout))),
             visit,
           );
         }
       }
       if (isNew && this.#actors.plan(cell).kind === 'get') {
-        for (let layout = 0; layout <= decided; layout++) {
-          this.#readEverywhere(
-            after,
-            this.#begun.get(id, 16 + layout, () => this.#actors.cells.id(this.#actors.beginRead(cell, layout))),
+        for (let layout = 0; layout <= latestLayout; layout++) {
+          this.#visitReads(
+            nextState,
+            this.#beginCache.get(id, 16 + layout, () => this.#actors.cells.id(this.#actors.beginRead(cell, layout))),
             visit,
           );
         }
       }
-      if (cell.phase === 'preparing') this.#prepareEverywhere(state, id, visit);
-      if (cell.phase === 'reading') this.#readEverywhere(state, id, visit);
-      if (cell.sent.length > 0) this.#acceptEverywhere(state, id, cell, visit);
+      if (cell.phase === 'preparing') this.#visitPrepares(state, id, visit);
+      if (cell.phase === 'reading') this.#visitReads(state, id, visit);
+      if (cell.sent.length > 0) this.#visitAccepts(state, id, cell, visit);
     }
   }
 
-  #invoke(state: Packed, actor: number): Packed {
+  #invoke(state: StateVector, actor: number): StateVector {
     const { monitor } = this.#offsets;
     return state.with(monitor, this.#monitor.invoke(state[monitor] as number, actor));
   }
 
-  /** Calls `run` for each replica that accepts messages of this layout. */
-  #forEachReachable(state: Packed, layout: number, run: (replica: number, id: number) => void): void {
+  /**
+   * Calls `run` for each replica that accepts messages for this layout. The `epochFence` rule rejects other layouts.
+   */
+  #forEachReachable(state: StateVector, layout: number, run: (replica: number, id: number) => void): void {
     for (const replica of this.#members[layout] as readonly number[]) {
       const id = state[replica] as number;
       if (!this.#scope.rules.epochFence || this.#acceptors.cells.value(id).layout === layout) run(replica, id);
     }
   }
 
-  #prepareEverywhere(state: Packed, id: number, visit: Visit): void {
+  #visitPrepares(state: StateVector, id: number, visit: Visit): void {
     const cell = this.#actors.cells.value(id);
     this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
       if ((cell.repliedMask & (1 << replica)) !== 0) return;
-      const observed = this.#prepared.get(id, acceptor, () => {
+      const observed = this.#prepareCache.get(id, acceptor, () => {
         const ballot = this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout);
         return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.cells.value(acceptor), ballot));
       });
-      if (observed === NONE) return;
+      if (observed === REJECTED) return;
       const { cell: next, step } = this.#step('promise', id, replica, observed);
-      const after = this.#withActor(state, cell.actor, next, step);
-      after[replica] = observed;
-      visit(this.#pack(after), () => {
+      const nextState = this.#withActor(state, cell.actor, next, step);
+      nextState[replica] = observed;
+      visit(this.#pack(nextState), () => {
         const ballot = formatBallotLabel(this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout));
         return (
           `PREPARE ${ballot} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}, which replies ` +
@@ -225,7 +227,7 @@ export class RegisterSpace implements StateSpace {
     });
   }
 
-  #readEverywhere(state: Packed, id: number, visit: Visit): void {
+  #visitReads(state: StateVector, id: number, visit: Visit): void {
     const cell = this.#actors.cells.value(id);
     this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
       if ((cell.repliedMask & (1 << replica)) !== 0) return;
@@ -239,28 +241,28 @@ export class RegisterSpace implements StateSpace {
     });
   }
 
-  #acceptEverywhere(state: Packed, id: number, cell: ActorCell, visit: Visit): void {
+  #visitAccepts(state: StateVector, id: number, cell: ActorCell, visit: Visit): void {
     const mayRetry = cell.round < this.#actors.plan(cell).rounds.length;
     cell.sent.forEach(({ layout, value }, index) => {
       const isCurrent = cell.phase === 'accepting' && index === cell.sent.length - 1;
       this.#forEachReachable(state, layout, (replica, acceptor) => {
         const isCounted = isCurrent && (cell.repliedMask & (1 << replica)) === 0;
-        const accepted = this.#accepted.get(id * 4 + index, acceptor, () =>
+        const accepted = this.#acceptCache.get(id * 4 + index, acceptor, () =>
           this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.cells.value(acceptor), value)),
         );
-        if (accepted === NONE || (accepted === acceptor && !isCounted)) return;
-        const after = state.with(replica, accepted);
+        if (accepted === REJECTED || (accepted === acceptor && !isCounted)) return;
+        const nextState = state.with(replica, accepted);
         const label = (): string =>
           `ACCEPT ${formatValue(value)} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}`;
         if (isCounted) {
           const { cell: next, step } = this.#step('accepted', id, replica, 0);
           visit(
-            this.#pack(this.#withActor(after, cell.actor, next, step)),
+            this.#pack(this.#withActor(nextState, cell.actor, next, step)),
             () => `${label()}${this.#formatOutcome(step)}`,
           );
         }
         if ((!isCounted || mayRetry) && accepted !== acceptor)
-          visit(this.#pack(after), () => `${label()}${isCurrent ? ', the reply is lost' : ''}`);
+          visit(this.#pack(nextState), () => `${label()}${isCurrent ? ', the reply is lost' : ''}`);
       });
     });
   }
@@ -272,7 +274,7 @@ export class RegisterSpace implements StateSpace {
     observed: number,
   ): { readonly cell: number; readonly step: ActorStep } {
     const event = (kind === 'promise' ? 0 : kind === 'read' ? 1 : 2) * 8 + replica;
-    return this.#steps.get(id * 32 + event, observed, () => {
+    return this.#stepCache.get(id * 32 + event, observed, () => {
       const cell = this.#actors.cells.value(id);
       const acceptor = this.#acceptors.cells.value(observed);
       const step =
@@ -285,15 +287,19 @@ export class RegisterSpace implements StateSpace {
     });
   }
 
-  #withActor(state: Packed, actor: number, cell: number, step: ActorStep): Packed {
-    const after = [...state];
-    after[this.#offsets.actor + actor] = cell;
+  #withActor(state: StateVector, actor: number, cell: number, step: ActorStep): StateVector {
+    const nextState = [...state];
+    nextState[this.#offsets.actor + actor] = cell;
     if (step.result !== null)
-      after[this.#offsets.monitor] = this.#monitor.return(after[this.#offsets.monitor] as number, actor, step.result);
-    return after;
+      nextState[this.#offsets.monitor] = this.#monitor.return(
+        nextState[this.#offsets.monitor] as number,
+        actor,
+        step.result,
+      );
+    return nextState;
   }
 
-  #repairActions(state: Packed, visit: Visit): void {
+  #visitRepairActions(state: StateVector, visit: Visit): void {
     const { transferCount, inFlight } = this.#repairs.value(state[this.#offsets.repair] as number);
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
@@ -301,9 +307,12 @@ export class RegisterSpace implements StateSpace {
         if (cell.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
         const next = this.#acceptors.applyRepair(cell, inFlight.value);
         if (next === null) continue;
-        const after = state.with(this.#offsets.repair, this.#repairs.id({ transferCount, inFlight: null }));
-        after[replica] = this.#acceptors.cells.id(next);
-        visit(this.#pack(after), () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`);
+        const nextState = state.with(this.#offsets.repair, this.#repairs.id({ transferCount, inFlight: null }));
+        nextState[replica] = this.#acceptors.cells.id(next);
+        visit(
+          this.#pack(nextState),
+          () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`,
+        );
       } else if (transferCount < this.#scope.maxRepairs && cell.accepted !== null) {
         const value = cell.accepted;
         const repair = this.#repairs.id({ transferCount: transferCount + 1, inFlight: { layout: cell.layout, value } });
@@ -316,19 +325,19 @@ export class RegisterSpace implements StateSpace {
   }
 
   /** Each replica crashes at most once. */
-  #crashActions(state: Packed, visit: Visit): void {
+  #visitCrashActions(state: StateVector, visit: Visit): void {
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
-      const after = isZeroBallot(cell.floor) ? this.#acceptors.crash(cell) : null;
-      if (after !== null)
+      const nextState = isZeroBallot(cell.floor) ? this.#acceptors.crash(cell) : null;
+      if (nextState !== null)
         visit(
-          this.#pack(state.with(replica, this.#acceptors.cells.id(after))),
+          this.#pack(state.with(replica, this.#acceptors.cells.id(nextState))),
           () => `${toLetter(replica)} crashes and loses its promise ${formatBallotLabel(cell.promised)}`,
         );
     }
   }
 
-  #tombstoneGcActions(state: Packed, visit: Visit): void {
+  #visitTombstoneGcActions(state: StateVector, visit: Visit): void {
     const gcState = this.#gcStates.value(state[this.#offsets.tombstoneGc] as number);
     const { rules, layouts } = this.#scope;
     const { ballot } = gcState;
@@ -357,9 +366,9 @@ export class RegisterSpace implements StateSpace {
           rules,
         );
         if (next === null) return;
-        const after = state.with(this.#offsets.tombstoneGc, this.#gcStates.id(next));
+        const nextState = state.with(this.#offsets.tombstoneGc, this.#gcStates.id(next));
         visit(
-          this.#pack(after),
+          this.#pack(nextState),
           () =>
             `tombstone GC of ${formatBallotLabel(tombstoneBallot)} reads ${formatReplyState(cell)} at ` +
             `${toLetter(replica)}${next.isPurging ? ' and sends PURGE' : ''}`,
@@ -368,48 +377,51 @@ export class RegisterSpace implements StateSpace {
     }
   }
 
-  #layoutActions(state: Packed, visit: Visit): void {
+  #visitLayoutActions(state: StateVector, visit: Visit): void {
     const { layouts, replicas, rules } = this.#scope;
-    const decided = state[this.#offsets.layout] as number;
-    const newest = must(layouts[decided], 'the layout');
-    if (decided + 1 < layouts.length && (!newest.isMoving || this.#isCaughtUp(state, decided, newest))) {
-      visit(this.#pack(state.with(this.#offsets.layout, decided + 1)), () => `layout ${decided + 2} is decided`);
+    const latestLayout = state[this.#offsets.layout] as number;
+    const newest = must(layouts[latestLayout], 'the layout');
+    if (latestLayout + 1 < layouts.length && (!newest.isMoving || this.#isCaughtUp(state, latestLayout, newest))) {
+      visit(
+        this.#pack(state.with(this.#offsets.layout, latestLayout + 1)),
+        () => `layout ${latestLayout + 2} is decided`,
+      );
     }
     for (let replica = 0; replica < replicas; replica++) {
       const cell = this.#acceptors.cells.value(state[replica] as number);
-      for (let layout = cell.layout + 1; layout <= decided; layout++) {
+      for (let layout = cell.layout + 1; layout <= latestLayout; layout++) {
         const hadLostRange = layouts
           .slice(cell.layout + 1, layout + 1)
           .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
-        const adopted = this.#acceptors.adopt(cell, layout, hadLostRange && rules.discardsStaleRanges);
-        const after = state.with(replica, this.#acceptors.cells.id(adopted));
-        after[this.#offsets.catchUp + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
-        visit(this.#pack(after), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
+        const adoptedCell = this.#acceptors.adopt(cell, layout, hadLostRange && rules.discardsStaleRanges);
+        const nextState = state.with(replica, this.#acceptors.cells.id(adoptedCell));
+        nextState[this.#offsets.catchUp + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
+        visit(this.#pack(nextState), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
       }
-      this.#catchUp(state, replica, cell, visit);
+      this.#visitCatchUpActions(state, replica, cell, visit);
     }
   }
 
-  #isCaughtUp(state: Packed, decided: number, sets: PlannedLayout): boolean {
+  #isCaughtUp(state: StateVector, latestLayout: number, sets: PlannedLayout): boolean {
     const caughtUpNodes = sets.new.filter((id) => {
       const replica = toReplicaIndex(id);
-      if (this.#acceptors.cells.value(state[replica] as number).layout !== decided) return false;
+      if (this.#acceptors.cells.value(state[replica] as number).layout !== latestLayout) return false;
       if (!this.#scope.rules.retainedCatchUp && sets.old.includes(id)) return true;
       return this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number).isCaughtUp;
     });
     return caughtUpNodes.length >= majoritySize(sets.new.length);
   }
 
-  #catchUp(state: Packed, replica: number, cell: AcceptorCell, visit: Visit): void {
+  #visitCatchUpActions(state: StateVector, replica: number, cell: AcceptorCell, visit: Visit): void {
     const sets = must(this.#scope.layouts[cell.layout], 'the layout');
     if (!sets.isMoving || !sets.new.includes(replicaId(replica))) return;
     const catchUpState = this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number);
     if (catchUpState.isCaughtUp) return;
     const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
     const packCatchUp = (next: CatchUpCell, acceptor: AcceptorCell): string => {
-      const after = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.id(next));
-      after[replica] = this.#acceptors.cells.id(acceptor);
-      return this.#pack(after);
+      const nextState = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.id(next));
+      nextState[replica] = this.#acceptors.cells.id(acceptor);
+      return this.#pack(nextState);
     };
     for (const id of sets.old) {
       const source = toReplicaIndex(id);
@@ -423,16 +435,14 @@ export class RegisterSpace implements StateSpace {
         visit(packCatchUp({ pages, isCaughtUp: false }, cell), () => label);
         continue;
       }
-      const after = this.#acceptors.merge(cell, merged, cell.layout + 1);
-      if (after !== null)
+      const nextState = this.#acceptors.merge(cell, merged, cell.layout + 1);
+      if (nextState !== null)
         visit(
-          packCatchUp({ pages: [], isCaughtUp: true }, after),
-          () => `${label} and has caught up: ${formatReplyState(after)}`,
+          packCatchUp({ pages: [], isCaughtUp: true }, nextState),
+          () => `${label} and has caught up: ${formatReplyState(nextState)}`,
         );
     }
   }
-
-  // -------------------------------------------------------------------------------------------------------- checks
 
   violation(packed: string): string | null {
     const state = this.#unpack(packed);
@@ -444,14 +454,14 @@ export class RegisterSpace implements StateSpace {
     for (let layout = 0; layout < this.#scope.layouts.length; layout++) {
       for (const quorum of this.#quorums[layout] ?? []) {
         let highest: AcceptedValue | null = null;
-        let isPresent = true;
+        let isInLayout = true;
         for (const replica of quorum) {
           const cell = cells[replica] as AcceptorCell;
-          if (cell.layout !== layout) isPresent = false;
+          if (cell.layout !== layout) isInLayout = false;
           if (cell.accepted !== null && (highest === null || compareBallots(cell.accepted.ballot, highest.ballot) > 0))
             highest = cell.accepted;
         }
-        if (!isPresent || this.#monitor.mayRead(monitor, getVisibleTag(highest))) continue;
+        if (!isInLayout || this.#monitor.mayRead(monitor, getVisibleTag(highest))) continue;
         return (
           `a read from ${quorum.map(toLetter).join(' and ')} would return ${getVisibleTag(highest) ?? 'nothing'}, ` +
           'which is not linearizable'
@@ -478,17 +488,19 @@ export class RegisterSpace implements StateSpace {
     return null;
   }
 
-  // ------------------------------------------------------------------------------------------------------- packing
-
   /** Returns the smallest packed state over all replica permutations. */
   canonical(packed: string): string {
     let best = packed;
-    let state: Packed | null = null;
-    for (let r = 1; r < this.#permutations.length; r++) {
-      if (!this.#mayBeLess(packed, this.#inversePermutations[r] as readonly number[], best)) continue;
+    let state: StateVector | null = null;
+    for (let permutationIndex = 1; permutationIndex < this.#permutations.length; permutationIndex++) {
+      if (!this.#mayBeLess(packed, this.#inversePermutations[permutationIndex] as readonly number[], best)) continue;
       state ??= this.#unpack(packed);
-      const renamed = this.#permute(state, this.#permutations[r] as readonly number[], r);
-      if (renamed < best) best = renamed;
+      const permutedState = this.#permute(
+        state,
+        this.#permutations[permutationIndex] as readonly number[],
+        permutationIndex,
+      );
+      if (permutedState < best) best = permutedState;
     }
     return best;
   }
@@ -502,35 +514,35 @@ export class RegisterSpace implements StateSpace {
     return true;
   }
 
-  #permute(state: Packed, to: readonly number[], r: number): string {
-    const after = [...state];
+  #permute(state: StateVector, to: readonly number[], permutationIndex: number): string {
+    const nextState = [...state];
     const { replicas } = this.#scope;
-    for (let i = 0; i < replicas; i++) after[to[i] as number] = state[i] as number;
+    for (let i = 0; i < replicas; i++) nextState[to[i] as number] = state[i] as number;
     for (let i = this.#offsets.actor; i < this.#offsets.catchUp; i++) {
       const id = state[i] as number;
-      after[i] = (this.#permutedActors[r] as Memo<number>).get(id, 0, () =>
+      nextState[i] = (this.#permutedActors[permutationIndex] as Memo<number>).get(id, 0, () =>
         this.#actors.cells.id(this.#actors.permute(this.#actors.cells.value(id), to)),
       );
     }
-    const others = this.#permutedOthers[r] as Memo<number>;
+    const others = this.#permutedOthers[permutationIndex] as Memo<number>;
     if (this.#offsets.repair > this.#offsets.catchUp) {
       for (let i = 0; i < replicas; i++) {
         const id = state[this.#offsets.catchUp + i] as number;
-        after[this.#offsets.catchUp + (to[i] as number)] = others.get(id, 0, () => {
+        nextState[this.#offsets.catchUp + (to[i] as number)] = others.get(id, 0, () => {
           const { pages, isCaughtUp } = this.#catchUpStates.value(id);
           return this.#catchUpStates.id({ pages: permuteReplies(pages, to), isCaughtUp });
         });
       }
     }
     const gcState = state[this.#offsets.tombstoneGc] as number;
-    after[this.#offsets.tombstoneGc] = others.get(gcState, 1, () => {
+    nextState[this.#offsets.tombstoneGc] = others.get(gcState, 1, () => {
       const cell = this.#gcStates.value(gcState);
       return this.#gcStates.id({ ...cell, matchingMask: permuteBits(cell.matchingMask, to) });
     });
-    return this.#pack(after);
+    return this.#pack(nextState);
   }
 
-  #pack(state: Packed): string {
+  #pack(state: StateVector): string {
     const monitor = state[this.#offsets.monitor] as number;
     state[this.#offsets.monitor] = monitor & 0xffff;
     const packed = String.fromCharCode(...state, monitor >>> 16);
@@ -538,8 +550,8 @@ export class RegisterSpace implements StateSpace {
     return packed;
   }
 
-  #unpack(packed: string): Packed {
-    const state: Packed = [];
+  #unpack(packed: string): StateVector {
+    const state: StateVector = [];
     for (let i = 0; i <= this.#offsets.monitor; i++) state.push(packed.charCodeAt(i));
     state[this.#offsets.monitor] =
       (state[this.#offsets.monitor] as number) + packed.charCodeAt(this.#offsets.monitor + 1) * 0x1_0000;
@@ -548,13 +560,13 @@ export class RegisterSpace implements StateSpace {
 
   #formatActor(actor: number): string {
     const plan = must(this.#scope.actors[actor], 'the plan');
-    const { condition: planned } = plan;
+    const { condition: plannedCondition } = plan;
     const condition =
-      planned === 'none'
+      plannedCondition === 'none'
         ? ''
-        : planned === 'absent'
+        : plannedCondition === 'absent'
           ? ' if absent'
-          : ` if match ${planned === 'first' ? FIRST_TAG : toActorTag(planned)}`;
+          : ` if match ${plannedCondition === 'first' ? FIRST_TAG : toActorTag(plannedCondition)}`;
     return `${plan.kind} ${plan.kind === 'put' ? toActorTag(actor) : `#${actor}`}${condition}`;
   }
 

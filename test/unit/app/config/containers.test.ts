@@ -34,7 +34,7 @@ test.each(environments)(
   },
 );
 
-test('the image exposes the gateway even without a host name', () => {
+test('the image binds the gateway to all interfaces even if no host name is set', () => {
   const dockerfile = readFileSync(path.join(ROOT, 'Dockerfile'), 'utf8');
   const environment = [...dockerfile.matchAll(/^(?:ENV| {3}) (DHT_\w+)=(\S+)/gm)].map(([, name, value]) => [
     name,

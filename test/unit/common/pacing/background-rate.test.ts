@@ -4,13 +4,16 @@ import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { ManualClock } from '../../../support/replica-ring.ts';
 
 const MIB = 2 ** 20;
-const RATE_START = 64 * MIB;
+const INITIAL_RATE = 64 * MIB;
 
-/** Returns the rate after streaming at the limit, given each second's client latency and worst neighbor slowdown. */
-function rateAfter(seconds: readonly (readonly [clientMs: number, neighborSlowdown: number])[]): number {
+/**
+ * Simulates streaming at the rate limit and returns the final limit. Each entry describes one second: the local client
+ * latency, and the highest relative latency increase that a neighboring node reported.
+ */
+function simulateRate(seconds: readonly (readonly [clientMs: number, neighborSlowdown: number])[]): number {
   const clock = new ManualClock();
   const rate = new BackgroundRate(new Sleeper(clock), {
-    pacing: { rateMin: 3 * MIB, rateStart: RATE_START, rateMax: 2 ** 40, burstBytes: MIB, waitMsMax: 1000 },
+    pacing: { rateMin: 3 * MIB, rateStart: INITIAL_RATE, rateMax: 2 ** 40, burstBytes: MIB, waitMsMax: 1000 },
     clientLatency: { samplesMax: 100, samplesMin: 1, noiseFloorMs: 5 },
   });
   for (const [clientMs, neighborSlowdown] of seconds) {
@@ -23,14 +26,14 @@ function rateAfter(seconds: readonly (readonly [clientMs: number, neighborSlowdo
 
 describe('background streaming rate', () => {
   test('doubles every second while clients are unaffected', () => {
-    expect(rateAfter([[4, 0], [4, 0], [3, 0]])).toBe(8 * RATE_START); // prettier-ignore
+    expect(simulateRate([[4, 0], [4, 0], [3, 0]])).toBe(8 * INITIAL_RATE); // prettier-ignore
   });
 
   test('falls when client latency exceeds the baseline', () => {
-    expect(rateAfter([[10, 0], [40, 0], [40, 0]])).toBeLessThan(2 * RATE_START); // prettier-ignore
+    expect(simulateRate([[10, 0], [40, 0], [40, 0]])).toBeLessThan(2 * INITIAL_RATE); // prettier-ignore
   });
 
   test('falls when a neighboring node reports increased client latency', () => {
-    expect(rateAfter([[4, 0], [4, 3], [4, 3]])).toBe(RATE_START / 2); // prettier-ignore
+    expect(simulateRate([[4, 0], [4, 3], [4, 3]])).toBe(INITIAL_RATE / 2); // prettier-ignore
   });
 });

@@ -11,8 +11,8 @@ function recordSecond(monitor: LatencyMonitor, durationMs: number, count = 50): 
 const recordSeconds = (monitor: LatencyMonitor, durationsMs: readonly number[]): number[] =>
   durationsMs.map((durationMs) => recordSecond(monitor, durationMs) ?? NaN);
 
-describe('client slowdown', () => {
-  test('converges within seconds on the relative latency increase over the baseline', () => {
+describe('slowdown (the relative increase of client latency over its baseline)', () => {
+  test('converges within seconds after latency changes', () => {
     const monitor = createMonitor();
     const slowdowns = recordSeconds(monitor, [20, 20, 40, 40, 40, 40, 40, 40, 20, 20, 20, 20, 20]);
     expect([slowdowns[1], slowdowns[2], slowdowns[7], slowdowns[12]]).toEqual([
@@ -34,8 +34,8 @@ describe('client slowdown', () => {
     expect(recordSecond(monitor, 0, 0)).toBe(0);
     recordSecond(monitor, 20);
     expect([1, 2, 3, 4].map(() => recordSecond(monitor, 40, 3))).toEqual([null, null, null, 0.5]);
-    const last = Array.from({ length: 30 }, () => recordSecond(monitor, 900, 0));
-    expect([last[0], last.at(-1)]).toEqual([null, 0]);
+    const idleSlowdowns = Array.from({ length: 30 }, () => recordSecond(monitor, 900, 0));
+    expect([idleSlowdowns[0], idleSlowdowns.at(-1)]).toEqual([null, 0]);
   });
 
   test('returns to 0 within seconds after an isolated request', () => {
@@ -50,17 +50,17 @@ describe('client slowdown', () => {
   });
 
   test('ignores latency changes below the noise floor', () => {
-    const fast = createMonitor();
-    expect([recordSecond(fast, 1), recordSecond(fast, 4)]).toEqual([0, 0]);
+    const monitor = createMonitor();
+    expect([recordSecond(monitor, 1), recordSecond(monitor, 4)]).toEqual([0, 0]);
   });
 
-  test('decays to 0 if latency stays above twice the baseline, but persists if the increase is smaller', () => {
+  test('decays to 0 after a lasting latency increase of over 100%, but persists after a smaller increase', () => {
     const monitor = createMonitor();
     recordSecond(monitor, 20);
     expect(recordSeconds(monitor, Array<number>(60).fill(50)).at(-1)).toBeLessThan(0.1);
-    const streaming = createMonitor();
-    recordSecond(streaming, 20);
-    const hour = recordSeconds(streaming, Array(720).fill([36, 30, 32, 28, 34]).flat() as number[]);
-    expect(Math.min(...hour.slice(5))).toBeGreaterThan(0.4);
+    const streamingMonitor = createMonitor();
+    recordSecond(streamingMonitor, 20);
+    const hourOfSlowdowns = recordSeconds(streamingMonitor, Array(720).fill([36, 30, 32, 28, 34]).flat() as number[]);
+    expect(Math.min(...hourOfSlowdowns.slice(5))).toBeGreaterThan(0.4);
   });
 });

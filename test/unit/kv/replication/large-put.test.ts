@@ -20,9 +20,9 @@ import {
 } from '../../../support/large-bodies.ts';
 
 const BYTES = generateBytes(330);
-const CHUNKS = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
+const CHUNK_COUNT = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
 
-/** Returns whether the node holds the record and a body equal to `bytes`. */
+/** Returns whether the node stores the object with a body equal to `bytes`. */
 async function hasObject(node: RingNode, bytes: Buffer): Promise<boolean> {
   if (node.store.head(KEY)?.kind !== 'object') return false;
   const body = await node.store.readBody(KEY, getBodyId(node), 0, bytes.length + 1);
@@ -51,7 +51,7 @@ describe('a large put', () => {
         cluster.countSent('stage-end'),
         cluster.countSent('prepare'),
         cluster.countSent('accept'),
-      ]).toEqual([3 * CHUNKS, 3, 3, 3]);
+      ]).toEqual([3 * CHUNK_COUNT, 3, 3, 3]);
       expect(cluster.calls.every(({ request }) => request.kind !== 'prepare' || request.body === null)).toBe(true);
       expect(cluster.node(3).store.head(KEY)).toBe(null);
     },
@@ -83,7 +83,7 @@ describe('a large put', () => {
 });
 
 describe('replica failure during an upload', () => {
-  test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
+  test.each(Array.from({ length: CHUNK_COUNT }, (_, i) => i))(
     'a replica that fails permanently at chunk %i is dropped and downloads the rest from its peers',
     async (chunk) => {
       const cluster = createLargeBodyRing();
@@ -99,7 +99,7 @@ describe('replica failure during an upload', () => {
     },
   );
 
-  test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
+  test.each(Array.from({ length: CHUNK_COUNT }, (_, i) => i))(
     'chunk %i is resent after a transient failure',
     async (chunk) => {
       const cluster = createLargeBodyRing();
@@ -118,7 +118,7 @@ describe('replica failure during an upload', () => {
     },
   );
 
-  test('stage-end is resent if its reply is lost', async () => {
+  test('the final message of the upload (stage-end) is resent if its reply is lost', async () => {
     const cluster = createLargeBodyRing();
     let failuresLeft = 3;
     cluster.interfere = (_from, _to, request) =>
@@ -156,7 +156,7 @@ describe('replica failure during an upload', () => {
 });
 
 describe('upload flow control', () => {
-  test('matches the second fastest replica, and drops and later repairs one that lags too far', async () => {
+  test('proceeds at the speed of the quorum; a replica that lags too far is dropped and repaired later', async () => {
     const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     cluster.node(2).store.beforeAppend = () => disk.promise;
@@ -248,7 +248,7 @@ describe('upload flow control', () => {
 });
 
 describe('a failed upload leaves no object or staged data', () => {
-  const expectNoTrace = async (cluster: ReplicaRing): Promise<void> => {
+  const expectNothingStored = async (cluster: ReplicaRing): Promise<void> => {
     await flushMicrotasks();
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([0, 0]);
     for (const { store } of cluster.nodes) expect([store.staging.size, store.writerCount]).toEqual([0, 0]);
@@ -269,7 +269,7 @@ describe('a failed upload leaves no object or staged data', () => {
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
     });
-    await expectNoTrace(cluster);
+    await expectNothingStored(cluster);
   });
 
   test.each([10, 330])('when the digest does not match (%i-byte body)', async (size) => {
@@ -282,7 +282,7 @@ describe('a failed upload leaves no object or staged data', () => {
       kind: 'not-applied',
       code: 'DHT_ERR_DIGEST_MISMATCH',
     });
-    await expectNoTrace(cluster);
+    await expectNothingStored(cluster);
   });
 
   test.each([329, 331, 5])('when the length differs from the declared %i bytes', async (expectedSize) => {
@@ -291,10 +291,10 @@ describe('a failed upload leaves no object or staged data', () => {
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
     });
-    await expectNoTrace(cluster);
+    await expectNothingStored(cluster);
   });
 
-  test('when the node shuts down mid-upload, and leaves no timers', async () => {
+  test('when the node shuts down mid-upload (no timers remain either)', async () => {
     const cluster = createLargeBodyRing();
     cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
     const outcome = startPut(cluster.node(0), new TestSource(BYTES, 20));
@@ -310,8 +310,8 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 });
 
-describe('a body that is lost between staging and ACCEPT', () => {
-  /** Deletes the body from every node on each ACCEPT, and optionally partitions one node from then on. */
+describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
+  /** On each ACCEPT, deletes the body from every node. Optionally partitions one node after the first ACCEPT. */
   const loseBodies = (cluster: ReplicaRing, partitionedNode: NodeId | null): void => {
     cluster.interfere = (from, to, request) => {
       if (request.kind === 'accept' && request.record.kind === 'object') {
@@ -326,7 +326,7 @@ describe('a body that is lost between staging and ACCEPT', () => {
     };
   };
 
-  test('ends the put immediately as unknown if all replicas report it missing', async () => {
+  test('makes the put return "unknown" immediately if all replicas report the body missing', async () => {
     const cluster = createLargeBodyRing();
     loseBodies(cluster, null);
     expect(await putBytes(cluster, cluster.node(3), BYTES)).toMatchObject({
@@ -336,7 +336,7 @@ describe('a body that is lost between staging and ACCEPT', () => {
     expect(cluster.clock.nowMs).toBeLessThan(100);
   });
 
-  test('times out as unknown if one replica hangs, and does not block the next write', async () => {
+  test('makes the put time out as "unknown" if one replica hangs, and does not block the next write', async () => {
     const cluster = createLargeBodyRing();
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
@@ -362,10 +362,10 @@ describe('conditions and retries', () => {
     const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
     const next = source.next.bind(source);
-    let wasOvertaken = false;
+    let wasOverwritten = false;
     source.next = async () => {
-      if (source.consumedBytes > 100 && !wasOvertaken) {
-        wasOvertaken = true;
+      if (source.consumedBytes > 100 && !wasOverwritten) {
+        wasOverwritten = true;
         await cluster.node(1).coordinator.put({
           name: 'n',
           body: generateBytes(3),
@@ -378,7 +378,7 @@ describe('conditions and retries', () => {
       return next();
     };
     const outcome = await cluster.clock.until(startPut(cluster.node(0), source, { condition: { kind: 'absent' } }));
-    expect([wasOvertaken, outcome.kind]).toEqual([true, 'precondition-failed']);
+    expect([wasOverwritten, outcome.kind]).toEqual([true, 'precondition-failed']);
     expect((await getExisting(cluster, cluster.node(2))).body).toEqual(generateBytes(3));
   });
 });
@@ -438,16 +438,16 @@ describe('a read during an upload', () => {
     const first = generateBytes(200, 5);
     await putBytes(cluster, cluster.node(0), first);
     const source = new TestSource(BYTES, 20);
-    const gate = Promise.withResolvers<undefined>();
+    const resumeUpload = Promise.withResolvers<undefined>();
     const next = source.next.bind(source);
     source.next = async () => {
-      if (source.consumedBytes === 200) await gate.promise;
+      if (source.consumedBytes === 200) await resumeUpload.promise;
       return next();
     };
     const outcome = startPut(cluster.node(1), source);
     const before = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, before.open({ offset: 0, length: 200 }))).equals(first)).toBe(true);
-    gate.resolve(undefined);
+    resumeUpload.resolve(undefined);
     expect((await cluster.clock.until(outcome)).kind).toBe('stored');
     const after = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, after.open({ offset: 0, length: 330 }))).equals(BYTES)).toBe(true);

@@ -1,10 +1,12 @@
-/** The coordinator counts each client write once, by how many replicas acknowledged it. */
+/**
+ * The coordinator's write metric counts each client write once, labeled by how many replicas acknowledged the write.
+ */
 import { describe, expect, test } from '@jest/globals';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 
 const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
-const ABSENT: WriteCondition = { kind: 'absent' };
+const IF_ABSENT: WriteCondition = { kind: 'absent' };
 
 async function put(cluster: ReplicaRing, condition: WriteCondition = { kind: 'none' }): Promise<string> {
   const { kind } = await cluster.clock.until(
@@ -88,7 +90,7 @@ test('counts a failed precondition as not applied', async () => {
   const cluster = createCluster();
   await put(cluster);
   await flushMicrotasks();
-  expect(await put(cluster, ABSENT)).toBe('precondition-failed');
+  expect(await put(cluster, IF_ABSENT)).toBe('precondition-failed');
   await flushMicrotasks();
   expect(cluster.writes).toEqual(['full', 'not_applied']);
 });

@@ -38,7 +38,7 @@ async function runInSimulation(
   expect(violations).toEqual([]);
 }
 
-test('reports zero for the checksum and join attempts before there is a layout', () =>
+test('reports zero for the ring checksum and join attempts before the node has joined', () =>
   runInSimulation(async ({ scrape }) => {
     expect(await scrape()).toMatchObject({
       checksum: '0',
@@ -60,16 +60,16 @@ test('reports the desired member count, or 0 if it is unknown', () =>
     expect((await scrape())['expected_members']).toBe('0');
   }));
 
-test('records the join duration once and the time of the last layout change', () =>
+test('records the join duration only once, and records when the cluster layout last changed', () =>
   runInSimulation(async ({ metrics, scrape, sleep }) => {
-    const started = Number((await scrape())['last_change_timestamp_seconds']);
+    const initialTimestamp = Number((await scrape())['last_change_timestamp_seconds']);
     await sleep(2_000);
     metrics.recordLayoutChange();
     metrics.recordServing();
     await sleep(3_000);
     metrics.recordServing();
-    const after = await scrape();
-    expect(Number(after['last_change_timestamp_seconds']) - started).toBeCloseTo(2);
-    expect([after['join_duration_seconds_count'], Number(after['join_duration_seconds_sum'])]).toEqual(['1', 2]);
-    expect(after['tokens']).toBe('2');
+    const samples = await scrape();
+    expect(Number(samples['last_change_timestamp_seconds']) - initialTimestamp).toBeCloseTo(2);
+    expect([samples['join_duration_seconds_count'], Number(samples['join_duration_seconds_sum'])]).toEqual(['1', 2]);
+    expect(samples['tokens']).toBe('2');
   }));

@@ -1,4 +1,7 @@
-/** Tests the derivation, buffering and delivery of cluster events. */
+/**
+ * Tests the derivation, buffering and delivery of cluster events. In the public event names, "moved" means that a
+ * rebalance finished and "returned" means that a member is up again.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { EventLog } from '../../../../src/node/status/event-log.ts';
@@ -9,7 +12,7 @@ import { Scenario } from '../../../support/scenario.ts';
 const NAMES = ['a:1', 'b:1', 'c:1'];
 const buildChange = (message: string) => ({ kind: 'down', member: 'a:1', epoch: 1, count: null, message }) as const;
 
-/** Returns the events of a simulation in which node d joins and then node b is killed and restarted. */
+/** Returns the events of a simulation in which node D joins, and then node B is killed and restarted. */
 async function collectEvents(): Promise<readonly RingEvent[]> {
   const scenario = new Scenario(ALL_RULES);
   let events: readonly RingEvent[] = [];

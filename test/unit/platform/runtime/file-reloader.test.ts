@@ -1,4 +1,4 @@
-/** Tests that changed files are reloaded together and that invalid ones never replace valid ones. */
+/** Tests that changed files are reloaded together and that invalid contents never replace valid contents. */
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { RELOAD_INTERVAL_MS, watchFiles } from '../../../../src/platform/runtime/file-reloader.ts';
@@ -75,7 +75,7 @@ test('applies changed files once, at the next poll', async () => {
   expect(warnings).toEqual([]);
 });
 
-test('keeps the old pair while the new one is incomplete, and logs each error once', async () => {
+test('keeps the old certificate and key until both are replaced, and logs each error once', async () => {
   await startWatching();
   fileContents.set('cert', 'new');
   await poll();
