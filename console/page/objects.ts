@@ -42,7 +42,10 @@ export async function listBuckets(): Promise<readonly BucketInfo[]> {
   return (await fetchJson<{ readonly buckets: readonly BucketInfo[] }>('/gateway/v1/buckets')).buckets;
 }
 
-/** Returns the actions that the user may perform on objects under the prefix `folder`. */
+/**
+ * Returns the actions allowed on objects under the prefix `folder`. The API route calls permissions `rights`, and
+ * returns the allowed actions in the field `may`.
+ */
 export async function getAllowedActions(bucket: string, folder: string): Promise<AllowedActions> {
   const path = `/gateway/v1/buckets/${encodeURIComponent(bucket)}/rights?prefix=${encodeURIComponent(folder)}`;
   return (await fetchJson<{ readonly may: AllowedActions }>(path)).may;
@@ -120,7 +123,7 @@ export async function* listDeleted(
   signal?: AbortSignal,
 ): AsyncGenerator<readonly DeletedEntry[]> {
   const toEntries = (objects: readonly Version[][]): readonly DeletedEntry[] =>
-    objects.filter(([newest]) => newest?.isDeleteMarker).map(toDeletedEntry);
+    objects.filter(([newestVersion]) => newestVersion?.isDeleteMarker).map(toDeletedEntry);
   const objects: Version[][] = [];
   for await (const page of listVersions(bucket, prefix, signal)) {
     for (const version of page) {
@@ -140,22 +143,25 @@ export async function checkStillDeleted(
   prefix: string,
   entries: readonly DeletedEntry[],
 ): Promise<void> {
-  const unconfirmed = new Map(entries.map((entry) => [entry.key, JSON.stringify(entry)]));
+  const unverifiedEntries = new Map(entries.map((entry) => [entry.key, JSON.stringify(entry)]));
   for await (const page of listDeleted(bucket, prefix)) {
-    for (const entry of page) if (unconfirmed.get(entry.key) === JSON.stringify(entry)) unconfirmed.delete(entry.key);
-    if (unconfirmed.size === 0) return;
+    for (const entry of page)
+      if (unverifiedEntries.get(entry.key) === JSON.stringify(entry)) unverifiedEntries.delete(entry.key);
+    if (unverifiedEntries.size === 0) return;
   }
-  throw new Error(`Nothing was deleted: “${[...unconfirmed.keys()][0] ?? ''}” has changed since this list was loaded.`);
+  throw new Error(
+    `Nothing was deleted: “${[...unverifiedEntries.keys()][0] ?? ''}” has changed since this list was loaded.`,
+  );
 }
 
 function toDeletedEntry(history: readonly Version[]): DeletedEntry {
-  const newest = history.findIndex(({ isDeleteMarker }) => !isDeleteMarker);
-  const markers = newest < 0 ? history : history.slice(0, newest);
+  const latestDataIndex = history.findIndex(({ isDeleteMarker }) => !isDeleteMarker);
+  const markers = latestDataIndex < 0 ? history : history.slice(0, latestDataIndex);
   const { key = '', modified = '' } = history[0] ?? {};
   return {
     key,
     isFolder: false,
-    size: history[newest]?.size ?? 0,
+    size: history[latestDataIndex]?.size ?? 0,
     modified,
     markers,
     versions: history.slice(markers.length),
@@ -171,12 +177,13 @@ export interface DeletedObject {
 export interface DeleteTarget {
   readonly key: string;
   readonly versionId?: string | null;
-  /** Preconditions, by the name of their DeleteObjects element. */
+  /** Preconditions, keyed by their XML element name in the DeleteObjects request. */
   readonly conditions?: { readonly ETag?: string; readonly LastModifiedTime?: string; readonly Size?: string };
 }
 
 /**
- * Targets exactly this version. Adds preconditions for the ID "null", which is reused while versioning is suspended.
+ * Builds a delete target for exactly this version. The ID "null" is reused while versioning is suspended, so that
+ * version also gets preconditions.
  */
 export function toDeleteTarget({ key, id, modified, size }: Version): DeleteTarget {
   // A conditional delete matches a delete marker only with the ETag "*".
@@ -216,7 +223,7 @@ export async function deleteObjects(
   return deleted;
 }
 
-/** CopyObject does not copy these from the source object. */
+/** Headers that must be set explicitly, because CopyObject does not copy them from the source object. */
 const PRESERVED_HEADERS = [
   'x-amz-server-side-encryption',
   'x-amz-server-side-encryption-aws-kms-key-id',

@@ -1,6 +1,6 @@
-/** A hand-written fault in one source file. See README.md. */
+/** A hand-written bug for mutation testing: replaces `from` with `to` in one source file. See README.md. */
 export interface Mutant {
-  /** The faulty behavior, unique within its area. */
+  /** Describes the faulty behavior. Must be unique among the mutants of one component. */
   readonly name: string;
   /** Path relative to the repository root. */
   readonly file: string;
@@ -24,7 +24,7 @@ export function applyMutant(source: string, { file, from, to }: Pick<Mutant, 'fi
   return source.replace(pattern, () => to);
 }
 
-/** Expands mutants that share a source file and tests. */
+/** Creates one mutant per edit, all with the same source file and tests. */
 export function mutantsOf(
   file: string,
   tests: readonly string[],

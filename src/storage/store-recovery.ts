@@ -7,9 +7,9 @@
  *   no valid checkpoint, log trimmed    fail as corrupt, rather than start with missing data
  *   checkpoint in a newer format        fail, even if an older checkpoint exists
  *
- * Every referenced record must exist afterward. A body may be lost, either because it is corrupt in the replayed log or
- * because its segment was removed after a later checkpoint. It is then marked as not stored and repaired from another
- * replica. Recovery does not modify the disk.
+ * Every log record that the index references must exist. An object body may be lost, because it is corrupt or because
+ * its segment was removed after a later checkpoint. A lost body is marked as not stored, and later repaired from
+ * another replica. Recovery does not modify the disk.
  *
  * Source: protocol#checkpoints.
  */
@@ -55,7 +55,7 @@ export interface RecoveredStore {
   readonly lostBodies: number;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
   readonly truncateTo: number | null;
-  /** The final batch, to be rewritten (see log-recovery.ts). Null if no batch follows the checkpoint. */
+  /** The last log batch, which must be rewritten (see log-recovery.ts). Null if no batch follows the checkpoint. */
   readonly lastBatch: BatchBytes | null;
   /** Files left by a crash, to be removed. */
   readonly leftovers: readonly string[];
@@ -79,32 +79,32 @@ export async function recoverStore(
     .map(parseCheckpointName)
     .filter((position) => position !== null)
     .sort((a, b) => b - a);
-  const unfinished = names.filter(isUnfinishedCheckpoint).map((name) => `${directory}/${name}`);
+  const unfinishedCheckpoints = names.filter(isUnfinishedCheckpoint).map((name) => `${directory}/${name}`);
   let corruption: LogCorruption | null = null;
   const createPlan = (state: StoreState, start: LoadedCheckpoint | null): ReplayPlan => ({
     state,
     start,
-    unfinished,
+    unfinished: unfinishedCheckpoints,
     isNewestCheckpointCorrupt: corruption !== null,
     mayHaveLostBodies: corruption !== null || positions.length === 1,
   });
   for (const position of positions) {
     const file = `${directory}/${checkpointName(position)}`;
     const state = deps.newState();
-    const read = await readCheckpoint(
+    const readResult = await readCheckpoint(
       { disk, delay: createRetryDelay(clock) },
       file,
       options,
       state,
       clock.monotonicNow(),
     );
-    if (read.kind === 'newer') return read;
-    if (read.kind === 'read') return replayLog(deps, options, createPlan(state, read));
-    corruption ??= { ...read, file };
+    if (readResult.kind === 'newer') return readResult;
+    if (readResult.kind === 'read') return replayLog(deps, options, createPlan(state, readResult));
+    corruption ??= { ...readResult, file };
     log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', {
       file,
-      offset: read.offset,
-      detail: read.detail,
+      offset: readResult.offset,
+      detail: readResult.detail,
     });
   }
   const outcome = await replayLog(deps, options, createPlan(deps.newState(), null));
@@ -122,8 +122,8 @@ interface ReplayPlan {
   readonly unfinished: readonly string[];
   readonly isNewestCheckpointCorrupt: boolean;
   /**
-   * Whether segments may have been deleted after a newer checkpoint that is now corrupt or missing. Two checkpoints are
-   * normally kept, so finding only one suggests that the newer one is missing.
+   * Whether segments may have been deleted after a newer checkpoint that is now corrupt or missing. The store normally
+   * keeps two checkpoints, so a single checkpoint suggests that a newer one was lost.
    */
   readonly mayHaveLostBodies: boolean;
 }
@@ -134,13 +134,13 @@ async function replayLog(
   plan: ReplayPlan,
 ): Promise<StoreRecoveryOutcome> {
   const { disk, clock } = deps;
-  const { state, start, unfinished, isNewestCheckpointCorrupt, mayHaveLostBodies } = plan;
+  const { state, start, unfinished: unfinishedCheckpoints, isNewestCheckpointCorrupt, mayHaveLostBodies } = plan;
   const recovered = await recoverLog(
     { disk, retryDelay: createRetryDelay(clock) },
     options,
     start,
-    (record, at, bodyBytes) => {
-      state.apply(record, at, bodyBytes, clock.monotonicNow());
+    (record, logPosition, bodyBytes) => {
+      state.apply(record, logPosition, bodyBytes, clock.monotonicNow());
     },
   );
   if (recovered.kind !== 'recovered') return recovered;
@@ -151,7 +151,7 @@ async function replayLog(
   let lostBodies = 0;
   if (corruptBodies.size > 0 || (mayHaveLostBodies && usage.dangling !== null)) {
     lostBodies = state.markBodiesLost(
-      (at) => corruptBodies.has(at) || (mayHaveLostBodies && segments.find(at) === null),
+      (logPosition) => corruptBodies.has(logPosition) || (mayHaveLostBodies && segments.find(logPosition) === null),
     );
     usage = computeSegmentUsage(state, segments);
   }
@@ -161,7 +161,7 @@ async function replayLog(
     return { kind: 'corrupt', file: options.directory, offset: usage.dangling, detail };
   }
   const checkpoint = start === null ? null : { position: start.position, bytes: start.bytes };
-  const leftovers = [...recovered.leftovers, ...unfinished];
+  const leftovers = [...recovered.leftovers, ...unfinishedCheckpoints];
   return {
     kind: 'recovered',
     state,
@@ -182,7 +182,7 @@ function computeSegmentUsage(state: StoreState, segments: LogSegments): SegmentU
   const { index } = state;
   for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
     usage.addEntries(index.readBucket(bucket));
-  for (const { at, size } of state.snapshotStaged().locations) usage.addBody(at, size);
+  for (const { at: logPosition, size } of state.snapshotStaged().locations) usage.addBody(logPosition, size);
   return usage;
 }
 

@@ -35,7 +35,7 @@ import type {
   ChangeRequest,
 } from '../../src/node/status/node-service.ts';
 
-const ID = 'ab'.repeat(16) as NodeId;
+const NODE_ID = 'ab'.repeat(16) as NodeId;
 
 export class FakeNode implements NodeService {
   readonly events = new EventLog(1);
@@ -65,7 +65,7 @@ export class FakeNode implements NodeService {
   /** Awaited before each read of a large object, to inject a delay or failure at an offset. */
   onRead: (offset: number) => Promise<void> | null = () => null;
   canceledReaderCount = 0;
-  #clock = 1_700_000_000_000 * 1024;
+  #lastTimestamp = 1_700_000_000_000 * 1024;
 
   readonly objects = {
     put: (request: PutRequest): Promise<PutOutcome> => this.#put(request),
@@ -82,7 +82,7 @@ export class FakeNode implements NodeService {
     const current = this.stored.get(request.name)?.record.version ?? null;
     if (!isConditionMet(request.condition, this.stored.get(request.name)?.record ?? null))
       return { kind: 'precondition-failed', current };
-    const version: Ballot = { epoch: 1, hlc: ++this.#clock, nodeId: ID };
+    const version: Ballot = { epoch: 1, hlc: ++this.#lastTimestamp, nodeId: NODE_ID };
     const sha256 = createHash('sha256').update(request.body).digest('hex');
     const size = request.body.length;
     this.stored.set(request.name, {
@@ -96,7 +96,7 @@ export class FakeNode implements NodeService {
         contentType: request.contentType,
         meta: request.meta,
         body: {
-          bodyId: ID as unknown as BodyId,
+          bodyId: NODE_ID as unknown as BodyId,
           size,
           sha256,
           where: size > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
@@ -214,10 +214,10 @@ export class FakeNode implements NodeService {
       M: 16,
       N: 65536,
       key: 9,
-      nodeId: ID,
+      nodeId: NODE_ID,
       protocolMin: 3,
       protocolMax: 6,
-      clusterId: ID,
+      clusterId: NODE_ID,
       incarnation: 1,
       state: 'serving',
       stateDetail: 'serving',
@@ -260,7 +260,7 @@ export class FakeNode implements NodeService {
 
   ring(): RingView {
     const member = {
-      nodeId: ID,
+      nodeId: NODE_ID,
       name: 'localhost:7400',
       advertise: 'localhost:7400',
       key: 9,
@@ -279,14 +279,14 @@ export class FakeNode implements NodeService {
       heldShare: 1,
     };
     return {
-      clusterId: ID,
+      clusterId: NODE_ID,
       epoch: 1,
       phase: 'stable',
       M: 16,
       replicas: 3,
       replicationFactor: 1,
       members: [member],
-      voters: [ID],
+      voters: [NODE_ID],
       // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
       arcs: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
       moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
@@ -326,7 +326,7 @@ export class FakeNode implements NodeService {
       preferenceList: [
         {
           node: 'localhost:7400',
-          nodeId: ID,
+          nodeId: NODE_ID,
           reason: 'first token clockwise',
           liveness: 'alive',
           // `holds` is the admin API's field name for the record that a replica stores.

@@ -4,10 +4,10 @@ import { ListMultipartUploadsCommand, paginateListParts } from '@aws-sdk/client-
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
-type Fields = Readonly<Record<string, string>>;
+type HeaderMap = Readonly<Record<string, string>>;
 
-const ETAG = `<ETag>"${hash('md5', 'abc')}"</ETag>`;
-const part = (number: number | string): string => `<Part><PartNumber>${number}</PartNumber>${ETAG}</Part>`;
+const ETAG_XML = `<ETag>"${hash('md5', 'abc')}"</ETag>`;
+const buildPartXml = (number: number | string): string => `<Part><PartNumber>${number}</PartNumber>${ETAG_XML}</Part>`;
 
 let gateway: S3Gateway;
 
@@ -18,93 +18,95 @@ beforeEach(async () => {
 afterEach(() => gateway.stop());
 
 /** Creates a multipart upload with one three-byte part, and returns its request target. */
-async function upload(createHeaders: Fields = {}, partHeaders: Fields = {}): Promise<string> {
+async function startUpload(createHeaders: HeaderMap = {}, partHeaders: HeaderMap = {}): Promise<string> {
   const { text } = await gateway.send('POST', '/data/key?uploads', { headers: createHeaders });
   const target = `/data/key?uploadId=${/<UploadId>(\w+)/.exec(text)?.[1] ?? ''}`;
   expect((await gateway.send('PUT', `${target}&partNumber=1`, { body: 'abc', headers: partHeaders })).code).toBeNull();
   return target;
 }
 
-function complete(target: string, headers: Fields = {}, parts = part(1)): Promise<S3Response> {
+function completeUpload(target: string, headers: HeaderMap = {}, parts = buildPartXml(1)): Promise<S3Response> {
   return gateway.send('POST', target, { headers, body: `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>` });
 }
 
 describe('CompleteMultipartUpload', () => {
   test('verifies x-amz-mp-object-size, also on a retry', async () => {
-    const target = await upload();
+    const target = await startUpload();
     for (const objectStatus of [404, 200]) {
       for (const size of ['0', '4', '-3', '3.0'])
-        expect((await complete(target, { 'x-amz-mp-object-size': size })).code).toBe('InvalidRequest');
+        expect((await completeUpload(target, { 'x-amz-mp-object-size': size })).code).toBe('InvalidRequest');
       expect((await gateway.send('HEAD', '/data/key')).status).toBe(objectStatus);
-      expect((await complete(target, { 'x-amz-mp-object-size': '3' })).status).toBe(200);
+      expect((await completeUpload(target, { 'x-amz-mp-object-size': '3' })).status).toBe(200);
     }
   });
 
   test.each([
-    ['a duplicate part', part(1) + part(1), 'InvalidPartOrder'],
-    ['descending parts', part(2) + part(1), 'InvalidPartOrder'],
+    ['a duplicate part', buildPartXml(1) + buildPartXml(1), 'InvalidPartOrder'],
+    ['descending parts', buildPartXml(2) + buildPartXml(1), 'InvalidPartOrder'],
     ['a part without an ETag', '<Part><PartNumber>1</PartNumber></Part>', 'MalformedXML'],
     ['a part with an empty ETag', '<Part><PartNumber>1</PartNumber><ETag/></Part>', 'InvalidPart'],
-    ['a part without a number', `<Part>${ETAG}</Part>`, 'MalformedXML'],
-    ['a hexadecimal part number', part('0x1'), 'MalformedXML'],
-    ['a fractional part number', part('1.0'), 'MalformedXML'],
+    ['a part without a number', `<Part>${ETAG_XML}</Part>`, 'MalformedXML'],
+    ['a hexadecimal part number', buildPartXml('0x1'), 'MalformedXML'],
+    ['a fractional part number', buildPartXml('1.0'), 'MalformedXML'],
   ])('rejects %s and leaves the upload open', async (_name, parts, code) => {
-    const target = await upload();
-    expect((await complete(target, {}, parts)).code).toBe(code);
-    expect((await complete(target)).status).toBe(200);
+    const target = await startUpload();
+    expect((await completeUpload(target, {}, parts)).code).toBe(code);
+    expect((await completeUpload(target)).status).toBe(200);
   });
 
   test('rejects a retry with different parts', async () => {
-    const target = await upload();
-    await complete(target);
-    expect((await complete(target, {}, part(1) + part(2))).code).toBe('InvalidPart');
+    const target = await startUpload();
+    await completeUpload(target);
+    expect((await completeUpload(target, {}, buildPartXml(1) + buildPartXml(2))).code).toBe('InvalidPart');
   });
 });
 
 test.each(['0', '10001', '1e0', '0x1', '1.0', '%201', ''])('UploadPart rejects the part number "%s"', async (text) => {
-  expect((await gateway.send('PUT', `${await upload()}&partNumber=${text}`)).code).toBe('InvalidArgument');
+  expect((await gateway.send('PUT', `${await startUpload()}&partNumber=${text}`)).code).toBe('InvalidArgument');
 });
 
 describe('SSE-C', () => {
-  const customerKey = (key: string): Fields => ({
+  const buildSseHeaders = (key: string): HeaderMap => ({
     'x-amz-server-side-encryption-customer-algorithm': 'AES256',
     'x-amz-server-side-encryption-customer-key': btoa(key),
     'x-amz-server-side-encryption-customer-key-md5': hash('md5', key, 'base64'),
   });
-  const key = customerKey('k'.repeat(32));
+  const key = buildSseHeaders('k'.repeat(32));
 
   test('an upload without checksums can be completed without the SSE-C key, but not with a wrong one', async () => {
-    const target = await upload(key, key);
-    expect((await complete(target, customerKey('x'.repeat(32)))).code).toBe('InvalidRequest');
-    const { status, headers } = await complete(target);
+    const target = await startUpload(key, key);
+    expect((await completeUpload(target, buildSseHeaders('x'.repeat(32)))).code).toBe('InvalidRequest');
+    const { status, headers } = await completeUpload(target);
     expect([status, headers['x-amz-server-side-encryption-customer-key-md5']]).toEqual([200, undefined]);
     expect((await gateway.send('GET', '/data/key', { headers: key })).text).toBe('abc');
   });
 
   test('checksums are returned only to a client that sends the SSE-C key', async () => {
-    const target = await upload({ ...key, 'x-amz-checksum-algorithm': 'SHA256' }, key);
+    const target = await startUpload({ ...key, 'x-amz-checksum-algorithm': 'SHA256' }, key);
     expect((await gateway.send('GET', target)).text).not.toContain('ChecksumSHA256');
     expect((await gateway.send('GET', target, { headers: key })).text).toContain('ChecksumSHA256');
     for (let attempt = 0; attempt < 2; attempt++) {
-      expect((await complete(target)).code).toBe('InvalidRequest');
-      expect((await complete(target, key)).text).toContain('ChecksumSHA256');
+      expect((await completeUpload(target)).code).toBe('InvalidRequest');
+      expect((await completeUpload(target, key)).text).toContain('ChecksumSHA256');
     }
   });
 
   test('If-Match works on an encrypted object', async () => {
     const { headers } = await gateway.send('PUT', '/data/key', { body: 'old', headers: key });
     const conditional = { ...key, 'if-match': headers.etag ?? '' };
-    expect((await complete(await upload(key, key), conditional)).status).toBe(200);
-    expect((await complete(await upload(key, key), conditional)).code).toBe('PreconditionFailed');
+    expect((await completeUpload(await startUpload(key, key), conditional)).status).toBe(200);
+    expect((await completeUpload(await startUpload(key, key), conditional)).code).toBe('PreconditionFailed');
   });
 
-  test('an unencrypted upload does not store a part sent with an SSE-C key in plaintext', async () => {
-    expect((await gateway.send('PUT', `${await upload()}&partNumber=2`, { headers: key })).code).toBe('InvalidRequest');
+  test('an unencrypted upload rejects a part sent with an SSE-C key', async () => {
+    expect((await gateway.send('PUT', `${await startUpload()}&partNumber=2`, { headers: key })).code).toBe(
+      'InvalidRequest',
+    );
   });
 });
 
 test('AbortMultipartUpload honors x-amz-if-match-initiated-time', async () => {
-  const target = await upload();
+  const target = await startUpload();
   const { Uploads = [] } = await gateway.client().send(new ListMultipartUploadsCommand({ Bucket: 'data' }));
   const abort = async (time: string): Promise<number> =>
     (await gateway.send('DELETE', target, { headers: { 'x-amz-if-match-initiated-time': time } })).status;
@@ -115,7 +117,7 @@ test('AbortMultipartUpload honors x-amz-if-match-initiated-time', async () => {
 });
 
 test('ListParts paginates', async () => {
-  const target = await upload();
+  const target = await startUpload();
   for (const number of [7, 10_000]) await gateway.send('PUT', `${target}&partNumber=${number}`);
   const input = { Bucket: 'data', Key: 'key', UploadId: target.split('=')[1] };
   const numbers: unknown[] = [];
@@ -142,22 +144,22 @@ test.each([1, 2, 3])('ListMultipartUploads returns every entry once with %i per 
   expect(entries.map(String).toSorted()).toEqual(['a/', 'b', 'b', 'c%20d/', 'e']);
 });
 
-test('an empty last part is returned without a Content-Range, which cannot express it', async () => {
-  const target = await upload();
+test('GetObject omits Content-Range for an empty last part', async () => {
+  const target = await startUpload();
   const parts: string[] = [];
   for (const [i, body] of [Buffer.alloc(5 * 2 ** 20), ''].entries()) {
     const { headers } = await gateway.send('PUT', `${target}&partNumber=${i + 1}`, { body });
     parts.push(`<Part><PartNumber>${i + 1}</PartNumber><ETag>${headers.etag ?? ''}</ETag></Part>`);
   }
-  await complete(target, {}, parts.join(''));
+  await completeUpload(target, {}, parts.join(''));
   const { status, headers, text } = await gateway.send('GET', '/data/key?partNumber=2');
   expect([status, headers['content-range'], text]).toEqual([200, undefined, '']);
 });
 
 test('the parts of a completed object are numbered from 1 to the part count', async () => {
-  const target = await upload();
+  const target = await startUpload();
   await gateway.send('PUT', `${target}&partNumber=7`, { body: 'abc' });
-  await complete(target, {}, part(7));
+  await completeUpload(target, {}, buildPartXml(7));
   const { text, headers } = await gateway.send('GET', '/data/key?partNumber=1');
   expect([text, headers['x-amz-mp-parts-count']]).toEqual(['abc', '1']);
   expect((await gateway.send('GET', '/data/key?partNumber=7')).code).toBe('InvalidPart');

@@ -48,7 +48,7 @@ ccTgKvqYqhGLh3eyVuTRpVlZOvSzyGzbCJAapOjXqH7V+G8xBeZd7Opc
 -----END PRIVATE KEY-----
 `;
 
-/** For files.example and *.pods.example. Uses CERTIFICATE_KEY. */
+/** A certificate for files.example and *.pods.example. Its private key is CERTIFICATE_KEY. */
 export const NAMED_CERTIFICATE = `-----BEGIN CERTIFICATE-----
 MIIBsDCCAVegAwIBAgIUHdY0XwKCXgjd+rHF7tC4nmnWZSAwCgYIKoZIzj0EAwIw
 GDEWMBQGA1UEAwwNZmlsZXMuZXhhbXBsZTAgFw0yNjEyMTgxODM4MDZaGA8yMTI2

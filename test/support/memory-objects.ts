@@ -32,23 +32,23 @@ import type {
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/domain/stored-object.ts';
 import { buildRecord, computeWriteFingerprint, isConditionMet } from '../../src/kv/register/proposal.ts';
 
-const NODE = 'ab'.repeat(16) as NodeId;
+const NODE_ID = 'ab'.repeat(16) as NodeId;
 const START_MS = 1_700_000_000_000;
 
-interface StoredRegister {
+interface StoredEntry {
   readonly record: ObjectRecord;
   readonly body: Buffer;
 }
 
 export class MemoryObjects implements ObjectService {
-  /** By key, including tombstones. */
-  readonly registers = new Map<string, StoredRegister>();
+  /** The record and body of each key, including tombstones. */
+  readonly registers = new Map<string, StoredEntry>();
   /** Unix time in milliseconds, used for versions. */
   nowMs = START_MS;
-  /** Awaited before each operation. If it rejects, so does the operation. */
+  /** Hook that is awaited before each operation. Tests use it to inject delays and failures. */
   before: (operation: string, name: string) => Promise<void> = () => Promise.resolve();
-  #hlc = START_MS * 1024;
-  #bodies = 0;
+  #hybridTimestamp = START_MS * 1024;
+  #bodyCount = 0;
 
   /** Returns the sorted keys of the live objects. */
   names(): readonly string[] {
@@ -64,7 +64,7 @@ export class MemoryObjects implements ObjectService {
     return this.#write(
       request,
       {
-        bodyId: (++this.#bodies).toString(16).padStart(32, '0') as BodyId,
+        bodyId: (++this.#bodyCount).toString(16).padStart(32, '0') as BodyId,
         size: body.length,
         sha256: createHash('sha256').update(body).digest('hex'),
         where: body.length > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
@@ -113,9 +113,9 @@ export class MemoryObjects implements ObjectService {
 
   async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
     await this.before('get', name);
-    const register = this.registers.get(name);
-    if (register?.record.kind !== 'object') return { kind: 'absent' };
-    const { record, body } = register;
+    const entry = this.registers.get(name);
+    if (entry?.record.kind !== 'object') return { kind: 'absent' };
+    const { record, body } = entry;
     return {
       kind: 'found',
       record,
@@ -128,11 +128,11 @@ export class MemoryObjects implements ObjectService {
   async list(request: ListRequest): Promise<ListOutcome> {
     await this.before('list', request.prefix);
     const { prefix, delimiter, limit, cursor, records = 'none' } = request;
-    const point = cursor === null ? null : parseCursor(cursor);
-    if (cursor !== null && point === null) throw new Error('Invalid cursor.');
-    const from = point === null ? (request.from ?? null) : getResumeBound(point);
+    const cursorPosition = cursor === null ? null : parseCursor(cursor);
+    if (cursor !== null && cursorPosition === null) throw new Error('Invalid cursor.');
+    const from = cursorPosition === null ? (request.from ?? null) : getResumeBound(cursorPosition);
     const isInRange = (name: string): boolean => {
-      if (!name.startsWith(prefix) || (point !== null && from === null)) return false;
+      if (!name.startsWith(prefix) || (cursorPosition !== null && from === null)) return false;
       const order = from === null ? 1 : compareNames(name, from.name);
       return order > 0 || (order === 0 && from?.isInclusive === true);
     };
@@ -140,13 +140,14 @@ export class MemoryObjects implements ObjectService {
     const commonPrefixes: string[] = [];
     let last: ListPoint = { kind: 'name', text: '' };
     for (const name of this.names().filter(isInRange)) {
-      const position = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-      const group = position < 0 || delimiter === null ? null : name.slice(0, position + delimiter.length);
-      if (group !== null && group === commonPrefixes.at(-1)) continue;
+      const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+      const commonPrefix =
+        delimiterIndex < 0 || delimiter === null ? null : name.slice(0, delimiterIndex + delimiter.length);
+      if (commonPrefix !== null && commonPrefix === commonPrefixes.at(-1)) continue;
       if (objects.length + commonPrefixes.length === limit)
         return { kind: 'page', objects, commonPrefixes, cursor: encodeCursor(last) };
-      last = group === null ? { kind: 'name', text: name } : { kind: 'prefix', text: group };
-      if (group !== null) commonPrefixes.push(group);
+      last = commonPrefix === null ? { kind: 'name', text: name } : { kind: 'prefix', text: commonPrefix };
+      if (commonPrefix !== null) commonPrefixes.push(commonPrefix);
       else {
         const record = this.registers.get(name)?.record as LiveRecord;
         const { size } = record.body;
@@ -197,8 +198,8 @@ export class MemoryObjects implements ObjectService {
   }
 
   #nextBallot(): LiveRecord['version'] {
-    this.#hlc = Math.max(this.#hlc + 1, this.nowMs * 1024);
-    return { epoch: 1, hlc: this.#hlc, nodeId: NODE };
+    this.#hybridTimestamp = Math.max(this.#hybridTimestamp + 1, this.nowMs * 1024);
+    return { epoch: 1, hlc: this.#hybridTimestamp, nodeId: NODE_ID };
   }
 }
 
@@ -206,6 +207,7 @@ function getVersion(record: ObjectRecord | null): LiveRecord['version'] | null {
   return record?.kind === 'object' ? record.version : null;
 }
 
+/** Builds the PUT response. `key` is the API's field name for the ring position. */
 function buildReceipt(name: string, { size, sha256 }: RecordBody, ballot: LiveRecord['version']) {
   const version = formatBallot(ballot);
   return {

@@ -25,7 +25,7 @@ export interface RealRingOptions {
   readonly hasSecretFile?: boolean;
   /** Run the compiled build instead of the TypeScript sources, which start slower and use more memory. */
   readonly isBuilt?: boolean;
-  /** Directory for data and logs. Defaults to a temporary one that `stop` removes. */
+  /** Directory for data and logs. Defaults to a temporary directory that `stop` removes. */
   readonly directory?: string;
 }
 
@@ -232,7 +232,7 @@ export class RealRing {
     await this.waitUntilStable();
   }
 
-  /** Waits until every node reports full membership and a stable layout. */
+  /** Waits until every node reports all members and no rebalance in progress. */
   async waitUntilStable(): Promise<void> {
     await until(
       async () =>
@@ -291,8 +291,8 @@ export async function until(
 
 /**
  * Reserves free TCP ports for the lifetime of this process, so that concurrent test runs cannot take the port of a
- * stopped node. The reservation is a UDP socket on the same port number. The range lies below the ephemeral ports, so
- * that outgoing connections cannot take one either.
+ * stopped node. The reservation is a UDP socket on the same port number. The ports are below the ephemeral range, so
+ * outgoing connections never use them.
  */
 export async function reservePorts(count: number): Promise<number[]> {
   const ports: number[] = [];

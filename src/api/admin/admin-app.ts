@@ -61,7 +61,7 @@ export interface AdminDeps extends HealthDeps {
 export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): RequestListener {
   const { requestIds, metrics, clock } = deps;
   const app = createExpressApp(requestIds);
-  const getOnly = methodNotAllowed('GET, HEAD', requestIds);
+  const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
   app.use((req, res, next) => {
     if (req.path === '/v1/events') closeOnRevocation(clock, req, res, () => true);
     else if (hasRequestBody(req)) closeOnRevocation(clock, req, res);
@@ -74,7 +74,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
         const { isOk, reason } = await check();
         sendJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
       })
-      .all(getOnly);
+      .all(rejectUnlessGet);
   }
   const renderMetrics = coalesce(clock, async () => Buffer.from(await metrics.text()));
   // Needs no credentials, so metrics must never expose user names or object keys.
@@ -82,51 +82,51 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     .route('/metrics')
     .all(requireRole('open', deps))
     .get(async (_req, res) => sendText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
-    .all(getOnly);
-  const viewer = requireRole('see', deps);
+    .all(rejectUnlessGet);
+  const requireViewer = requireRole('see', deps);
   app
     .route('/v1/openapi.json')
-    .all(viewer)
+    .all(requireViewer)
     .get(serveOpenApi('admin', version, requestIds))
-    .all(getOnly);
+    .all(rejectUnlessGet);
   addStatusRoutes(app.router, deps);
   addManagementRoutes(app.router, deps);
-  app.use(viewer);
+  app.use(requireViewer);
   addFallbackHandlers(app, deps);
   return app;
 }
 
 function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const { requestIds, access, hosting } = deps;
-  const json = jsonMiddleware(requestIds, deps.node);
-  const getOnly = methodNotAllowed('GET, HEAD', requestIds);
-  const viewer = requireRole('see', deps);
+  const jsonHandler = jsonMiddleware(requestIds, deps.node);
+  const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
+  const requireViewer = requireRole('see', deps);
   const streams = new EventStreams(deps.clock);
-  const getRing = json({}, (node) => node.ring());
-  const getCapacity = json({}, (node) => node.capacity());
-  const getPreview = json({}, (node, request) => previewChange(hosting, node, request));
-  const getPlacement = json({}, (node, { req }) => explainPlacement(node, req));
+  const getRing = jsonHandler({}, (node) => node.ring());
+  const getCapacity = jsonHandler({}, (node) => node.capacity());
+  const getPreview = jsonHandler({}, (node, request) => previewChange(hosting, node, request));
+  const getPlacement = jsonHandler({}, (node, { req }) => explainPlacement(node, req));
 
-  router.route('/v1/ring').all(viewer).get(getRing).all(getOnly);
-  router.route('/v1/ring/capacity').all(viewer).get(getCapacity).all(getOnly);
-  router.route('/v1/ring/preview').all(requireRole('run', deps)).get(getPreview).all(getOnly);
+  router.route('/v1/ring').all(requireViewer).get(getRing).all(rejectUnlessGet);
+  router.route('/v1/ring/capacity').all(requireViewer).get(getCapacity).all(rejectUnlessGet);
+  router.route('/v1/ring/preview').all(requireRole('run', deps)).get(getPreview).all(rejectUnlessGet);
   // Requires the admin role, because it exposes the keys, sizes and digests of objects in any bucket.
-  router.route('/v1/ring/lookup').all(requireRole('own', deps)).get(getPlacement).all(getOnly);
+  router.route('/v1/ring/lookup').all(requireRole('own', deps)).get(getPlacement).all(rejectUnlessGet);
   router
     .route('/v1/events')
-    .all(viewer)
+    .all(requireViewer)
     .get((req, res) => streams.serve(requireStarted(deps.node()), req, res, requestIds.next()))
-    .all(getOnly);
+    .all(rejectUnlessGet);
   router
     .route('/v1/node')
-    .all(viewer)
+    .all(requireViewer)
     .get(async (req, res) => {
       const requestId = requestIds.next();
       const node = requireStarted(deps.node());
       if (validateQuery(nodeQuery, req).files === 'false') return sendJson(res, 200, node.view(), requestId);
       const { limit, cursor = null } = validateQuery(filesPageQuery, req);
-      // Fetch one entry first, so that an unauthorized caller cannot make the node build a full page. `files` and
-      // `backUpFiles` are the public names of the node's primary and non-primary replicas.
+      // Fetch a single entry first, so that an unauthorized caller cannot make the node build a full page. `files` and
+      // `backUpFiles` are the API's field names for the node's primary and non-primary replicas.
       let page = await node.files(cursor, 1);
       // Skip the role check for an empty node, which exposes no keys and may have no cluster to authenticate against.
       if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
@@ -137,34 +137,34 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
       }
       sendJson(res, 200, { ...node.view(), ...page } satisfies NodeJson, requestId);
     })
-    .all(getOnly);
+    .all(rejectUnlessGet);
 }
 
 function addManagementRoutes(router: Router, deps: AdminDeps): void {
   const { requestIds, hosting } = deps;
-  const json = jsonMiddleware(requestIds, deps.node);
-  const postOnly = methodNotAllowed('POST', requestIds);
-  const operator = requireRole('run', deps);
+  const jsonHandler = jsonMiddleware(requestIds, deps.node);
+  const rejectUnlessPost = methodNotAllowed('POST', requestIds);
+  const requireOperator = requireRole('run', deps);
   const tooLargeCode = 'DHT_ERR_REQUEST_INVALID';
-  const join = json({ schema: joinBody }, async (node, { body }) => {
+  const join = jsonHandler({ schema: joinBody }, async (node, { body }) => {
     throwIfFailed(await node.join(body.seeds));
     return node.view();
   });
-  const recover = json({ schema: recoverBody, tooLargeCode }, async (node, { body }) => {
+  const recover = jsonHandler({ schema: recoverBody, tooLargeCode }, async (node, { body }) => {
     throwIfFailed(await node.recover(body.acceptDataLoss));
     return node.ring();
   });
-  const remove = json(
+  const remove = jsonHandler(
     { schema: removeMemberBody, maxBytes: MAX_MEMBER_BYTES, tooLargeCode, status: 202 },
     (node, request) => removeMember(hosting, node, request),
   );
 
-  router.route('/v1/node/join').all(operator).post(join).all(postOnly);
-  router.route('/v1/ring/recover').all(operator).post(recover).all(postOnly);
-  router.route('/v1/ring/remove').all(operator).post(remove).all(postOnly);
+  router.route('/v1/node/join').all(requireOperator).post(join).all(rejectUnlessPost);
+  router.route('/v1/ring/recover').all(requireOperator).post(recover).all(rejectUnlessPost);
+  router.route('/v1/ring/remove').all(requireOperator).post(remove).all(rejectUnlessPost);
   router
     .route('/v1/node/leave')
-    .all(operator)
+    .all(requireOperator)
     .post(async (req, res) => {
       const requestId = requestIds.next();
       const node = requireStarted(deps.node());
@@ -174,12 +174,12 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
       throwIfFailed(await node.leave());
       sendJson(res, 202, node.view(), requestId);
     })
-    .all(postOnly);
+    .all(rejectUnlessPost);
   router
     .route('/v1/sign-in-link')
     .all(requireRole('own', deps))
     .post((req, res) => sendJson(res, 200, createSignInLink(deps, req), requestIds.next()))
-    .all(postOnly);
+    .all(rejectUnlessPost);
 }
 
 function explainPlacement(node: NodeService, req: IncomingMessage): Promise<ExplanationJson> {

@@ -14,17 +14,17 @@ export function createMetricsApp(deps: {
   readonly requestIds: RequestIds;
 }): RequestListener {
   const { metrics, requestIds } = deps;
-  const render = coalesce(deps.clock, async () => Buffer.from(await metrics.text()));
+  const renderMetrics = coalesce(deps.clock, async () => Buffer.from(await metrics.text()));
   const app = createExpressApp(requestIds);
-  const getOnly = methodNotAllowed('GET, HEAD', requestIds);
+  const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
   app
     .route('/livez')
     .get((_req, res) => sendJson(res, 200, { status: 'ok', reason: 'the process is responsive' }, requestIds.next()))
-    .all(getOnly);
+    .all(rejectUnlessGet);
   app
     .route('/metrics')
-    .get(async (_req, res) => sendText(res, 200, metrics.contentType, await render(), requestIds.next()))
-    .all(getOnly);
+    .get(async (_req, res) => sendText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
+    .all(rejectUnlessGet);
   addFallbackHandlers(app, deps);
   return app;
 }

@@ -61,7 +61,7 @@ const CREATING_OPERATIONS = ['PutObject', 'PostObject', 'CopyObject', 'CompleteM
 const READ_METHODS: readonly string[] = ['GET', 'HEAD', 'OPTIONS'];
 /** Errors with status 403 that are not authorization decisions. */
 const NON_DENIAL_ERRORS: readonly string[] = ['QuotaExceeded', 'InvalidObjectState'];
-/** Longer than any valid key or object name. */
+/** Longer strings are truncated. The limit exceeds the length of any valid bucket name plus object key. */
 const MAX_TEXT_LENGTH = 1100;
 const MAX_PARAMETERS = 20;
 /** The length limit keeps signatures out of the log, since a malformed query can turn one into a parameter name. */
@@ -114,20 +114,20 @@ export class AuditLog {
 export class RequestAudit {
   readonly #log: AuditLog;
   readonly #req: IncomingMessage;
-  readonly #remote: string | null;
+  readonly #remoteAddress: string | null;
   #fields: AuditFields = {};
   #isAuthorized = false;
   #deniedAction: Action | undefined;
   #hasFailedAuthentication = false;
   #hasInvalidSession = false;
   #isRevoked = false;
-  #hasItems = false;
+  #hasLoggedItems = false;
   #isFinished = false;
 
   constructor(log: AuditLog, req: IncomingMessage) {
     this.#log = log;
     this.#req = req;
-    this.#remote = getRemoteClient(req).address;
+    this.#remoteAddress = getRemoteClient(req).address;
   }
 
   set(fields: AuditFields): void {
@@ -150,7 +150,7 @@ export class RequestAudit {
     this.#isRevoked = true;
   }
 
-  /** Records an authorization decision. The entry names the first action, or the one that caused the denial. */
+  /** Records an authorization decision. The entry lists the first action checked or, on denial, the denied action. */
   recordDecision(isAllowed: boolean, action?: Action): void {
     if (isAllowed) this.#isAuthorized = true;
     else this.#deniedAction = action;
@@ -164,7 +164,7 @@ export class RequestAudit {
 
   /** Writes the entry for one object of a batch. `isAuthorized` is the authorization decision for that object. */
   finishItem(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
-    this.#hasItems = true;
+    this.#hasLoggedItems = true;
     this.#write({ ...this.#fields, ...fields }, isAuthorized, result);
   }
 
@@ -172,9 +172,9 @@ export class RequestAudit {
   finish(result: AuditResult): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
-    if (this.#hasItems && result.status !== null && result.status !== 500) return;
+    if (this.#hasLoggedItems && result.status !== null && result.status !== 500) return;
     const action = (isDenial(result) ? this.#deniedAction : undefined) ?? this.#fields.action;
-    this.#write({ ...this.#fields, action }, this.#isAuthorized || this.#hasItems, result);
+    this.#write({ ...this.#fields, action }, this.#isAuthorized || this.#hasLoggedItems, result);
   }
 
   #write(fields: AuditFields, isAuthorized: boolean, result: AuditResult): void {
@@ -196,13 +196,13 @@ export class RequestAudit {
       requestId,
       user: null,
       ...(isConsoleRequest(this.#req) && { via: 'console' }),
-      remote: this.#remote,
+      remote: this.#remoteAddress,
       method,
       path,
       ...(parameters.length > 0 && { parameters }),
       ...(fields.operation === undefined && describeApiRequest(method, path)),
       ...fields,
-      // An expired or malformed signature is rejected before its key is looked up.
+      // An expired or malformed signature is rejected before the access key lookup, so log the claimed key ID.
       accessKeyId: fields.accessKeyId ?? (isDenied && !fields.user ? getClaimedKeyId(this.#req) : null),
       decision: isDenied ? 'deny' : isAuthorized || isSuccess ? 'allow' : null,
       outcome: isSuccess ? 'success' : !isRead && isAuthorized && mayHaveApplied(result) ? 'unknown' : 'error',
@@ -213,7 +213,7 @@ export class RequestAudit {
   }
 }
 
-/** Returns the version that an S3 response reports: a new one, or the existing one that the request resolved to. */
+/** Returns the audit fields for the version ID in an S3 response, which is either newly created or already existed. */
 function describeVersion({ operation, versionId }: AuditFields, headers: readonly string[]): AuditFields {
   const header = (name: string): string | undefined => headers.find((_, i) => i % 2 === 1 && headers[i - 1] === name);
   const reportedVersionId = header('x-amz-version-id');
@@ -234,8 +234,8 @@ function mayHaveApplied({ status, outcome }: AuditResult): boolean {
 }
 
 /**
- * Redacts an access key ID that is not known to exist. It could be a secret typed into the wrong field, so it is
- * truncated unless it has the form of a generated ID or is too short to be a secret.
+ * Redacts an unrecognized access key ID, which could be a secret typed into the wrong field. The ID is truncated unless
+ * it has the form of a generated ID or is too short to be a secret.
  */
 export function redactKeyId(id: string): string {
   return /^(?:[A-Z\d]{20}|.{0,7})$/.test(id) ? id : `${id.slice(0, 4).toWellFormed()}…`;

@@ -8,8 +8,8 @@ export function formatIsoDate(ms: number): string {
 }
 
 /**
- * Parses an ISO 8601 timestamp into milliseconds since 1970. One without an offset is UTC. Returns null for anything
- * else, where `Date.parse` would guess: it reads "1" as the year 2001 and February 31 as March 3.
+ * Parses an ISO 8601 timestamp into Unix milliseconds. The default time zone is UTC. Returns null for invalid input.
+ * `Date.parse` alone is too lenient: it reads "1" as the year 2001 and February 31 as March 3.
  */
 export function parseIsoDate(text: string): number | null {
   const [, day, time = '00:00', offset = 'Z'] = ISO_8601.exec(text) ?? [];

@@ -59,7 +59,7 @@ export interface ObjectHeaders {
 /**
  * Validates and authorizes the metadata of a new object.
  *
- * @param tags - For CopyObject, the tags that the copy gets.
+ * @param tags - For CopyObject, the tags of the destination object.
  * @throws S3Error
  */
 export async function parseObjectHeaders(
@@ -126,35 +126,41 @@ export function parseStorageClass(request: S3Request): string | null {
 /** @throws S3Error InvalidRequest or InvalidArgument. */
 function parseLockHeaders(request: S3Request, bucket: Bucket): Attributes {
   const mode = request.header('x-amz-object-lock-mode');
-  const until = request.header('x-amz-object-lock-retain-until-date');
-  const hold = request.header('x-amz-object-lock-legal-hold');
-  if (mode === null && until === null && hold === null) return {};
+  const retainUntil = request.header('x-amz-object-lock-retain-until-date');
+  const legalHold = request.header('x-amz-object-lock-legal-hold');
+  if (mode === null && retainUntil === null && legalHold === null) return {};
   if (bucket.objectLock === null) throw new S3Error('InvalidRequest', 'Bucket is missing Object Lock Configuration');
-  if ((mode === null) !== (until === null))
+  if ((mode === null) !== (retainUntil === null))
     throw new S3Error(
       'InvalidArgument',
       'x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must both be supplied.',
     );
-  if (hold !== null && hold !== 'ON' && hold !== 'OFF')
+  if (legalHold !== null && legalHold !== 'ON' && legalHold !== 'OFF')
     throw new S3Error('InvalidArgument', 'Legal Hold must be either of "ON" or "OFF"');
   return {
-    ...(mode === null || until === null ? {} : toRetentionAttributes(mode, until, request.exchange.wallNow())),
-    'legal-hold': hold,
+    ...(mode === null || retainUntil === null
+      ? {}
+      : toRetentionAttributes(mode, retainUntil, request.exchange.wallNow())),
+    'legal-hold': legalHold,
   };
 }
 
 /** @throws S3Error InvalidArgument if the mode or date is invalid. */
-export function toRetentionAttributes(mode: string, until: string, nowMs: number): Attributes {
+export function toRetentionAttributes(mode: string, retainUntil: string, nowMs: number): Attributes {
   if (mode !== 'GOVERNANCE' && mode !== 'COMPLIANCE')
     throw new S3Error('InvalidArgument', 'Unknown wormMode directive.');
-  const untilMs = parseIsoDate(until);
+  const untilMs = parseIsoDate(retainUntil);
   if (untilMs === null) throw new S3Error('InvalidArgument', 'The retain until date must be in ISO 8601 format.');
   if (untilMs <= nowMs) throw new S3Error('InvalidArgument', 'The retain until date must be in the future!');
   return { 'retention-mode': mode satisfies RetentionMode, 'retain-until': String(untilMs) };
 }
 
 /** Query parameters that override a stored header in the response. */
-const OVERRIDES: readonly (readonly [parameter: string, header: string, attribute: AttributeName | null])[] = [
+const RESPONSE_HEADER_OVERRIDES: readonly (readonly [
+  parameter: string,
+  header: string,
+  attribute: AttributeName | null,
+])[] = [
   ['response-content-type', 'content-type', null],
   ['response-cache-control', 'cache-control', 'cache-control'],
   ['response-content-disposition', 'content-disposition', 'content-disposition'],
@@ -166,7 +172,7 @@ const OVERRIDES: readonly (readonly [parameter: string, header: string, attribut
 /** Returns the response headers of GetObject and HeadObject, except Content-Length. */
 export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, record: LiveRecord): string[] {
   const headers = buildValidatorHeaders(record);
-  for (const [parameter, header, attribute] of OVERRIDES) {
+  for (const [parameter, header, attribute] of RESPONSE_HEADER_OVERRIDES) {
     const stored = attribute === null ? record.contentType : getAttribute(record, attribute);
     const requested = request.query.get(parameter);
     if (requested !== undefined && !HEADER_VALUE.test(requested))
@@ -178,22 +184,22 @@ export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, r
   }
   headers.push('accept-ranges', 'bytes');
   for (const [name, value] of userMeta(record)) headers.push(META_PREFIX + name, value);
-  const add = (name: string, value: string | null): void => {
+  const addHeader = (name: string, value: string | null): void => {
     if (value !== null) headers.push(name, value);
   };
-  add('x-amz-website-redirect-location', getAttribute(record, 'website-redirect-location'));
-  add('x-amz-storage-class', getAttribute(record, 'storage-class'));
+  addHeader('x-amz-website-redirect-location', getAttribute(record, 'website-redirect-location'));
+  addHeader('x-amz-storage-class', getAttribute(record, 'storage-class'));
   const tagCount = getTags(record).length;
   const isAllowed = (action: Action): boolean => isAllowedOnRecord(request, bucket, record, action);
-  if (tagCount > 0 && isAllowed('s3:GetObjectTagging')) add('x-amz-tagging-count', String(tagCount));
-  add('x-amz-version-id', bucket.versioning === 'off' ? null : getVersionId(record));
+  if (tagCount > 0 && isAllowed('s3:GetObjectTagging')) addHeader('x-amz-tagging-count', String(tagCount));
+  addHeader('x-amz-version-id', bucket.versioning === 'off' ? null : getVersionId(record));
   const retention = getRetention(record);
   if (retention !== null && isAllowed('s3:GetObjectRetention')) {
-    add('x-amz-object-lock-mode', retention.mode);
-    add('x-amz-object-lock-retain-until-date', new Date(retention.untilMs).toISOString());
+    addHeader('x-amz-object-lock-mode', retention.mode);
+    addHeader('x-amz-object-lock-retain-until-date', new Date(retention.untilMs).toISOString());
   }
   const legalHold = getAttribute(record, 'legal-hold');
-  if (legalHold !== null && isAllowed('s3:GetObjectLegalHold')) add('x-amz-object-lock-legal-hold', legalHold);
+  if (legalHold !== null && isAllowed('s3:GetObjectLegalHold')) addHeader('x-amz-object-lock-legal-hold', legalHold);
   // Expiration rules apply to the current version only.
   if (!request.query.has('versionId'))
     headers.push(...buildExpirationHeader(request, bucket, record, getObjectSize(record), modifiedMs(record)));

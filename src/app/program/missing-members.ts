@@ -5,7 +5,7 @@ import type { Log } from '../../common/ports/log.ts';
 const STARTUP_GRACE_MS = 5_000;
 const MAX_LISTED_MEMBERS = 10;
 
-interface RingNode {
+interface MembershipSource {
   view(): { readonly nodeId: string };
   ring(): {
     readonly members: readonly { readonly nodeId: string; readonly name: string; readonly liveness: string }[];
@@ -17,7 +17,7 @@ interface RingNode {
  * single node on the data directory of a multi-node cluster.
  */
 export function warnIfMembersMissing(
-  node: RingNode,
+  node: MembershipSource,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
   dataDirectory: string,
 ): void {

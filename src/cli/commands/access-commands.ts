@@ -9,7 +9,7 @@ import { collectValues } from './option-parsers.ts';
 import { printNotice, printResult } from './output.ts';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
-/** Maps role names to their API values, which the CLI also accepts as deprecated aliases. */
+/** Maps role names to the values that the API uses. The CLI also accepts the API values, as deprecated aliases. */
 const API_ROLES = new Map([
   ['viewer', 'see'],
   ['operator', 'run'],
@@ -30,10 +30,10 @@ export function registerUserCommands(program: Command, context: CommandContext):
   const user = program
     .command('user')
     .description('manage users and their permissions')
-    .option('--create-buckets', 'with add, allow the user to create buckets; the creator owns the bucket')
+    .option('--create-buckets', '(add only) allow the user to create and own buckets')
     .option(
       '--role <role>',
-      'with add, viewer, operator or admin (deprecated aliases: see, run, own); repeatable',
+      '(add only) viewer, operator or admin (deprecated aliases: see, run, own); repeatable',
       collectValues,
     )
     .action(list);
@@ -72,8 +72,8 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
   const key = program
     .command('key')
     .description('manage access keys')
-    .option('--expires <time>', 'with add, the expiration time, such as 2027-01-31T00:00:00Z')
-    .option('--key-file <file>', 'with add, import an existing key from a file containing ACCESS_KEY:SECRET_KEY')
+    .option('--expires <time>', '(add only) expiration time, such as 2027-01-31T00:00:00Z')
+    .option('--key-file <file>', '(add only) import an existing key from a file containing ACCESS_KEY:SECRET_KEY')
     .action(() => listKeys(context, undefined));
   key
     .command('list [user]')
@@ -170,7 +170,7 @@ async function addKey(context: CommandContext, user: string, { expires, keyFile 
   const imported = keyFile === undefined ? null : await readKeyFile(context, keyFile);
   const path = `${toUserPath(user)}/keys`;
   const key = await new NodeClient(context).callGatewayJson(newKeySchema, 'POST', path, { ...imported, expires });
-  // An imported secret is already in use, and this output often ends up in a deployment log.
+  // Do not print an imported secret: it is already in use, and this output often ends up in a deployment log.
   const secretLines = imported === null ? [`secret key  ${key.secretKey}`, 'The secret is not shown again.'] : [];
   printResult(context, key, [`access key  ${key.accessKey}`, ...secretLines]);
 }

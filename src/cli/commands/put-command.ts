@@ -1,7 +1,7 @@
 /**
- * `dht put`: streams files to the gateway concurrently and verifies the SHA-256 that the node returns for each.
+ * `dht put`: streams files to the gateway concurrently and verifies the SHA-256 that the node returns for each file.
  *
- * Files that cannot be uploaded are reported, and the command fails after it has uploaded the rest.
+ * A failed upload does not stop the other uploads. The command reports each failure and then exits with an error.
  */
 import { createHash } from 'node:crypto';
 import { basename, extname, normalize } from 'node:path';

@@ -1,12 +1,12 @@
 /**
- * Paxos proposer for cluster layouts. Runs a single round with a single ballot.
+ * Paxos proposer for the cluster layout (members and replica placement). Runs one round with one ballot.
  *
  * ```
  *   start --prepare--> preparing --majority promised--> accepting --majority accepted--> decided
  *                        |   nothing to propose: idle       |
  *                        +--- rejected / newer layout ------+--> rejected / superseded
  * ```
- * The proposer uses the highest-ballot accepted value reported by the majority in preference to its own. A value is
+ * If any promise reports an accepted value, the proposer must adopt the value with the highest ballot. A value is
  * decided only when a majority of voters accepts it under the same ballot. A round without a proposal is a probe: it
  * completes an unfinished round, or stops after PREPARE. If a round gets no replies, the caller discards it and later
  * starts another with a higher ballot.
@@ -48,8 +48,9 @@ export interface ProposerStep {
 }
 
 /**
- * Builds a ballot for instance layout.epoch + 1. `counter` must exceed every counter that this node has used or seen in
- * a rejection. It is stored in the ballot's `hlc` field, which holds a timestamp only in per-key Paxos.
+ * Builds a ballot for deciding the layout of the next epoch. `counter` must exceed every counter that this node has
+ * used or seen in a rejection. The counter is stored in the `hlc` (hybrid logical clock) field, because layout Paxos
+ * shares its ballot type with per-key Paxos.
  */
 export function createLayoutBallot(layout: Layout, counter: number, self: NodeId): Ballot {
   return { epoch: layout.epoch + 1, hlc: counter, nodeId: self };
@@ -73,7 +74,7 @@ export function stepLayoutProposer(state: ProposerState, from: NodeId, reply: La
   if (!state.layout.voters.includes(from)) return { state, effects: [] };
   switch (reply.kind) {
     case 'rejected':
-      // If the voter's promise is not above this round's ballot, it only rejected a duplicate of this round's request.
+      // A rejection without a higher promise was caused by a duplicate of this round's request, so ignore it.
       return compareBallots(reply.promised, state.ballot) > 0
         ? endRound(state, { kind: 'rejected', promised: reply.promised })
         : { state, effects: [] };

@@ -1,18 +1,18 @@
 /**
- * Layout lineage: whether one layout descends from another. Normally the higher epoch in the same cluster wins. A
- * forced recovery (recovery.ts) bypasses voting, so both sides of a partition can create their own layout. Comparing
- * epochs alone would then let one side overwrite the other.
+ * Determines whether one cluster layout (members and replica placement) descends from another. Normally the higher
+ * epoch wins. A forced recovery (recovery.ts) bypasses voting, so both sides of a partition can create their own
+ * layout. Comparing epochs alone would then let one side overwrite the other.
  *
- * Each layout therefore carries its recovery history. It descends from another layout only if it extends that layout's
- * history and its first additional recovery started at or above that layout's epoch. Anything else is a fork. Forks
- * must never merge automatically, because both sides have acknowledged writes.
+ * Each layout therefore carries its recovery history. If the histories differ, layout B descends from layout A only
+ * if B's history extends A's, and B's first additional recovery started at or above A's epoch. Anything else is a fork.
+ * Forks must never merge automatically, because both sides have acknowledged writes.
  *
  * ```
  *   e7 -- e8 -- e9 --recovery from e9--> e123 -- e124       e124 descends from e9 (recovered)
  *                \-- e10 -- e11                             e10 and e124 are forked
  * ```
- * Rejected: a new clusterId per recovery. A node that was only offline could not distinguish its own cluster from a
- * foreign one.
+ * Rejected alternative: a new clusterId per recovery. A node that was offline during the recovery would then mistake
+ * its own cluster for a foreign cluster.
  */
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
 

@@ -11,31 +11,38 @@
  * ```
  * The higher incarnation wins. At equal incarnations, left > down > suspect > restarting > alive, and the accuser sets
  * are merged. The merge is commutative, associative and idempotent, so gossip may be reordered or duplicated. All nodes
- * avoid a suspect immediately. `down` also triggers alerts, hints and eventually automatic removal.
+ * avoid a suspect immediately. `down` also triggers alerts, hinted handoff and eventually automatic removal.
  * Source: [SWIM] "Suspicion Mechanism: Reducing the Frequency of False Positives"; [memberlist] `suspicion.go`.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 
 export type RumorState = 'alive' | 'restarting' | 'suspect' | 'down' | 'left';
 
+/** A gossiped claim about the state of one member. */
 export interface Rumor {
   readonly incarnation: number;
   readonly state: RumorState;
-  /** The nodes that independently suspect this one, sorted. Empty unless the state is suspect or down. */
+  /** The nodes that independently suspect the member, sorted. Empty unless the state is suspect or down. */
   readonly accusers: readonly NodeId[];
 }
 
-/** Two accusers are enough to mark a node down. A rumor keeps a few more in case one of them fails. */
+/** Two accusers are enough to mark a node down. A rumor keeps extra accusers in case one of them fails. */
 export const MAX_ACCUSERS = 4;
 
-const RANK: Readonly<Record<RumorState, number>> = { alive: 0, restarting: 1, suspect: 2, down: 3, left: 4 };
+const STATE_PRECEDENCE: Readonly<Record<RumorState, number>> = {
+  alive: 0,
+  restarting: 1,
+  suspect: 2,
+  down: 3,
+  left: 4,
+};
 
 /** Merges two rumors about one node. Returns `current` itself if `incoming` adds nothing. */
 export function mergeRumors(current: Rumor, incoming: Rumor): Rumor {
   if (incoming.incarnation !== current.incarnation)
     return incoming.incarnation > current.incarnation ? incoming : current;
-  if (RANK[incoming.state] !== RANK[current.state])
-    return RANK[incoming.state] > RANK[current.state] ? incoming : current;
+  if (STATE_PRECEDENCE[incoming.state] !== STATE_PRECEDENCE[current.state])
+    return STATE_PRECEDENCE[incoming.state] > STATE_PRECEDENCE[current.state] ? incoming : current;
   const accusers = [...new Set([...current.accusers, ...incoming.accusers])].sort().slice(0, MAX_ACCUSERS);
   return accusers.every((a, i) => a === current.accusers[i]) && accusers.length === current.accusers.length
     ? current
@@ -48,11 +55,11 @@ export function addSuspicion(current: Rumor, accuser: NodeId): Rumor {
 }
 
 /** Returns how long a suspect has to refute the suspicion before it is marked down. */
-export function getSuspicionTimeoutMs(baseMs: number, members: number): number {
-  return baseMs * Math.max(1, Math.log10(members));
+export function getSuspicionTimeoutMs(baseMs: number, memberCount: number): number {
+  return baseMs * Math.max(1, Math.log10(memberCount));
 }
 
-/** Returns the accusers required to mark a suspect down: two, or one if only one other member is live. */
-export function getRequiredAccusers(liveOthers: number): number {
-  return Math.max(1, Math.min(2, liveOthers));
+/** Returns how many accusers must suspect a node to mark it down: 2, or 1 if only one other member is live. */
+export function getRequiredAccusers(otherLiveMemberCount: number): number {
+  return Math.max(1, Math.min(2, otherLiveMemberCount));
 }

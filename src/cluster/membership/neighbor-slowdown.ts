@@ -1,11 +1,11 @@
 /**
- * Tracks the slowdown that ring neighbors report in their pings, which is how far their client request latency has
- * risen above its baseline.
+ * Tracks the slowdown that ring neighbors report in their pings. A node's slowdown measures how far its client request
+ * latency has risen above its baseline, and is used to throttle background transfers.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
-/** Four ping periods. */
+/** A report expires after four ping intervals. */
 const REPORT_TTL_MS = 2_000;
 
 export class NeighborSlowdown {

@@ -27,8 +27,9 @@ export function computeNeighbors(layout: Layout, self: NodeId, unreachable: Read
   const ownEntry = findMember(layout, self);
   if (ownEntry === undefined) return null;
   const others = listReachableMembers(layout, unreachable).filter((member) => member !== ownEntry);
-  const first = others.findIndex((member) => compareOnRing(member, ownEntry) > 0);
-  const clockwise = first <= 0 ? others : [...others.slice(first), ...others.slice(0, first)];
+  const successorIndex = others.findIndex((member) => compareOnRing(member, ownEntry) > 0);
+  const clockwise =
+    successorIndex <= 0 ? others : [...others.slice(successorIndex), ...others.slice(0, successorIndex)];
   const successors = clockwise.length === 0 ? [ownEntry] : clockwise.slice(0, MAX_SUCCESSORS);
   return { predecessor: clockwise.at(-1) ?? ownEntry, successor: successors[0] ?? ownEntry, successors };
 }
@@ -40,7 +41,7 @@ export function findSuccessor(
   unreachable: ReadonlySet<NodeId>,
 ): LayoutMember | null {
   const ring = listReachableMembers(layout, unreachable);
-  return ring.find((member) => getNodeKey(member) >= position) ?? ring[0] ?? null;
+  return ring.find((member) => getFirstToken(member) >= position) ?? ring[0] ?? null;
 }
 
 function listReachableMembers(layout: Layout, unreachable: ReadonlySet<NodeId>): LayoutMember[] {
@@ -50,9 +51,9 @@ function listReachableMembers(layout: Layout, unreachable: ReadonlySet<NodeId>):
 }
 
 function compareOnRing(a: LayoutMember, b: LayoutMember): number {
-  return getNodeKey(a) - getNodeKey(b) || (a.nodeId < b.nodeId ? -1 : a.nodeId > b.nodeId ? 1 : 0);
+  return getFirstToken(a) - getFirstToken(b) || (a.nodeId < b.nodeId ? -1 : a.nodeId > b.nodeId ? 1 : 0);
 }
 
-function getNodeKey(member: LayoutMember): Position {
+function getFirstToken(member: LayoutMember): Position {
   return member.tokens[0] as Position;
 }

@@ -8,7 +8,7 @@
  * on two properties: the list depends only on the tokens visited, and a walk that starts at a later token never ends at
  * an earlier one.
  * Cost: O(log T + tokens visited) for T tokens.
- * Rejected: hashing n times with salts, because streaming needs contiguous token ranges.
+ * Rejected alternative: hashing n times with salts, because streaming needs contiguous token ranges.
  * Source: [Dynamo] "Replication", extended with zones; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';

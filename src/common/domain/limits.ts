@@ -8,7 +8,7 @@ import { assert } from './assert.ts';
 export const MAX_OBJECT_KEY_BYTES = 1024;
 /** Maximum UTF-8 length of a client-supplied name: bucket, slash and object key. */
 export const MAX_OBJECT_NAME_BYTES = 63 + 1 + MAX_OBJECT_KEY_BYTES;
-/** Maximum length of any name, including internal names derived from an object's name. */
+/** Maximum length of any name in the key-value layer, including internal names for object versions and parts. */
 export const MAX_NAME_BYTES = 1280;
 /** Largest body that is sent in one frame and stored in the log (protocol#large-bodies). */
 export const MAX_INLINE_BODY_BYTES = 128 * 1024;
@@ -41,9 +41,9 @@ export const MAX_PING_MISSES = 3;
 export const MAX_SUCCESSORS = 4;
 /** Overall deadline for an operation on a small object. */
 export const OPERATION_DEADLINE_MS = 30_000;
-/** How long an unreferenced staged body is kept. Must far exceed every operation deadline (R7). */
+/** How long an uploaded body is kept if no record references it. Must far exceed every operation deadline (R7). */
 export const STAGING_TTL_MS = 24 * 3600 * 1000;
-/** A ballot in a peer's rejection advances the local hybrid clock only if it is at most this far ahead (R2). */
+/** Maximum clock skew. A peer's ballot that is further ahead does not advance the local hybrid logical clock (R2). */
 export const MAX_HLC_SKEW_MS = 60_000;
 /** How far the timestamp in an idempotency key may be ahead of the node's clock. */
 export const MAX_CLIENT_CLOCK_SKEW_MS = 5_000;
@@ -53,7 +53,7 @@ export const MAX_FILES_PAGE_SIZE = 10_000;
 export const MAX_EPOCH = 2 ** 32 - 1;
 /** The largest supported cluster. Every node stores the full token assignment (protocol#layouts). */
 export const MAX_MEMBERS = 1000;
-/** A cluster that reaches this many forced recoveries must be rebuilt. */
+/** Maximum forced recoveries from quorum loss. A cluster that reaches this limit must be rebuilt. */
 export const MAX_RECOVERIES = 64;
 export const MIN_CLUSTER_SECRET_BYTES = 32;
 

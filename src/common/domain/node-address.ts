@@ -1,6 +1,7 @@
 /**
- * The address that identifies a node. It determines the node's first token, its data directory (`host_port`) and its
- * member name (`host:port`). If this address is not routable, peers connect to a separately advertised address.
+ * The address that identifies a node. It determines the node's first token on the hash ring, its data directory
+ * (`host_port`) and its member name (`host:port`). If this address is not routable, peers connect to a separately
+ * advertised address.
  */
 export interface NodeAddress {
   readonly host: string;

@@ -1,7 +1,6 @@
 /**
- * A node's error response, as parsed by clients. Errors from other servers, such as a proxy's error page, do not parse
- * as one: a bare 404 does not prove that an object is absent.
- * Source: [RFC 9457] "Problem Details for HTTP APIs".
+ * A node's error response, as parsed by clients. Responses from other servers are rejected, because a 404 from a proxy
+ * does not prove that an object is absent. Source: [RFC 9457] "Problem Details for HTTP APIs".
  */
 export interface ProblemDocument {
   /** An error catalog code. A newer node may send codes that this client does not recognize. */

@@ -18,17 +18,17 @@ export interface HttpUpload extends Omit<HttpRequest, 'body'> {
   readonly size: number | null;
 }
 
-interface HttpHead {
+interface HttpResponseHead {
   readonly status: number;
   /** Header names are lowercase. */
   readonly headers: ReadonlyMap<string, string>;
 }
 
-export interface HttpResponse extends HttpHead {
+export interface HttpResponse extends HttpResponseHead {
   readonly body: Buffer;
 }
 
-export interface HttpDownload extends HttpHead {
+export interface HttpDownload extends HttpResponseHead {
   /** `next` throws NoResponseError if the connection fails before the body is complete. */
   readonly body: BodyReader;
 }

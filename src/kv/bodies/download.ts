@@ -1,10 +1,11 @@
 /**
- * Downloads large bodies from other replicas into staging files. Used when an ACCEPT arrives before its body (R6) and
- * when repair copies a record (R10). An interrupted download keeps its partial file, and the next attempt resumes from
- * it. Length and SHA-256 are verified before the body counts as stored.
+ * Downloads large object bodies from other replicas into staging files. Used when a Paxos ACCEPT arrives before its
+ * body (R6) and when repair copies a record (R10). An interrupted download keeps its partial file so that the next
+ * attempt can resume. Length and SHA-256 are verified before the body counts as stored.
  *
- * Concurrent requests for the same body share one download and may add sources to it. At most `downloadsMax` downloads
- * run at a time, each holding `readAheadWindowBytes` plus the chunks being written. Source: protocol#catch-up, R6, R10.
+ * Concurrent requests for the same body share one download and may add source nodes to it. At most `downloadsMax`
+ * downloads run at a time, each buffering `readAheadWindowBytes` plus the chunks being written. Source:
+ * protocol#catch-up, R6, R10.
  */
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -44,8 +45,8 @@ export interface BodyDownloadTask {
 }
 
 /**
- * `held`: the body is durably stored on this node. `failed`: no replica supplied the body, the disk is full, or another
- * writer has the file open; the caller should retry later.
+ * `held` (the peer protocol's term): the body is durably stored on this node. `failed`: no replica supplied the body,
+ * the disk is full, or another writer has the file open; the caller should retry later.
  */
 export type BodyDownloadResult = 'held' | 'failed';
 

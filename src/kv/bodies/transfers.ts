@@ -1,4 +1,4 @@
-/** The downloads, rate limiter, byte counters and timers that all background transfers between replicas share. */
+/** State shared by all background transfers between replicas: downloads, rate limiter, byte counters and timers. */
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
@@ -27,7 +27,7 @@ export interface TransfersOptions extends BackgroundRateOptions {
 }
 
 export class Transfers {
-  readonly #bytes: Counter;
+  readonly #transferredBytes: Counter;
   readonly sleeper: Sleeper;
   readonly rate: BackgroundRate;
   readonly downloads: BodyDownloads;
@@ -36,7 +36,7 @@ export class Transfers {
 
   constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
     const { bodies } = options;
-    this.#bytes = meter.counter({
+    this.#transferredBytes = meter.counter({
       name: 'dht_rebalance_transferred_bytes_total',
       help:
         'Object bytes transferred between replicas. in: received. out: sent, excluding large bodies, whose ' +
@@ -62,16 +62,16 @@ export class Transfers {
         onBytes: this.recordReceived,
         throttle: this.rate.throttleReceive,
       },
-      // The store writes one chunk at a time.
+      // Fetch one chunk per request, because the store writes one chunk at a time.
       { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
     );
   }
 
   readonly recordReceived = (bytes: number): void => {
-    this.#bytes.add(bytes, { direction: 'in' });
+    this.#transferredBytes.add(bytes, { direction: 'in' });
   };
 
   readonly recordSent = (bytes: number): void => {
-    this.#bytes.add(bytes, { direction: 'out' });
+    this.#transferredBytes.add(bytes, { direction: 'out' });
   };
 }

@@ -3,11 +3,12 @@
  * must decide and apply in one synchronous step, and decide again after any await.
  *
  * PREPARE requires a ballot strictly above the promise. A ballot therefore gains at most one quorum of promises, even
- * if a node restarts with its clock set back and reuses it.
+ * if a node restarts with its clock set back and reuses the ballot.
  *
- * ACCEPT requires a ballot at or above the promise and, for a key without a value, above the tombstone watermark. It
- * also requires the body to be stored locally, so a quorum of records is always a quorum of bodies. Source: [CASPaxos]
- * "Acceptor"; protocol R5, R6.
+ * ACCEPT requires a ballot at or above the promise and, for a key without a value, above the tombstone watermark. The
+ * object body must also be stored locally, so every replica that accepts a record also has its data.
+ *
+ * Tests use `rules` to disable individual safety checks. Source: [CASPaxos] "Acceptor"; protocol R5, R6.
  */
 import { compareBallots, equalBallots, isZeroBallot, maxBallot, type Ballot } from '../../common/domain/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -25,9 +26,7 @@ export interface AcceptorState {
 
 export type PrepareDecision = 'promise' | 'reject';
 
-/**
- * `repeat`: this ballot is already accepted and its body is stored. `fetch-body`: fetch the body, then decide again.
- */
+/** `repeat`: a duplicate of an already accepted request. `fetch-body`: fetch the body, then decide again. */
 export type AcceptDecision = 'accept' | 'repeat' | 'reject' | 'fetch-body';
 
 export function decidePrepare(state: AcceptorState, ballot: Ballot, rules: Rules): PrepareDecision {
@@ -35,14 +34,19 @@ export function decidePrepare(state: AcceptorState, ballot: Ballot, rules: Rules
   return order > 0 || (order === 0 && !rules.promiseStrictlyAbove) ? 'promise' : 'reject';
 }
 
-export function decideAccept(state: AcceptorState, ballot: Ballot, isBodyHeld: boolean, rules: Rules): AcceptDecision {
+export function decideAccept(
+  state: AcceptorState,
+  ballot: Ballot,
+  isBodyStored: boolean,
+  rules: Rules,
+): AcceptDecision {
   if (compareBallots(ballot, state.promised) < 0) return 'reject';
   if (isZeroBallot(state.accepted)) {
     if (rules.watermarkStopsAccept && compareBallots(ballot, state.watermark) <= 0) return 'reject';
-  } else if (isBodyHeld && equalBallots(ballot, state.accepted)) {
+  } else if (isBodyStored && equalBallots(ballot, state.accepted)) {
     return 'repeat';
   }
-  return isBodyHeld ? 'accept' : 'fetch-body';
+  return isBodyStored ? 'accept' : 'fetch-body';
 }
 
 /**

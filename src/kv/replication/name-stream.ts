@@ -14,7 +14,7 @@ export interface NameSelection {
   readonly delimiter: string | null;
 }
 
-/** Keys sampled per common prefix. One live key proves that the prefix exists, but the first may be a tombstone. */
+/** Keys sampled per common prefix. One live key would suffice, but the first key may be a tombstone. */
 const KEYS_PER_PREFIX = 2;
 /** Margin over the node's expected share of the keys, so that random variation rarely costs another round trip. */
 const OVERFETCH_KEYS = 16;
@@ -24,43 +24,43 @@ export class NameStream {
   readonly nodeId: NodeId;
   readonly #selection: NameSelection;
   /** Fraction of the cluster's keys that the node holds, from 0 to 1. */
-  readonly #share: number;
+  readonly #keyFraction: number;
   #entries: readonly ListedEntry[] = [];
   #index = 0;
-  #isLast = false;
+  #isLastPage = false;
   /** Start position of the next request. */
   #from: ListLowerBound;
-  #isGrouped: boolean;
+  #isSampling: boolean;
   /** The common prefix of the last consumed key, and the number of its keys consumed from this reply. */
-  #group: string | null = null;
-  #groupCount = 0;
+  #commonPrefix: string | null = null;
+  #commonPrefixKeyCount = 0;
   /** Whether the reply may omit further keys of the current common prefix. */
-  #isGroupTruncated = false;
+  #isPrefixTruncated = false;
 
-  constructor(nodeId: NodeId, share: number, selection: NameSelection, from: ListLowerBound) {
+  constructor(nodeId: NodeId, keyFraction: number, selection: NameSelection, from: ListLowerBound) {
     this.nodeId = nodeId;
-    this.#share = share;
+    this.#keyFraction = keyFraction;
     this.#selection = selection;
     this.#from = from;
-    this.#isGrouped = selection.delimiter !== null;
+    this.#isSampling = selection.delimiter !== null;
   }
 
   get needsRefill(): boolean {
-    return this.#isGroupTruncated || (this.#index === this.#entries.length && !this.#isLast);
+    return this.#isPrefixTruncated || (this.#index === this.#entries.length && !this.#isLastPage);
   }
 
   /** The next entry, or null if the stream has ended or needs a refill. */
   get head(): ListedEntry | null {
-    return this.#isGroupTruncated ? null : (this.#entries[this.#index] ?? null);
+    return this.#isPrefixTruncated ? null : (this.#entries[this.#index] ?? null);
   }
 
   /** Builds a request sized for this node's share of the next `keyCount` keys in the cluster. */
   request(epoch: number, keyCount: number): ListRequest {
     // If the sampled keys did not prove that the prefix exists, read it without sampling.
-    this.#isGrouped = this.#selection.delimiter !== null && !this.#isGroupTruncated;
+    this.#isSampling = this.#selection.delimiter !== null && !this.#isPrefixTruncated;
     const { prefix, delimiter } = this.#selection;
-    const grouping = this.#isGrouped && delimiter !== null ? { delimiter, namesMax: KEYS_PER_PREFIX } : null;
-    const limit = Math.ceil(Math.min(1, this.#share * OVERFETCH_FACTOR) * keyCount) + OVERFETCH_KEYS;
+    const grouping = this.#isSampling && delimiter !== null ? { delimiter, namesMax: KEYS_PER_PREFIX } : null;
+    const limit = Math.ceil(Math.min(1, this.#keyFraction * OVERFETCH_FACTOR) * keyCount) + OVERFETCH_KEYS;
     return {
       kind: 'list',
       epoch,
@@ -83,32 +83,31 @@ export class NameStream {
     if (entries.length === 0 && !isLast) return false;
     this.#entries = entries;
     this.#index = 0;
-    this.#isLast = isLast;
-    this.#group = null;
-    this.#groupCount = 0;
-    this.#isGroupTruncated = false;
+    this.#isLastPage = isLast;
+    this.#commonPrefix = null;
+    this.#commonPrefixKeyCount = 0;
+    this.#isPrefixTruncated = false;
     return true;
   }
 
-  /** Consumes the head entry. */
   take(): void {
     const entry = this.head;
     if (entry === null) return;
     this.#index += 1;
     this.#from = { name: entry.name, isInclusive: false };
-    if (!this.#isGrouped) return;
-    const group = findCommonPrefix(entry.name, this.#selection.prefix, this.#selection.delimiter);
-    this.#groupCount = group === this.#group ? this.#groupCount + 1 : 1;
-    this.#group = group;
-    this.#isGroupTruncated = group !== null && this.#groupCount >= KEYS_PER_PREFIX;
+    if (!this.#isSampling) return;
+    const commonPrefix = findCommonPrefix(entry.name, this.#selection.prefix, this.#selection.delimiter);
+    this.#commonPrefixKeyCount = commonPrefix === this.#commonPrefix ? this.#commonPrefixKeyCount + 1 : 1;
+    this.#commonPrefix = commonPrefix;
+    this.#isPrefixTruncated = commonPrefix !== null && this.#commonPrefixKeyCount >= KEYS_PER_PREFIX;
   }
 
-  /** Skips all keys with the common prefix. The head must be within or after that prefix. */
-  skip(group: string): void {
-    while (this.#entries[this.#index]?.name.startsWith(group) === true) this.#index += 1;
-    this.#isGroupTruncated = false;
-    const next = getResumeBound({ kind: 'prefix', text: group });
-    if (next === null) this.#isLast = true;
+  /** Skips all keys with the common prefix. The next entry must be within or after that prefix. */
+  skip(commonPrefix: string): void {
+    while (this.#entries[this.#index]?.name.startsWith(commonPrefix) === true) this.#index += 1;
+    this.#isPrefixTruncated = false;
+    const next = getResumeBound({ kind: 'prefix', text: commonPrefix });
+    if (next === null) this.#isLastPage = true;
     else if (this.#from === null || compareNames(next.name, this.#from.name) > 0) this.#from = next;
   }
 }

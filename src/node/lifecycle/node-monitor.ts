@@ -74,7 +74,7 @@ export class NodeMonitor {
   #tick(): void {
     const { clock, loopDelayMs } = this.#node.deps;
     const now = clock.monotonicNow();
-    const wasPaused = elapsedMs(this.#lastTickAt, now) > TICK_INTERVAL_MS + this.#node.options.tuning.stallMs;
+    const wasProcessPaused = elapsedMs(this.#lastTickAt, now) > TICK_INTERVAL_MS + this.#node.options.tuning.stallMs;
     this.#lastTickAt = now;
     const slowdown = this.#parts.transfers.rate.adjust(this.#parts.member.membership.getNeighborSlowdown(now));
     this.#parts.removals.resend(now);
@@ -82,7 +82,7 @@ export class NodeMonitor {
     const view = this.#parts.member.driver.current();
     const isPartitioned = view !== null && view.unreachable.size >= view.layout.members.length / 2;
     // After a process pause or a healed partition, this node may have missed writes.
-    if (wasPaused || (this.#wasPartitioned && !isPartitioned)) this.#parts.repair.antiEntropy.startAfterOutage();
+    if (wasProcessPaused || (this.#wasPartitioned && !isPartitioned)) this.#parts.repair.antiEntropy.startAfterOutage();
     this.#wasPartitioned = isPartitioned;
     this.publishChanges();
     this.#parts.member.driver.dispatch({

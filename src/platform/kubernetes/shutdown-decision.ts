@@ -2,12 +2,12 @@
  * Decides whether a stopping node leaves the cluster or expects to restart.
  *
  * A rolling update, a node drain, an uninstall and a scale-down all send the same SIGTERM. Leaving is only an
- * optimization (an incomplete or mistaken leave costs time, never data). The node therefore leaves only if a fresh read
- * of its StatefulSet proves that its ordinal was scaled away, it is not the last member, and every token range has a
- * quorum. In all other cases it restarts, keeping its data and membership.
+ * optimization: an incomplete or mistaken leave wastes time but never loses data. The node therefore leaves only if a
+ * fresh read of the StatefulSet shows that a scale-down removed this pod, other members remain, and every token range
+ * has a quorum. In all other cases the node keeps its data and membership.
  *
  * Rejected alternatives: preStop hooks (skipped on a crash, may run twice), owner references on the volume claim (set
- * only with whenScaled=Delete), and cached or watched reads (stale exactly when it matters).
+ * only with whenScaled=Delete), and cached or watched reads (may be stale during a scale-down).
  */
 import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
 

@@ -1,7 +1,6 @@
 /**
  * Lists the files under a directory recursively, sorted within each directory. Skipped entries are reported with a
- * reason. Node data directories are always skipped, because a cluster that stores its own data grows until its disks
- * are full.
+ * reason. Node data directories are always skipped, because uploading them into their own cluster would fill its disks.
  */
 import { isUtf8 } from 'node:buffer';
 import * as fs from 'node:fs/promises';
@@ -35,7 +34,7 @@ async function* walkDirectory(
   }
   const nodeEntries = await findNodeEntries(directory, names.map(String));
   if (nodeEntries.size > 0 && nodeEntries.size === names.length) {
-    // `isMissing` marks a skipped path that the user expected to be included, such as the top-level directory.
+    // Skipping is an error only for the top-level directory, which the user explicitly requested.
     yield { path: directory, skipped: NODE_DATA_REASON, isMissing: parentSegments.length === 0 };
     return;
   }
@@ -73,7 +72,7 @@ async function* visitEntry(
   }
 }
 
-/** Returns the entries that are node directories, plus the cluster secret and logs that `dht dev` stores with them. */
+/** Returns the entries that are node data directories, plus the cluster secret and logs that `dht dev` creates. */
 async function findNodeEntries(directory: string, names: readonly string[]): Promise<ReadonlySet<string>> {
   const entries = new Set<string>();
   for (const name of names) if (await hasNodeIdentity(path.join(directory, name))) entries.add(name);
@@ -84,7 +83,7 @@ async function findNodeEntries(directory: string, names: readonly string[]): Pro
   return entries;
 }
 
-/** Also checks the identity file, because other programs may use the same directory layout. */
+/** Like `isNodeDirectory`, but also validates `node.json`, because other programs may use the same file names. */
 async function hasNodeIdentity(directory: string): Promise<boolean> {
   if (!(await isNodeDirectory(directory))) return false;
   const file = path.join(directory, 'node.json');
@@ -95,7 +94,7 @@ async function hasNodeIdentity(directory: string): Promise<boolean> {
   }
 }
 
-/** Checks only the layout (`HOST_PORT` containing an identity file and a log), so a corrupt directory also matches. */
+/** Checks only the file names (`node.json` and a log inside `HOST_PORT`), so a corrupt directory also matches. */
 export async function isNodeDirectory(directory: string): Promise<boolean> {
   if (!/_\d+$/.test(directory)) return false;
   const names = await fs.readdir(directory).catch((): string[] => []);

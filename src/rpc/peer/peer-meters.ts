@@ -22,10 +22,10 @@ const CONNECTION_FAILURES: readonly ConnectionFailure[] = [
   'stalled',
   'limit',
 ];
-const RESULTS = ['ok', 'error', 'timeout', 'refused'] as const;
-type Result = (typeof RESULTS)[number];
-const DROPS = ['expired', 'malformed', 'late_reply'] as const;
-type Drop = (typeof DROPS)[number];
+const CALL_RESULTS = ['ok', 'error', 'timeout', 'refused'] as const;
+type CallResult = (typeof CALL_RESULTS)[number];
+const DROP_REASONS = ['expired', 'malformed', 'late_reply'] as const;
+type DropReason = (typeof DROP_REASONS)[number];
 
 const DURATION_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
@@ -48,11 +48,11 @@ export class PeerMeters {
   readonly frames: LabeledCounter<Direction>;
   readonly handshakeFailures: LabeledCounter<HandshakeFailure>;
   readonly connectionFailures: LabeledCounter<ConnectionFailure>;
-  readonly drops: LabeledCounter<Drop>;
+  readonly drops: LabeledCounter<DropReason>;
   readonly gossip: GossipMeters;
   readonly #requests: Counter;
   readonly #durations: Histogram;
-  readonly #open: Record<Direction, number> = { in: 0, out: 0 };
+  readonly #openConnections: Record<Direction, number> = { in: 0, out: 0 };
   callsInFlight = 0;
 
   constructor(meter: Meter) {
@@ -90,13 +90,13 @@ export class PeerMeters {
       'dht_peer_dropped_frames_total',
       'Received frames that were dropped without processing.',
       'reason',
-      DROPS,
+      DROP_REASONS,
     );
     this.#requests = meter.counter({
       name: 'dht_peer_requests_total',
       help: 'Requests sent to peers.',
       labelNames: ['op', 'result'],
-      initial: REQUEST_KINDS.flatMap((op) => RESULTS.map((result) => ({ op, result }))),
+      initial: REQUEST_KINDS.flatMap((op) => CALL_RESULTS.map((result) => ({ op, result }))),
     });
     this.#durations = meter.histogram({
       name: 'dht_peer_request_duration_seconds',
@@ -113,17 +113,17 @@ export class PeerMeters {
     });
     const inFlight = meter.gauge({ name: 'dht_peer_inflight_requests', help: 'Peer requests awaiting a reply.' });
     meter.onScrape(() => {
-      for (const direction of DIRECTIONS) connections.set(this.#open[direction], { direction });
+      for (const direction of DIRECTIONS) connections.set(this.#openConnections[direction], { direction });
       inFlight.set(this.callsInFlight);
     });
   }
 
   recordOpen(direction: Direction): void {
-    this.#open[direction]++;
+    this.#openConnections[direction]++;
   }
 
   recordClose(direction: Direction): void {
-    this.#open[direction]--;
+    this.#openConnections[direction]--;
   }
 
   recordCall(kind: RequestKind, outcome: CallOutcome<RequestKind>, durationMs: number): void {
@@ -131,7 +131,7 @@ export class PeerMeters {
     this.#durations.observe(durationMs / 1000, { op: kind });
   }
 
-  /** Records a HELLO rejected by either side. */
+  /** Records a handshake (HELLO message) rejected by either side. */
   recordRejection(code: ErrorCode): void {
     this.handshakeFailures.add(
       code === 'DHT_ERR_CLUSTER_FOREIGN' ? 'cluster_id' : code === 'DHT_ERR_PEER_VERSION' ? 'version' : 'protocol',
@@ -140,7 +140,7 @@ export class PeerMeters {
   }
 }
 
-function toResultLabel(outcome: CallOutcome<RequestKind>): Result {
+function toResultLabel(outcome: CallOutcome<RequestKind>): CallResult {
   switch (outcome.kind) {
     case 'reply':
       return outcome.reply.kind === 'fault' ? 'error' : 'ok';

@@ -49,7 +49,10 @@ export const NOTHING_ACCEPTED: AcceptedEntry = {
   size: 0,
 };
 
-/** A hash bucket's compact entries followed, from offset `fullAt`, by its full entries. Each group is sorted by key. */
+/**
+ * The entries of one hash bucket. Compact entries come first, and full entries start at offset `fullAt`. Each group is
+ * sorted by key.
+ */
 export interface BucketEntries {
   readonly bytes: Buffer;
   readonly fullAt: number;
@@ -69,19 +72,20 @@ export const KEY_SUFFIX_BYTES = 18;
 const BODY_ID_BYTES = 16;
 
 export const COMPACT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
-const COMPACT_RECORD_BYTES = 37;
+const COMPACT_RECORD_LENGTH_OFFSET = 37;
 /**
- * This field holds the record's log position minus the body's. The special values 0 and BODY_IN_FILE are stored as is.
+ * Offset of the body distance: the record's log position minus the body's log position. The special body positions 0
+ * and BODY_IN_FILE are stored unchanged.
  */
-const COMPACT_BODY_DISTANCE = 39;
-const COMPACT_SIZE = 59;
+const COMPACT_BODY_DISTANCE_OFFSET = 39;
+const COMPACT_SIZE_OFFSET = 59;
 
 export const FULL: EntryFormat = { bytes: 96, accepted: 31, recordAt: 57, bodyId: 73, kind: 95 };
-const FULL_PROMISED = 18;
-const FULL_VERSION = 44;
-const FULL_RECORD_BYTES = 63;
-const FULL_BODY_AT = 67;
-const FULL_SIZE = 89;
+const FULL_PROMISED_OFFSET = 18;
+const FULL_VERSION_OFFSET = 44;
+const FULL_RECORD_LENGTH_OFFSET = 63;
+const FULL_BODY_POSITION_OFFSET = 67;
+const FULL_SIZE_OFFSET = 89;
 
 const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
 /** Flag in the kind byte: the record references a body, possibly an empty one. */
@@ -114,15 +118,15 @@ export function writeEntry(
   else setHex(bytes, offset + format.bodyId, bodyId, BODY_ID_BYTES);
   bytes[offset + format.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
   if (format === COMPACT) {
-    bytes.writeUInt16BE(recordBytes, offset + COMPACT_RECORD_BYTES);
-    bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, offset + COMPACT_BODY_DISTANCE);
-    bytes.writeUInt32BE(size, offset + COMPACT_SIZE);
+    bytes.writeUInt16BE(recordBytes, offset + COMPACT_RECORD_LENGTH_OFFSET);
+    bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, offset + COMPACT_BODY_DISTANCE_OFFSET);
+    bytes.writeUInt32BE(size, offset + COMPACT_SIZE_OFFSET);
   } else {
-    writeBallot(bytes, offset + FULL_PROMISED, entry.promised, nodeIds);
-    writeBallot(bytes, offset + FULL_VERSION, entry.version, nodeIds);
-    bytes.writeUInt32BE(recordBytes, offset + FULL_RECORD_BYTES);
-    bytes.writeUIntBE(bodyAt, offset + FULL_BODY_AT, 6);
-    bytes.writeUIntBE(size, offset + FULL_SIZE, 6);
+    writeBallot(bytes, offset + FULL_PROMISED_OFFSET, entry.promised, nodeIds);
+    writeBallot(bytes, offset + FULL_VERSION_OFFSET, entry.version, nodeIds);
+    bytes.writeUInt32BE(recordBytes, offset + FULL_RECORD_LENGTH_OFFSET);
+    bytes.writeUIntBE(bodyAt, offset + FULL_BODY_POSITION_OFFSET, 6);
+    bytes.writeUIntBE(size, offset + FULL_SIZE_OFFSET, 6);
   }
 }
 
@@ -130,9 +134,9 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
   const flags = bytes[offset + format.kind] ?? 0;
   const accepted = readBallot(bytes, offset + format.accepted, nodeIds);
   return {
-    promised: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_PROMISED, nodeIds),
+    promised: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_PROMISED_OFFSET, nodeIds),
     accepted,
-    version: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_VERSION, nodeIds),
+    version: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_VERSION_OFFSET, nodeIds),
     kind: must(KINDS[flags & 0x0f], 'index entry kind'),
     recordAt: readU48(bytes, offset + format.recordAt),
     recordBytes: readRecordBytes(format, bytes, offset),
@@ -151,19 +155,21 @@ export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: numb
 }
 
 export function readEntryBodyPosition(format: EntryFormat, bytes: Buffer, offset: number): number {
-  if (format === FULL) return readU48(bytes, offset + FULL_BODY_AT);
-  const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE);
+  if (format === FULL) return readU48(bytes, offset + FULL_BODY_POSITION_OFFSET);
+  const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE_OFFSET);
   return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT.recordAt) - bodyDistance;
 }
 
 export function readEntrySize(format: EntryFormat, bytes: Buffer, offset: number): number {
-  return format === COMPACT ? bytes.readUInt32BE(offset + COMPACT_SIZE) : readU48(bytes, offset + FULL_SIZE);
+  return format === COMPACT
+    ? bytes.readUInt32BE(offset + COMPACT_SIZE_OFFSET)
+    : readU48(bytes, offset + FULL_SIZE_OFFSET);
 }
 
 function readRecordBytes(format: EntryFormat, bytes: Buffer, offset: number): number {
   return format === COMPACT
-    ? bytes.readUInt16BE(offset + COMPACT_RECORD_BYTES)
-    : bytes.readUInt32BE(offset + FULL_RECORD_BYTES);
+    ? bytes.readUInt16BE(offset + COMPACT_RECORD_LENGTH_OFFSET)
+    : bytes.readUInt32BE(offset + FULL_RECORD_LENGTH_OFFSET);
 }
 
 /**
@@ -212,9 +218,9 @@ function readU48(bytes: Buffer, offset: number): number {
 function readBallot(bytes: Buffer, offset: number, nodeIds: NodeIdTable): Ballot {
   const epoch = bytes.readUInt32BE(offset);
   const hlc = bytes.readUIntBE(offset + 4, 3) * 2 ** 32 + bytes.readUInt32BE(offset + 7);
-  const number = bytes.readUInt16BE(offset + 11);
-  if (epoch === 0 && hlc === 0 && number === 0) return ZERO_BALLOT;
-  return { epoch, hlc, nodeId: nodeIds.resolve(number) };
+  const nodeNumber = bytes.readUInt16BE(offset + 11);
+  if (epoch === 0 && hlc === 0 && nodeNumber === 0) return ZERO_BALLOT;
+  return { epoch, hlc, nodeId: nodeIds.resolve(nodeNumber) };
 }
 
 function writeBallot(bytes: Buffer, offset: number, ballot: Ballot, nodeIds: NodeIdTable): void {

@@ -1,12 +1,12 @@
 /**
- * Decomposes a token range into hash tree nodes: whole pages (256 hash buckets each), whole hash buckets, and a partial
- * bucket at either end. Positions are ring positions scaled to 48 bits. If the ring has fewer than 2^16 positions, no
- * bucket is partial.
+ * Decomposes a token range into Merkle tree nodes: whole pages (256 hash buckets each), whole hash buckets, and a
+ * partial bucket at either end. Positions are hash ring positions scaled to 48 bits, of which the top 16 select the
+ * bucket. If the ring has fewer than 2^16 positions, no bucket is partial.
  */
 import { positionToBucket, type Span } from './bucket-table.ts';
 import { PAGE_BUCKETS } from './hash-tree.ts';
 
-const BUCKET_SPAN = 2 ** 32;
+const POSITIONS_PER_BUCKET = 2 ** 32;
 
 export interface IntervalVisitor {
   /** Visits a whole page. If null, pages are visited bucket by bucket. */
@@ -19,18 +19,18 @@ export interface IntervalVisitor {
 /** Visits the tree nodes that cover the spans, restricted to `page` if it is not null. */
 export function visitIntervals(spans: readonly Span[], page: number | null, visitor: IntervalVisitor): void {
   for (const span of spans) {
-    let position = page === null ? span.first : Math.max(span.first, page * PAGE_BUCKETS * BUCKET_SPAN);
-    const last = page === null ? span.last : Math.min(span.last, (page + 1) * PAGE_BUCKETS * BUCKET_SPAN - 1);
+    let position = page === null ? span.first : Math.max(span.first, page * PAGE_BUCKETS * POSITIONS_PER_BUCKET);
+    const last = page === null ? span.last : Math.min(span.last, (page + 1) * PAGE_BUCKETS * POSITIONS_PER_BUCKET - 1);
     while (position <= last) {
       const bucket = positionToBucket(position);
-      const isBucketStart = position === bucket * BUCKET_SPAN;
-      const pageEnd = (bucket + PAGE_BUCKETS) * BUCKET_SPAN - 1;
+      const isBucketStart = position === bucket * POSITIONS_PER_BUCKET;
+      const pageEnd = (bucket + PAGE_BUCKETS) * POSITIONS_PER_BUCKET - 1;
       if (visitor.page !== null && isBucketStart && bucket % PAGE_BUCKETS === 0 && pageEnd <= last) {
         visitor.page(bucket / PAGE_BUCKETS);
         position = pageEnd + 1;
         continue;
       }
-      const bucketEnd = (bucket + 1) * BUCKET_SPAN - 1;
+      const bucketEnd = (bucket + 1) * POSITIONS_PER_BUCKET - 1;
       const end = Math.min(bucketEnd, last);
       if (isBucketStart && end === bucketEnd) visitor.bucket(bucket);
       else visitor.part({ first: position, last: end });

@@ -6,14 +6,14 @@
  * membership changes can still be logged. The ballast is recreated once space is available. If there is no ballast, new
  * changes are rejected and the blocked write is retried until it succeeds, with no restart needed.
  *
- * The ballast is filled with incompressible data, because a sparse file reserves nothing. Its first chunk is written
- * immediately, and the rest after a delay so as not to slow startup. It is not written if that would fill the volume.
- * Its full size is always subtracted from the free space, even before it is written.
+ * The ballast is filled with incompressible data, because a sparse file reserves nothing. The first chunk is written
+ * immediately, and the rest after a delay so as not to slow startup. Writing stops if the volume is nearly full.
+ * Ballast that is not yet written already counts as used space.
  *
- * Cost: one `statfs` per `sampleMs`. Preallocating whole log segments was rejected because it protects only the active
- * one.
+ * Cost: one `statfs` per `sampleMs`. Preallocating log segments was rejected because it protects only the active
+ * segment.
  *
- * Source: protocol#overload, I25.
+ * Source: protocol#overload; invariant I25 in test/README.md.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -71,7 +71,7 @@ export interface SpaceView extends DiskSpace {
   readonly level: SpaceLevel;
   /** The resource that determines the level. */
   readonly limitingResource: VolumeResource;
-  /** Why a write was most recently rejected for lack of space, or null if none was in the last 10 minutes. */
+  /** Details of the last out-of-space rejection, or null if there was none in the last 10 minutes. */
   readonly lastRejection: string | null;
   /** Whether the log is blocked on disk space, in which case nothing can be stored. */
   readonly isStalled: boolean;
@@ -83,7 +83,7 @@ export interface SpaceView extends DiskSpace {
 const BALLAST_DIVISOR = 64;
 /** Smallest block size that file systems deduplicate. */
 const PAGE_BYTES = 4096;
-const REJECTION_VISIBLE_MS = 600_000;
+const REJECTION_REPORT_TTL_MS = 600_000;
 
 /** Describes how much of the volume's scarcest resource is free. */
 export function formatFreeSpace({
@@ -117,7 +117,7 @@ export class SpaceGuard {
   readonly #timers = new Set<Timer>();
   #ballastWrite: Promise<void> | null = null;
   #isClosed = false;
-  readonly #onClose: (() => void)[] = [];
+  readonly #sleepResolvers: (() => void)[] = [];
 
   /** Takes the first sample and starts monitoring. Disk errors propagate. */
   static async open(deps: SpaceGuardDeps, options: SpaceGuardOptions): Promise<SpaceGuard> {
@@ -153,7 +153,7 @@ export class SpaceGuard {
     const { bytes, inodes } = this.#levels;
     const rejection = this.#lastRejection;
     const isRecent =
-      rejection !== null && elapsedMs(rejection.at, this.#deps.clock.monotonicNow()) < REJECTION_VISIBLE_MS;
+      rejection !== null && elapsedMs(rejection.at, this.#deps.clock.monotonicNow()) < REJECTION_REPORT_TTL_MS;
     return {
       ...this.#space,
       level: this.level,
@@ -164,7 +164,7 @@ export class SpaceGuard {
     };
   }
 
-  /** Returns DHT_ERR_DISK_FULL if bodies from `source` must be rejected, otherwise null. */
+  /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source` (client or repair), or else null. */
   checkCapacity(source: ObjectSource): DhtError | null {
     const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
     return isAllowed
@@ -233,7 +233,7 @@ export class SpaceGuard {
     this.#isClosed = true;
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
-    for (const wake of this.#onClose.splice(0)) wake();
+    for (const wake of this.#sleepResolvers.splice(0)) wake();
     await this.#ballastWrite;
   }
 
@@ -349,9 +349,9 @@ export class SpaceGuard {
         resolve();
         return;
       }
-      this.#onClose.push(resolve);
+      this.#sleepResolvers.push(resolve);
       this.#schedule(delayMs, () => {
-        this.#onClose.splice(this.#onClose.indexOf(resolve), 1);
+        this.#sleepResolvers.splice(this.#sleepResolvers.indexOf(resolve), 1);
         resolve();
       });
     });

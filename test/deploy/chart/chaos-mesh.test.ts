@@ -9,7 +9,7 @@ import { BASE, parseManifests, readText, ROOT, readValues, type Manifest } from 
 
 const CHAOS_DIRECTORY = path.join(ROOT, 'k8s/chaos');
 /** Name of the field that embeds each experiment kind in a Schedule or Workflow. */
-const FIELDS: Readonly<Record<string, string>> = {
+const EXPERIMENT_FIELDS: Readonly<Record<string, string>> = {
   PodChaos: 'podChaos',
   NetworkChaos: 'networkChaos',
   IOChaos: 'ioChaos',
@@ -73,17 +73,17 @@ const experiments: readonly [string, string, Experiment][] = resources.flatMap(
         [
           name,
           resourceSpec['type'] as string,
-          resourceSpec[FIELDS[resourceSpec['type'] as string] ?? ''] as Experiment,
+          resourceSpec[EXPERIMENT_FIELDS[resourceSpec['type'] as string] ?? ''] as Experiment,
         ],
       ];
     if (kind !== 'Workflow') return [[name, kind, resourceSpec as unknown as Experiment]];
     const templates = resourceSpec['templates'] as readonly (Template & Record<string, unknown>)[];
     return templates
-      .filter(({ templateType }) => templateType in FIELDS)
+      .filter(({ templateType }) => templateType in EXPERIMENT_FIELDS)
       .map((template) => [
         `${name} ${template.name}`,
         template.templateType,
-        template[FIELDS[template.templateType] ?? ''] as Experiment,
+        template[EXPERIMENT_FIELDS[template.templateType] ?? ''] as Experiment,
       ]);
   },
 );
@@ -92,10 +92,10 @@ describe('Chaos Mesh experiments', () => {
   test('use supported kinds and unique names', () => {
     for (const { apiVersion, kind } of resources) {
       expect(apiVersion).toBe('chaos-mesh.org/v1alpha1');
-      expect([...Object.keys(FIELDS), 'Schedule', 'Workflow']).toContain(kind);
+      expect([...Object.keys(EXPERIMENT_FIELDS), 'Schedule', 'Workflow']).toContain(kind);
     }
     expect(new Set(resources.map(({ kind, metadata: { name } }) => `${kind} ${name}`)).size).toBe(resources.length);
-    expect(new Set(experiments.map(([, kind]) => kind))).toEqual(new Set(Object.keys(FIELDS)));
+    expect(new Set(experiments.map(([, kind]) => kind))).toEqual(new Set(Object.keys(EXPERIMENT_FIELDS)));
   });
 
   test.each(experiments)('%s selects the cluster pods', (_name, kind, experiment) => {
@@ -125,7 +125,7 @@ describe('Chaos Mesh experiments', () => {
     },
   );
 
-  test('the workflow references every template and stays below the automatic removal timeout', () => {
+  test('the workflow references every template, and every fault ends before automatic node removal', () => {
     const workflow = resources.find(({ kind }) => kind === 'Workflow') as Manifest & {
       readonly spec: { readonly entry: string; readonly templates: readonly Template[] };
     };
@@ -133,10 +133,11 @@ describe('Chaos Mesh experiments', () => {
     const children = workflow.spec.templates.flatMap((template) => template.children ?? []);
     expect(names).toContain(workflow.spec.entry);
     expect(new Set([workflow.spec.entry, ...children])).toEqual(new Set(names));
-    const outAfter = (readValues('values.yaml') as { readonly membership: { readonly outAfterSeconds: number } })
-      .membership.outAfterSeconds;
-    for (const template of workflow.spec.templates.filter(({ templateType }) => templateType in FIELDS))
-      expect(parseSeconds(template.deadline)).toBeLessThan(outAfter / 2);
+    const removalTimeoutSeconds = (
+      readValues('values.yaml') as { readonly membership: { readonly outAfterSeconds: number } }
+    ).membership.outAfterSeconds;
+    for (const template of workflow.spec.templates.filter(({ templateType }) => templateType in EXPERIMENT_FIELDS))
+      expect(parseSeconds(template.deadline)).toBeLessThan(removalTimeoutSeconds / 2);
   });
 
   test('the kustomization applies only the workflow', () => {

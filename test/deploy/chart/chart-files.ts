@@ -1,6 +1,6 @@
 /**
- * Helpers for reading and rendering the chart. Helm is not available from npm, so most tests use the committed render
- * in k8s/base instead.
+ * Helpers for reading and rendering the Helm chart. Helm may not be installed, so most tests read the pre-rendered
+ * manifests in k8s/base.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, readdirSync } from 'node:fs';
@@ -56,7 +56,7 @@ export type RenderResult =
 
 /** Runs `helm template` for the given release and namespace. */
 export function render(release: string, namespace: string, args: readonly string[]): RenderResult {
-  // Helm builds without version information default to Kubernetes 1.20.
+  // Pass --kube-version, because a Helm binary built without version information assumes Kubernetes 1.20.
   const { status, stdout, stderr } = spawnSync(
     HELM ?? 'helm',
     ['template', release, CHART, '--namespace', namespace, '--kube-version', '1.34.0', ...args],

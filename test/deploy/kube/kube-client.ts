@@ -17,7 +17,7 @@ export function findMissingPrerequisite(): string | null {
   return null;
 }
 
-/** Identifies a Kubernetes node to a DHT_TEST_* hook: by name, or by number if it is called n<number>. */
+/** Converts a Kubernetes node name to the argument of a DHT_TEST_* command: "n2" becomes "2"; others are unchanged. */
 export function toNodeArgument(node: string): string {
   return node.replace(/^n(?=\d+$)/, '');
 }
@@ -113,7 +113,7 @@ export class KubeClient {
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
   }
 
-  /** The first `name:token` line of the cluster Secret, which is also an S3 key pair. Empty if there is none. */
+  /** Returns the first `name:token` line of the cluster Secret, or "" if there is none. It is also an S3 key pair. */
   async readNamedToken(release: string): Promise<string> {
     const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
     return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
@@ -124,10 +124,10 @@ export class KubeClient {
   }
 
   async scale(release: string, replicas: number): Promise<void> {
-    const set = { namespace: this.namespace, name: fullname(release) };
+    const statefulSet = { namespace: this.namespace, name: fullname(release) };
     // Without a resourceVersion the update cannot conflict with the controller's status updates.
-    const body = { metadata: set, spec: { replicas } };
-    await this.apps.replaceNamespacedStatefulSetScale({ ...set, body });
+    const body = { metadata: statefulSet, spec: { replicas } };
+    await this.apps.replaceNamespacedStatefulSetScale({ ...statefulSet, body });
   }
 }
 
@@ -144,7 +144,11 @@ export async function helm(...args: readonly string[]): Promise<string> {
   return await runCommand(HELM ?? 'helm', args);
 }
 
-export async function install(client: KubeClient, release: string, ...sets: readonly string[]): Promise<void> {
+export async function install(
+  client: KubeClient,
+  release: string,
+  ...valueOverrides: readonly string[]
+): Promise<void> {
   await helm(
     'upgrade',
     '--install',
@@ -153,7 +157,7 @@ export async function install(client: KubeClient, release: string, ...sets: read
     '--namespace',
     client.namespace,
     ...buildImageArguments(),
-    ...sets.flatMap((set) => ['--set', set]),
+    ...valueOverrides.flatMap((statefulSet) => ['--set', statefulSet]),
     '--wait',
     '--timeout',
     '5m',

@@ -35,7 +35,7 @@ export class K6Load {
   /** Part of every key, so that runs against the same release do not collide. */
   readonly #seed = String(Math.floor(Date.now() / 1000));
   readonly #load: { readonly child: ChildProcess; readonly exited: Promise<unknown> };
-  #ranToEnd = false;
+  #wasRunningAtStop = false;
 
   private constructor(options: K6LoadOptions) {
     this.#options = options;
@@ -51,7 +51,7 @@ export class K6Load {
 
   /** Resolves once k6 has stored its initial objects and started the load. */
   static async begin(options: K6LoadOptions): Promise<K6Load> {
-    // Reports left by an earlier run must not be mistaken for this run's.
+    // Delete the reports of earlier runs, so that they are not mistaken for new results.
     await rm(options.directory, { recursive: true, force: true });
     await mkdir(options.directory, { recursive: true });
     const k6 = new K6Load(options);
@@ -65,7 +65,7 @@ export class K6Load {
   /** Stops the load and waits for k6 to exit, which closes its connections. */
   async stop(): Promise<void> {
     const { child, exited } = this.#load;
-    this.#ranToEnd = child.kill('SIGINT');
+    this.#wasRunningAtStop = child.kill('SIGINT');
     const timer = setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS);
     await exited;
     clearTimeout(timer);
@@ -73,30 +73,31 @@ export class K6Load {
 
   /** Call after `stop`, once the cluster has recovered. Re-reads the acknowledged writes and returns all failures. */
   async check(): Promise<{ readonly violations: readonly string[]; readonly summary: readonly string[] }> {
-    const load = await this.#readReport('during-chaos');
-    const verified = load === null ? null : await this.#verify();
-    if (load === null || verified === null)
+    const loadReport = await this.#readReport('during-chaos');
+    const verifyReport = loadReport === null ? null : await this.#verify();
+    if (loadReport === null || verifyReport === null)
       return { violations: [`k6 wrote no report; see the logs in ${this.#options.directory}`], summary: [] };
 
-    const value = (name: string, field = 'count'): number => load.metrics[name]?.[field] ?? 0;
-    const correctness = Object.keys(CORRECTNESS);
+    const getMetric = (name: string, field = 'count'): number => loadReport.metrics[name]?.[field] ?? 0;
+    const correctnessMetrics = Object.keys(CORRECTNESS);
+    // In the report file, `limits` lists the thresholds, `what` is the description and `isKept` means passed.
     const violations = [
-      ...load.limits.filter(({ what }) => correctness.some((n) => what.startsWith(n))),
-      ...verified.limits,
+      ...loadReport.limits.filter(({ what }) => correctnessMetrics.some((n) => what.startsWith(n))),
+      ...verifyReport.limits,
     ]
       .filter(({ isKept }) => !isKept)
       .map(({ what }) => `k6: threshold failed: ${what}`);
-    if (!this.#ranToEnd) violations.push('k6 exited before the scenario ended');
-    if (value('acked_puts') === 0 || value('checks', 'passes') === 0)
+    if (!this.#wasRunningAtStop) violations.push('k6 exited before the scenario ended');
+    if (getMetric('acked_puts') === 0 || getMetric('checks', 'passes') === 0)
       violations.push('k6 made no verified reads or writes');
     return {
       violations,
       summary: [
-        `k6: ${value('http_reqs')} requests, ${value('acked_puts')} acknowledged writes ` +
-          `(${value('multipart_uploads')} multipart), ${value('version_reads')} reads by version ID, ` +
-          `${(100 * value('unavailable', 'rate')).toFixed(2)} % unavailable; ` +
-          `${correctness.map((name) => `${name} ${value(name)}`).join(', ')}; ` +
-          `${verified.metrics['iterations{scenario:main}']?.['count'] ?? 0} objects re-read afterwards`,
+        `k6: ${getMetric('http_reqs')} requests, ${getMetric('acked_puts')} acknowledged writes ` +
+          `(${getMetric('multipart_uploads')} multipart), ${getMetric('version_reads')} reads by version ID, ` +
+          `${(100 * getMetric('unavailable', 'rate')).toFixed(2)} % unavailable; ` +
+          `${correctnessMetrics.map((name) => `${name} ${getMetric(name)}`).join(', ')}; ` +
+          `${verifyReport.metrics['iterations{scenario:main}']?.['count'] ?? 0} objects re-read afterwards`,
       ],
     };
   }

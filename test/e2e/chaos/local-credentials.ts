@@ -1,6 +1,6 @@
 /**
- * Emulates the credentials mounted into local pods, and their rotation: the cluster secret, which the first node writes
- * to the Kubernetes Secret, and the gateway certificates.
+ * Emulates the credentials that Kubernetes mounts into a pod, for nodes that run as local processes. Manages and
+ * rotates the cluster secret (which the first node generates) and the gateway TLS certificates.
  */
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -24,7 +24,7 @@ export class LocalCredentials {
   /** The old and new secrets during a rotation. */
   #rotation: readonly [string, string] | null = null;
 
-  /** With `hasCertificate`, adds the test certificates to this process's trusted CAs. */
+  /** If `hasCertificate` is true, adds the test certificates to this process's trusted CAs. */
   constructor(directory: string, api: MockApi, hasCertificate: boolean) {
     this.#directory = directory;
     this.#api = api;
@@ -36,12 +36,12 @@ export class LocalCredentials {
     return this.hasCertificate ? 'https' : 'http';
   }
 
-  /** Empty until the first node has generated it. */
+  /** The cluster secret. Empty until the first node has generated it. */
   get secret(): string {
     return Buffer.from(this.#api.secret.data?.['secret'] ?? '', 'base64').toString();
   }
 
-  /** Call before the node's first start. */
+  /** Writes the node's TLS files. Call before the node first starts. */
   async prepare(node: RealNode): Promise<void> {
     node.scheme = this.scheme;
     if (!this.hasCertificate) return;
@@ -50,15 +50,15 @@ export class LocalCredentials {
   }
 
   /**
-   * Writes the Secret to a file, as the kubelet does, so that a restart does not need the API. Returns the node's
-   * flags.
+   * Writes the Secret to a file, as the kubelet does, so that a node can restart without the Kubernetes API. Returns
+   * the node's command-line flags.
    */
   mount(node: RealNode): readonly string[] {
-    const mounted = path.join(this.#directory, 'mounted-secret');
-    if (this.secret !== '') writeFileSync(mounted, this.secret);
+    const secretPath = path.join(this.#directory, 'mounted-secret');
+    if (this.secret !== '') writeFileSync(secretPath, this.secret);
     return [
       '--cluster-secret-file',
-      mounted,
+      secretPath,
       ...(this.hasCertificate
         ? ['--tls-cert-file', this.#getCertificatePath(node.index), '--tls-key-file', this.#getKeyPath(node.index)]
         : []),

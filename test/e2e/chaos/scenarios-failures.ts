@@ -9,32 +9,32 @@ const MAX_DETECTION_MS = 3_000;
 /** Long enough for the failure to be detected. */
 const DOWN_MS = 6_000;
 
-const KILLS = 10;
+const KILL_COUNT = 10;
 const KILL_INTERVAL_MS = 3_000;
 const MAX_RECOVERY_MS = 60_000;
 
-/** Measures ten consecutive kills against the strict limits, so it needs an idle machine. */
+/** Kills a node ten times in a row. Its strict timing limits require an otherwise idle machine. */
 export const REPEATED_KILLS: Scenario = {
   number: 1,
   name: 'repeated-kills',
   description: 'kills a node ten times and measures detection, availability and time to full replication',
   replicas: 3,
   needs: [],
-  steps: async (ring, context) => {
+  steps: async (cluster, context) => {
     const suspectMs: number[] = [];
     const downMs: number[] = [];
     const recoveryMs: number[] = [];
     await context.observe(
       'ten kills',
       async () => {
-        for (let i = 0; i < KILLS; i++) {
-          const victim = i % ring.replicas;
-          const detection = watchDetection(ring, victim, HEALTHY_TIMEOUT_MS);
+        for (let i = 0; i < KILL_COUNT; i++) {
+          const victim = i % cluster.replicas;
+          const detection = watchDetection(cluster, victim, HEALTHY_TIMEOUT_MS);
           context.note(`SIGKILL of node ${victim}`);
           detection.begin();
-          await ring.kill([victim], DOWN_MS);
-          await ring.waitUntilReady([victim], READY_TIMEOUT_MS);
-          recoveryMs.push(await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS));
+          await cluster.kill([victim], DOWN_MS);
+          await cluster.waitUntilReady([victim], READY_TIMEOUT_MS);
+          recoveryMs.push(await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS));
           const detectionTimes = await detection.end();
           suspectMs.push(...detectionTimes.suspectMs);
           downMs.push(...detectionTimes.downMs);
@@ -67,19 +67,19 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       const victim = context.random.below(3);
-      const before = await ring.nodes[victim]?.view();
-      const detection = watchDetection(ring, victim, HEALTHY_TIMEOUT_MS);
+      const before = await cluster.nodes[victim]?.view();
+      const detection = watchDetection(cluster, victim, HEALTHY_TIMEOUT_MS);
       await context.observe(
         'one of three killed',
         async () => {
           context.note(`SIGKILL of node ${victim}`);
           detection.begin();
-          await ring.kill([victim], DOWN_MS);
-          await ring.waitUntilReady([victim], READY_TIMEOUT_MS);
+          await cluster.kill([victim], DOWN_MS);
+          await cluster.waitUntilReady([victim], READY_TIMEOUT_MS);
           context.note(`node ${victim} is ready`);
-          const recoveryMs = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          const recoveryMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           context.report(`fully replicated ${(recoveryMs / 1000).toFixed(1)} s after the restart`);
         },
         LOOSE_LIMITS,
@@ -90,7 +90,7 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
       // MAX_DETECTION_MS assumes an idle machine, so this scenario allows three times as long.
       for (const ms of detectionTimes.suspectMs)
         if (ms > 3 * MAX_DETECTION_MS) context.reportLimitExceeded(`failure detection took ${ms.toFixed(0)} ms`);
-      const after = await ring.nodes[victim]?.view();
+      const after = await cluster.nodes[victim]?.view();
       if (after?.nodeId !== before?.nodeId)
         context.fail(`the node ID changed from ${before?.nodeId ?? 'none'} to ${after?.nodeId ?? 'none'}`);
     },
@@ -102,19 +102,19 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, context) => {
-      const before = await ring.nodes[0]?.ring();
-      const detection = watchDetection(ring, 1, HEALTHY_TIMEOUT_MS);
+    steps: async (cluster, context) => {
+      const before = await cluster.nodes[0]?.ring();
+      const detection = watchDetection(cluster, 1, HEALTHY_TIMEOUT_MS);
       await context.observe('one of three restarted', async () => {
         context.note('SIGTERM of node 1');
         detection.begin();
-        await ring.restart(1);
-        await ring.waitUntilReady([1], READY_TIMEOUT_MS);
+        await cluster.restart(1);
+        await cluster.waitUntilReady([1], READY_TIMEOUT_MS);
         context.note('node 1 is ready');
       });
       const detectionTimes = await detection.end();
       context.report(formatDetection(detectionTimes));
-      const after = await ring.nodes[0]?.ring();
+      const after = await cluster.nodes[0]?.ring();
       if (after?.members.some(({ nodeId }) => before?.members.every((member) => member.nodeId !== nodeId)) !== false)
         context.fail('the restart changed the membership');
     },
@@ -125,16 +125,16 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     description: 'kills two nodes of three; writes fail promptly with 503, and no data is lost',
     replicas: 3,
     needs: ['delayed-restart'],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       context.note('SIGKILL of nodes 1 and 2');
       const downMs = 15_000;
       const killedAt = performance.now();
-      await ring.kill([1, 2], downMs);
+      await cluster.kill([1, 2], downMs);
       await context.sleep(5_000);
       let longestMs = 0;
       while (performance.now() - killedAt < downMs - 2_000) {
         const startedAt = performance.now();
-        const response = await fetch(ring.nodes[0]?.objectUrl('alone') ?? '', {
+        const response = await fetch(cluster.nodes[0]?.objectUrl('alone') ?? '', {
           method: 'PUT',
           body: 'x',
           signal: AbortSignal.timeout(30_000),
@@ -146,8 +146,8 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
       }
       context.report(`without a quorum, a PUT fails within ${(longestMs / 1000).toFixed(1)} s`);
       if (longestMs > 11_000) context.reportLimitExceeded(`a PUT without a quorum took ${longestMs.toFixed(0)} ms`);
-      await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
-      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      await cluster.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
   },
   {
@@ -157,11 +157,11 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.sleep(1_500);
       context.note('SIGKILL of all nodes');
-      await ring.kill([0, 1, 2]);
-      const readyMs = await ring.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
+      await cluster.kill([0, 1, 2]);
+      const readyMs = await cluster.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
       context.report(`all ready ${(readyMs / 1000).toFixed(1)} s after the kill`);
       if (readyMs > 60_000) context.reportLimitExceeded(`recovery took ${readyMs.toFixed(0)} ms`);
       await context.sleep(1_500);
@@ -174,17 +174,17 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       await context.observe('rolling restart', async () => {
         context.note('rolling restart');
-        let minReady = ring.replicas;
+        let minReady = cluster.replicas;
         const timer = setInterval(() => {
-          minReady = Math.min(minReady, ring.nodes.filter(({ isReady }) => isReady).length);
+          minReady = Math.min(minReady, cluster.nodes.filter(({ isReady }) => isReady).length);
         }, 20);
-        await ring.rollingRestart();
+        await cluster.rollingRestart();
         clearInterval(timer);
         context.note('all nodes restarted');
-        if (minReady < ring.replicas - 1)
+        if (minReady < cluster.replicas - 1)
           context.reportLimitExceeded(`the number of ready nodes dropped to ${minReady}`);
       });
     },

@@ -14,7 +14,10 @@ import {
 } from './history-file.ts';
 import { encodeWorkloadBody, decodeWorkloadBody } from './register-client.ts';
 
-/** Builds a sequential history by hand. */
+/**
+ * Builds a sequential history. In the file format, `f` is the operation type, `why` is an error reason, and a `tag`
+ * condition is an If-Match precondition.
+ */
 class HistoryBuilder {
   readonly lines: HistoryLine[] = [{ type: 'head', format: 'dht-history', version: 1, seed: 0, startedAt: '' }];
   #operations = 0;
@@ -88,12 +91,15 @@ describe('checkHistory', () => {
       new HistoryBuilder().put('a', true).unknownPut('b').get('b').put('c', false).get('c').get('b'),
     ],
     ['a value that was never written', new HistoryBuilder().put('a', true).get('z')],
-    ['a write that reports replacing a missing object', new HistoryBuilder().put('a', false)],
+    ['a put that claims to have replaced a nonexistent object', new HistoryBuilder().put('a', false)],
     [
-      'inconsistent audit reads',
+      'final verification reads that disagree',
       new HistoryBuilder().put('a', true).unknownPut('b').get('a', AUDITOR).get('b', AUDITOR),
     ],
-    ['an audit read of an overwritten value', new HistoryBuilder().put('a', true).put('b', false).get('a', AUDITOR)],
+    [
+      'a final verification read of an overwritten value',
+      new HistoryBuilder().put('a', true).put('b', false).get('a', AUDITOR),
+    ],
   ])('detects %s', (_, history) => {
     expect(findViolations(history)).toMatch(/"k" is/);
   });

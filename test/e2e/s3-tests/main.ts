@@ -26,7 +26,7 @@ are installed in DIR/.venv. Exits with 1 if a test listed in test/e2e/s3-tests/p
 const PASSING_LIST = path.resolve(import.meta.dirname, 'passing.txt');
 const ROOT_KEY = { id: 'suite-root', secret: 'suite-root-secret' };
 const AUTHORIZATION = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-/** Length of a lifecycle day. Must match `lc_debug_interval` in the suite's configuration. */
+/** Length of one day in lifecycle rules, shortened for tests. Must match `lc_debug_interval` in the suite. */
 const DAY_SECONDS = 10;
 
 const { values } = parseToolArguments(USAGE, {

@@ -1,9 +1,10 @@
 /**
- * Crashes the local store at every disk operation of short workloads that cover every kind of write, as well as segment
- * rollover, checkpoints and compaction. After each crash, and a second one during recovery, the store must match its
- * state from just before or just after the interrupted change.
+ * Crashes the local store at every disk operation of short workloads. The workloads cover every kind of write, segment
+ * rollover, checkpoints and compaction. The store crashes again during recovery. It must then match its state from just
+ * before or just after the interrupted change.
  *
- * The same is checked with disk errors instead of crashes. The harness itself must detect a disk that skips fsyncs.
+ * Other tests inject disk errors instead of crashes, and verify that the harness detects a skipped fsync. The first
+ * argument of CrashRun is an arbitrary random seed.
  */
 import { describe, expect, test } from '@jest/globals';
 import type { Disk } from '../../../src/common/ports/disk.ts';
@@ -11,13 +12,13 @@ import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { CrashRun } from './crash-run.ts';
 
 /** Wraps a disk so that it skips an fsync required for durability. */
-function skipFsync(skipped: 'checkpoint fsync' | 'directory fsync'): (disk: Disk) => Disk {
+function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk: Disk) => Disk {
   return (disk) => ({
     makeDirectory: (path) => disk.makeDirectory(path),
     list: (path) => disk.list(path),
     open: async (path, mode) => {
       const file = await disk.open(path, mode);
-      if (skipped !== 'checkpoint fsync' || !path.includes('.ckpt')) return file;
+      if (skippedFsync !== 'checkpoint fsync' || !path.includes('.ckpt')) return file;
       return {
         read: (position, length) => file.read(position, length),
         write: (position, chunks) => file.write(position, chunks),
@@ -31,7 +32,7 @@ function skipFsync(skipped: 'checkpoint fsync' | 'directory fsync'): (disk: Disk
     rename: (from, to) => disk.rename(from, to),
     remove: (path) => disk.remove(path),
     syncDirectory: (path) =>
-      skipped === 'directory fsync' && path.endsWith('/log') ? Promise.resolve() : disk.syncDirectory(path),
+      skippedFsync === 'directory fsync' && path.endsWith('/log') ? Promise.resolve() : disk.syncDirectory(path),
     space: (path) => disk.space(path),
     lock: (directory) => disk.lock(directory),
   });
@@ -39,7 +40,7 @@ function skipFsync(skipped: 'checkpoint fsync' | 'directory fsync'): (disk: Disk
 
 describe('crash recovery', () => {
   test.each([1, 2, 3])(
-    'keeps each change atomic and durable across a crash at any operation and a second one in recovery (workload %i)',
+    'changes stay atomic and durable after a crash at any operation and a crash during recovery (workload %i)',
     async (workload) => {
       const baseline = await new CrashRun(`every ${workload}`).run();
       expect(baseline.failure).toBeNull();
@@ -101,8 +102,8 @@ describe('disk errors', () => {
 describe('the crash harness', () => {
   test.each(['checkpoint fsync', 'directory fsync'] as const)(
     'detects a skipped %s',
-    async (skipped) => {
-      const options = { wrapDisk: skipFsync(skipped) };
+    async (skippedFsync) => {
+      const options = { wrapDisk: skipFsync(skippedFsync) };
       const { operations } = await new CrashRun('forgetful', options).run();
       let violations = 0;
       for (let crashAt = 20; crashAt <= operations; crashAt++) {

@@ -1,10 +1,11 @@
 /**
  * Injects faults that destroy disk contents. The cluster tolerates one lost or corrupt disk per replica set, so each
  * fault waits until the previous loss is repaired and all nodes serve in the same layout. A corrupt body file counts as
- * repaired once it is rewritten. A corrupt log segment is never rewritten, so no further loss is injected after it.
+ * repaired once it is rewritten. A corrupt log segment is never rewritten, so log corruption is the last loss of a run.
  *
- * Peers detect a restored snapshot only if they have recorded a later log position for the node (R16). A snapshot is
- * therefore restored only after the log has grown and the cluster has been quiescent for a while.
+ * Nodes gossip how far their logs extend. Peers detect that a disk was rolled back to a snapshot only if they have
+ * recorded a later log position for that node (R16). A snapshot is therefore restored only after the log has grown and
+ * the cluster has been quiescent for a while.
  */
 import type { FaultByKind } from './fault.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -13,7 +14,7 @@ import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 
-/** Smallest cluster that survives a disk loss. With two members, one disk is half of every replica set. */
+/** Smallest cluster that survives a disk loss. With two members, losing one disk loses the quorum. */
 const MIN_MEMBERS_FOR_DISK_LOSS = 3;
 /** Virtual milliseconds to wait for a fault's precondition before skipping it. */
 const PRECONDITION_TIMEOUT_MS = 15_000;
@@ -111,7 +112,7 @@ export class DiskLosses {
   }
 
   async #wipe(node: SimNode, downMs: number): Promise<boolean> {
-    node.wipe(this.#peerNames(node));
+    node.wipe(this.#getPeerNames(node));
     await this.#deps.sleep(downMs);
     node.start();
     return true;
@@ -128,21 +129,22 @@ export class DiskLosses {
     )
       return false;
     const node = pickRunningNode(victim);
-    const before = node?.program() ?? null;
-    if (node === null || before === null) return false;
+    const nodeProcess = node?.program() ?? null;
+    if (node === null || nodeProcess === null) return false;
     const snapshot: DiskSnapshot = node.disk.takeSnapshot();
-    const { nodeId } = before.status();
-    const snapshotAt = before.logPosition();
+    const { nodeId } = nodeProcess.status();
+    const snapshotPosition = nodeProcess.logPosition();
     await sleep(ageMs);
     const laterPosition = node.program()?.logPosition() ?? 0;
-    if (!(await this.#waitForPositionGossip(node, nodeId)) || isFinished() || laterPosition <= snapshotAt) return false;
+    if (!(await this.#waitForPositionGossip(node, nodeId)) || isFinished() || laterPosition <= snapshotPosition)
+      return false;
     return await this.#injectLoss(
       () => this.#isIntact(),
       victim,
       onInject,
       async (current) => {
         if (current !== node) return false;
-        node.restore(snapshot, this.#peerNames(node));
+        node.restore(snapshot, this.#getPeerNames(node));
         await sleep(downMs);
         node.start();
         return true;
@@ -162,7 +164,7 @@ export class DiskLosses {
     return true;
   }
 
-  /** Flips one bit in an older part of a segment. As with snapshots, peers must have recorded a later log position. */
+  /** Flips one bit in a log segment, after waiting until peers have recorded a later log position for the node. */
   async #corruptLog(
     { victim, position }: FaultByKind<'log-corruption'>,
     onInject: (node: SimNode) => void,
@@ -186,7 +188,7 @@ export class DiskLosses {
       onInject,
       (current) => {
         if (current !== node || !node.disk.files().some(([other]) => other === path)) return Promise.resolve(false);
-        this.#flip(node, path, position % bytes, position % 8);
+        this.#flipBit(node, path, position % bytes, position % 8);
         return Promise.resolve(true);
       },
     );
@@ -197,17 +199,17 @@ export class DiskLosses {
     const file = bodies[position % Math.max(1, bodies.length)];
     if (file === undefined) return Promise.resolve(false);
     const [path, bytes] = file;
-    this.#flip(node, path, position % bytes, position % 8);
+    this.#flipBit(node, path, position % bytes, position % 8);
     return Promise.resolve(true);
   }
 
-  #flip(node: SimNode, path: string, position: number, bit: number): void {
+  #flipBit(node: SimNode, path: string, position: number, bit: number): void {
     this.#deps.sim.note(node.name, `bit flip in ${path}`);
     node.disk.flipBit(path, position, bit);
     this.#isFileRepaired = () => node.disk.isIntact(path);
   }
 
-  #peerNames(node: SimNode): readonly string[] {
+  #getPeerNames(node: SimNode): readonly string[] {
     return this.#deps.cluster
       .nodes()
       .filter((other) => other !== node)
@@ -221,20 +223,22 @@ export class DiskLosses {
 
   /**
    * Whether a rebalance is in progress, all nodes are serving, and every range has at least three replicas both before
-   * and after it. A smaller cluster has a single layout voter, and losing it would require manual recovery.
+   * and after the rebalance. In a smaller cluster only one node votes on layouts, and its loss would require manual
+   * recovery.
    */
   #isRebalancing(): boolean {
     const { cluster } = this.#deps;
     if (this.#hasUnrepairedLoss) return false;
     const nodes = cluster.nodes();
     const layouts = cluster.programs().flatMap((program) => program.layout() ?? []);
-    const first = layouts[0];
-    if (first === undefined || layouts.length !== nodes.length || first.phase !== 'moving') return false;
+    const firstLayout = layouts[0];
+    if (firstLayout === undefined || layouts.length !== nodes.length || firstLayout.phase !== 'moving') return false;
     const areAllServing =
-      layouts.every(({ epoch }) => epoch === first.epoch) && cluster.views().every(({ state }) => state === 'serving');
+      layouts.every(({ epoch }) => epoch === firstLayout.epoch) &&
+      cluster.views().every(({ state }) => state === 'serving');
     return (
       areAllServing &&
-      first.ranges.every((range) => Math.min(range.old.length, range.new.length) >= MIN_MEMBERS_FOR_DISK_LOSS)
+      firstLayout.ranges.every((range) => Math.min(range.old.length, range.new.length) >= MIN_MEMBERS_FOR_DISK_LOSS)
     );
   }
 }

@@ -1,4 +1,7 @@
-/** Wraps a network endpoint so that events arrive only while their simulated process is running (see ProcessGate). */
+/**
+ * Wraps a network endpoint so that events are delivered only while the simulated process is running. The ProcessGate
+ * defers events while the process is paused, drops them after a crash, and counts open handles.
+ */
 import type { NodeAddress } from '../../../src/common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
 import type { ProcessGate } from './process-gate.ts';

@@ -1,10 +1,10 @@
 /**
  * The simulated network. Each machine has an endpoint named `host:port`, each connection is a pair of SimStreams, and
- * all faults are drawn from one random stream. It carries bytes instead of messages, so production framing, pooling,
- * timeouts and backpressure are exercised.
+ * all faults are drawn from one random generator. The network carries bytes instead of messages, so production framing,
+ * pooling, timeouts and backpressure are exercised.
  *
  * A blocked link silently drops bytes in one direction, so only timeouts detect it. Packet loss appears as
- * retransmission delay. TCP never duplicates data, so `repeat` models duplication by replaying earlier requests on new
+ * retransmission delay. TCP never duplicates data, so duplication is modeled by replaying earlier requests on new
  * connections. Source: protocol#tests; [VOPR] "network simulation".
  */
 import { formatAddress, type NodeAddress } from '../../../src/common/domain/node-address.ts';
@@ -21,7 +21,7 @@ export interface NetworkFaults {
   readonly latencyMaxMs: number;
   /** Added to every transmission during a delay spike. */
   readonly extraDelayMs: number;
-  /** Probability in [0, 1) that a batch is lost and retransmitted. */
+  /** Probability in [0, 1) that a batch of written bytes is lost and retransmitted. */
   readonly lossProbability: number;
   /** Probability that the connection is reset partway through a batch. */
   readonly resetProbability: number;
@@ -48,8 +48,8 @@ const RETRANSMIT_MS = 200;
 const MAX_CONSECUTIVE_LOSSES = 5;
 const FIRST_EPHEMERAL_PORT = 49_152;
 /** Virtual milliseconds that a replay connection stays open. Its replies are discarded. */
-const REPEAT_OPEN_MS = 2_000;
-const REPEAT_DIAL_MS = 1_000;
+const REPLAY_OPEN_MS = 2_000;
+const REPLAY_DIAL_TIMEOUT_MS = 1_000;
 /** Number of most recent connections to replay, including closed ones. */
 const MAX_REPLAYED_CONNECTIONS = 12;
 
@@ -70,8 +70,8 @@ export class SimNetwork {
   readonly #streams = new Map<string, Set<SimStream>>();
   /** Blocked links, as `from>to`. */
   readonly #blockedLinks = new Set<string>();
-  /** Incremented on each crash, so that a dial by a dead process does not complete. */
-  readonly #generations = new Map<string, number>();
+  /** Crashes per node. A connection attempt is abandoned if the count changes before it completes. */
+  readonly #crashCounts = new Map<string, number>();
   #nextFreePort = FIRST_EPHEMERAL_PORT;
   #watcher: FrameWatcher | null = null;
   #isRecording = false;
@@ -84,7 +84,7 @@ export class SimNetwork {
     this.#faults = faults;
     this.#link = {
       clock: deps.clock,
-      transitMs: () => this.#transitMs(),
+      transitMs: () => this.#drawTransitMs(),
       isBlocked: (from, to) => this.#blockedLinks.size > 0 && this.#blockedLinks.has(`${from}>${to}`),
       delivery: (bytes) => this.#drawDelivery(bytes),
       onDelivered: (sender, bytes) => {
@@ -98,7 +98,7 @@ export class SimNetwork {
     this.#watcher = watcher;
   }
 
-  /** Starts recording requests on new connections for `repeat`. */
+  /** Starts recording requests on new connections, so that they can be replayed. */
   recordRequests(): void {
     this.#isRecording = true;
   }
@@ -120,7 +120,7 @@ export class SimNetwork {
     return replays.length;
   }
 
-  /** Returns the network port of one machine. */
+  /** Returns the network interface of one machine. */
   endpoint(node: string): ByteNetwork {
     return {
       dial: (address, timeoutMs) => this.#dial(node, address, timeoutMs),
@@ -164,7 +164,7 @@ export class SimNetwork {
 
   /** Closes a dead process's listeners and connections without invoking its handlers. */
   crash(node: string): void {
-    this.#generations.set(node, this.#getGeneration(node) + 1);
+    this.#crashCounts.set(node, this.#getCrashCount(node) + 1);
     for (const [port, { node: owner }] of [...this.#ports]) if (owner === node) this.#ports.delete(port);
     for (const stream of [...(this.#streams.get(node) ?? [])]) stream.crash();
   }
@@ -177,10 +177,10 @@ export class SimNetwork {
   #replay(from: string, to: string, frames: readonly Buffer[]): void {
     const [host = '', port = ''] = to.split(':');
     const ignore = (): void => {};
-    this.#dial(from, { host, port: Number(port) }, REPEAT_DIAL_MS).then((stream) => {
+    this.#dial(from, { host, port: Number(port) }, REPLAY_DIAL_TIMEOUT_MS).then((stream) => {
       stream.start({ onBytes: ignore, onDrain: ignore, onClose: ignore });
       stream.write(frames);
-      this.#deps.clock.after(REPEAT_OPEN_MS, () => {
+      this.#deps.clock.after(REPLAY_OPEN_MS, () => {
         stream.destroy();
       });
     }, ignore);
@@ -190,10 +190,10 @@ export class SimNetwork {
     if (this.#watcher === null && !this.#isRecording) return;
     let tap = this.#taps.get(sender);
     if (tap === undefined) {
-      const isRequesting = this.#isRecording && this.#outboundStreams.has(sender);
+      const shouldRecord = this.#isRecording && this.#outboundStreams.has(sender);
       tap = {
         splitter: new FrameSplitter(),
-        recording: isRequesting ? new Recording(sender.node, sender.remote) : null,
+        recording: shouldRecord ? new Recording(sender.node, sender.remote) : null,
       };
       this.#taps.set(sender, tap);
     }
@@ -203,14 +203,14 @@ export class SimNetwork {
     }
   }
 
-  #getGeneration(node: string): number {
-    return this.#generations.get(node) ?? 0;
+  #getCrashCount(node: string): number {
+    return this.#crashCounts.get(node) ?? 0;
   }
 
   #dial(node: string, address: NodeAddress, timeoutMs: number): Promise<ByteStream> {
     const { clock } = this.#deps;
     const target = formatAddress(address);
-    const generation = this.#getGeneration(node);
+    const crashCount = this.#getCrashCount(node);
     const startedAt = clock.monotonicNow();
     return new Promise((resolve, reject) => {
       const attempt = (): void => {
@@ -222,9 +222,9 @@ export class SimNetwork {
           else clock.after(Math.min(RETRANSMIT_MS, remainingMs), attempt);
           return;
         }
-        if (this.#getGeneration(node) !== generation) return;
+        if (this.#getCrashCount(node) !== crashCount) return;
         if (port === undefined) {
-          clock.after(this.#transitMs(), () => reject(systemError('ECONNREFUSED', `no listener at ${target}`)));
+          clock.after(this.#drawTransitMs(), () => reject(systemError('ECONNREFUSED', `no listener at ${target}`)));
           return;
         }
         const clientStream = this.#createStream(node, owner);
@@ -232,7 +232,7 @@ export class SimNetwork {
         this.#outboundStreams.add(clientStream);
         SimStream.connect(clientStream, serverStream);
         port.onStream(serverStream);
-        clock.after(this.#transitMs(), () => {
+        clock.after(this.#drawTransitMs(), () => {
           if (clock.monotonicNow() - startedAt > timeoutMs) {
             clientStream.destroy();
             reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
@@ -241,7 +241,7 @@ export class SimNetwork {
           }
         });
       };
-      clock.after(this.#transitMs(), attempt);
+      clock.after(this.#drawTransitMs(), attempt);
     });
   }
 
@@ -254,13 +254,13 @@ export class SimNetwork {
   }
 
   #listen(node: string, host: string, port: number, onStream: (stream: ByteStream) => void): Promise<Listener> {
-    const bound = port === 0 ? this.#nextFreePort++ : port;
-    const key = formatAddress({ host, port: bound });
+    const boundPort = port === 0 ? this.#nextFreePort++ : port;
+    const key = formatAddress({ host, port: boundPort });
     if (this.#ports.has(key)) return Promise.reject(systemError('EADDRINUSE', `${key} is in use`));
     const open: OpenPort = { node, onStream };
     this.#ports.set(key, open);
     return Promise.resolve({
-      port: bound,
+      port: boundPort,
       close: () => {
         if (this.#ports.get(key) === open) this.#ports.delete(key);
         return Promise.resolve();
@@ -268,7 +268,7 @@ export class SimNetwork {
     });
   }
 
-  #transitMs(): number {
+  #drawTransitMs(): number {
     const { latencyMinMs, latencyMaxMs, extraDelayMs, lossProbability } = this.#faults;
     const { random } = this.#deps;
     let transitMs = extraDelayMs + latencyMinMs + random.float() * (latencyMaxMs - latencyMinMs);

@@ -1,12 +1,12 @@
 /**
  * Deterministic event loop. Pops one event at a time, advances the clock, runs the event, and drains all microtasks
- * before the next. Ordinary async code is therefore deterministic as long as it does no real I/O.
+ * before the next event. Ordinary async code is therefore deterministic as long as it does no real I/O.
  *
- * Node drains microtasks between immediates. Queuing immediates in batches of 64 reduces the cost from 0.9 us to 0.18
- * us per event.
+ * Each event runs in its own setImmediate callback, because Node.js drains microtasks between those callbacks. Queuing
+ * them in batches of 64 reduces the cost per event from 0.9 to 0.18 microseconds.
  *
- * A run ends when its main routine returns. It fails on a checker violation, an exception in an event, a deadlock, or
- * an exceeded time or event limit.
+ * A run ends when its main routine returns. It fails on an invariant violation, an exception in an event, a deadlock,
+ * or an exceeded time or event limit.
  */
 import { EventQueue } from './event-queue.ts';
 import { SimClock } from './sim-clock.ts';
@@ -35,7 +35,7 @@ export interface SimulationResult {
   readonly lines: readonly string[];
 }
 
-/** Violations kept per run. Those after the first are only for diagnosis. */
+/** Maximum number of violations recorded per run. */
 const MAX_VIOLATIONS = 10;
 
 export class Simulation {
@@ -46,7 +46,7 @@ export class Simulation {
   readonly #queue = new EventQueue();
   readonly #violations: string[] = [];
   #hasEnded = false;
-  #end: () => void = () => {};
+  #resolveCompletion: () => void = () => {};
 
   constructor(options: SimulationOptions) {
     this.#options = options;
@@ -82,8 +82,8 @@ export class Simulation {
 
   /** Runs the simulation until `main` returns. May be called only once. */
   async run(main: () => Promise<void>): Promise<SimulationResult> {
-    const ended = new Promise<void>((resolve) => {
-      this.#end = resolve;
+    const completion = new Promise<void>((resolve) => {
+      this.#resolveCompletion = resolve;
     });
     this.clock.after(0, () => {
       main().then(
@@ -92,7 +92,7 @@ export class Simulation {
       );
     });
     this.#startBatch();
-    await ended;
+    await completion;
     return {
       seed: this.#options.seed,
       violations: this.#violations,
@@ -147,7 +147,7 @@ export class Simulation {
 
   #finish(): void {
     this.#hasEnded = true;
-    this.#end();
+    this.#resolveCompletion();
   }
 }
 

@@ -1,5 +1,6 @@
 /**
- * Randomized membership simulation. There must be one cluster and one layout per epoch, and every change must complete.
+ * Randomized membership simulation. Checks that at most one cluster forms, that all nodes agree on the layout (members
+ * and replica placement) of each epoch, and that every join and leave completes.
  */
 import { expect, test } from '@jest/globals';
 import { runBootstrapStress } from '../harness/membership/bootstrap-stress.ts';

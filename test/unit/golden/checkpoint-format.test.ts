@@ -30,18 +30,18 @@ import {
 import { testSimDisk } from '../storage/test-disk.ts';
 import { asVersion2 } from './directory-version.ts';
 
-interface Golden {
+interface GoldenFixture {
   /** Maps relative file paths to hex contents, without trailing zeros. */
   readonly files: Readonly<Record<string, string>>;
   /** An encoded block of prefix-compressed object keys. Present since version 2. */
   readonly names?: string;
-  /** Encoded compaction records. Only in the version 1 fixture, as they have not changed. */
+  /** Encoded compaction records. Only the version 1 fixture has them, because their format has not changed. */
   readonly records: Readonly<Record<string, string>>;
 }
-const loadGolden = (version: number): Golden =>
-  JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as Golden;
+const loadGolden = (version: number): GoldenFixture =>
+  JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as GoldenFixture;
 const VERSION = 2;
-/** The checkpoint interval is large enough that only shutdown writes one. */
+/** The checkpoint interval is so large that a checkpoint is written only at shutdown. */
 const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
@@ -50,7 +50,8 @@ const OPTIONS: Partial<LocalStoreOptions> = {
 
 const layout = makeSingleNodeLayout(3, 2, 'z1');
 
-async function writeEverything(store: LocalStore): Promise<void> {
+/** Writes every kind of state that a checkpoint stores: cluster metadata, Paxos state, objects and tombstones. */
+async function populateStore(store: LocalStore): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(layout, []);
   await store.saveSlot({ promised: ballot(3), accepted: null });
@@ -64,7 +65,7 @@ async function writeEverything(store: LocalStore): Promise<void> {
   await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
 }
 
-const MOVES: readonly LogRecord[] = [
+const COMPACTION_RECORDS: readonly LogRecord[] = [
   {
     kind: 'move-record',
     key: keyAt(1),
@@ -85,15 +86,15 @@ function encodeRecord(record: LogRecord): string {
 
 async function createGoldenDisk(version = VERSION): Promise<SimDisk> {
   const disk = testSimDisk('golden checkpoint');
-  const port = disk.boot();
-  await port.makeDirectory(`${DIRECTORY}/log`);
+  const mountedDisk = disk.boot();
+  await mountedDisk.makeDirectory(`${DIRECTORY}/log`);
   for (const [name, hex] of Object.entries(loadGolden(version).files)) {
-    const file = await port.open(`${DIRECTORY}/${name}`, 'create');
+    const file = await mountedDisk.open(`${DIRECTORY}/${name}`, 'create');
     await file.write(0, [Buffer.from(hex, 'hex')]);
     await file.sync();
   }
-  await port.syncDirectory(DIRECTORY);
-  await port.syncDirectory(`${DIRECTORY}/log`);
+  await mountedDisk.syncDirectory(DIRECTORY);
+  await mountedDisk.syncDirectory(`${DIRECTORY}/log`);
   return disk;
 }
 
@@ -103,7 +104,7 @@ const findCheckpoint = (disk: SimDisk): string =>
 async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
   const disk = testSimDisk('golden checkpoint');
   const store = await mustOpenStore(disk.boot(), OPTIONS);
-  await writeEverything(store);
+  await populateStore(store);
   const dump = await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }]);
   await store.close();
   return { disk, dump };
@@ -140,9 +141,11 @@ describe('checkpoint format', () => {
 
   test('encodes compaction records as in the golden file and decodes them', () => {
     expect(
-      Object.fromEntries(MOVES.map((record, i) => [`${i} ${recordType(record.kind)}`, encodeRecord(record)])),
+      Object.fromEntries(
+        COMPACTION_RECORDS.map((record, i) => [`${i} ${recordType(record.kind)}`, encodeRecord(record)]),
+      ),
     ).toEqual(loadGolden(1).records);
-    for (const record of MOVES)
+    for (const record of COMPACTION_RECORDS)
       expect(
         readLogRecord(recordType(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
       ).toEqual(record);
@@ -150,7 +153,7 @@ describe('checkpoint format', () => {
 
   test('rejects a newer version even if the log alone could be replayed', async () => {
     const disk = await createGoldenDisk();
-    const port = disk.boot();
+    const mountedDisk = disk.boot();
     const salt = Buffer.from(
       (
         JSON.parse(
@@ -159,12 +162,12 @@ describe('checkpoint format', () => {
       ).logSalt,
       'hex',
     );
-    const file = await port.open(findCheckpoint(disk), 'update');
+    const file = await mountedDisk.open(findCheckpoint(disk), 'update');
     const header = await file.read(0, 64);
     header.writeUInt32BE(VERSION + 1, 12);
     header.writeUInt32BE(crc32(header.subarray(12), crc32(salt)), 8);
     await file.write(0, [header]);
     await file.close();
-    expect(await openStore(port, OPTIONS)).toEqual({ kind: 'newer', version: VERSION + 1 });
+    expect(await openStore(mountedDisk, OPTIONS)).toEqual({ kind: 'newer', version: VERSION + 1 });
   });
 });

@@ -1,6 +1,6 @@
 /**
- * Checks listing against a model that lists a key if its committed record is a live object. Replicas may lag, be
- * down or hold stale data from ranges they no longer replicate. Ranges may move and writes may be incomplete.
+ * Checks listing against a model that lists a key if its committed record is a live object. Replicas may lag, be down
+ * or hold stale data from ranges they no longer replicate. Ranges may be rebalanced and writes may be incomplete.
  *
  * A write that has not reached a quorum is not listed, because a read returns the earlier committed record. With a
  * single replica, every write is committed.
@@ -16,60 +16,67 @@ import { toFoundOutcome, ListingRing, type ListingNode } from '../../support/lis
 import { ballot } from '../../support/register-replica.ts';
 import { buildStableLayout, buildMember, position } from '../cluster/ring/ring-fixture.ts';
 
-type Draw = fc.GeneratorValue;
+type ValueGenerator = fc.GeneratorValue;
 
 const KEY_BITS = 8;
 /** A small alphabet makes keys share prefixes. It includes characters whose UTF-16 and UTF-8 orders differ. */
-const NAME = fc
+const arbitraryKey = fc
   .array(fc.constantFrom('a', 'b', '/', '\uffff', '\u{10000}', '\u{10ffff}'), { minLength: 1, maxLength: 5 })
   .map((parts) => parts.join(''));
-const NAMES = fc.uniqueArray(NAME, { maxLength: 40 });
+const arbitraryKeys = fc.uniqueArray(arbitraryKey, { maxLength: 40 });
 
-function draw<T>(g: Draw, arbitrary: fc.Arbitrary<T>): T {
-  return g(() => arbitrary);
+function draw<T>(generator: ValueGenerator, arbitrary: fc.Arbitrary<T>): T {
+  return generator(() => arbitrary);
 }
 
 /**
- * Generates a layout with random token ranges. If `before` is given, the layout is a rebalance from its replica sets.
+ * Generates a cluster layout that is rebalancing from `previousLayout`, or from random replica sets if that is null.
+ * `old` and `new` are a token range's replicas before and after the rebalance. `since` (each replica's first epoch) is
+ * not needed here.
  */
-function drawLayout(g: Draw, nodeCount: number, epoch: number, before: Layout | null): Layout {
+function drawLayout(
+  generator: ValueGenerator,
+  nodeCount: number,
+  epoch: number,
+  previousLayout: Layout | null,
+): Layout {
   const members = Array.from({ length: nodeCount }, (_, i) => buildMember(`n${i}`, [i * 7]));
   const base = buildStableLayout(members, { keyBits: KEY_BITS, replicas: 3, epoch });
   const ids = base.members.map((member) => member.nodeId);
   const drawReplicaSet = (): NodeId[] =>
-    draw(g, fc.shuffledSubarray(ids, { minLength: Math.min(3, nodeCount), maxLength: Math.min(3, nodeCount) }));
-  const randomEnds = draw(g, fc.uniqueArray(fc.nat(2 ** KEY_BITS - 1), { minLength: 1, maxLength: 5 }));
-  const ends = [...new Set([...randomEnds, ...(before?.ranges.map((range) => range.end as number) ?? [])])].sort(
-    (a, b) => a - b,
-  );
+    draw(generator, fc.shuffledSubarray(ids, { minLength: Math.min(3, nodeCount), maxLength: Math.min(3, nodeCount) }));
+  const randomEnds = draw(generator, fc.uniqueArray(fc.nat(2 ** KEY_BITS - 1), { minLength: 1, maxLength: 5 }));
+  const ends = [
+    ...new Set([...randomEnds, ...(previousLayout?.ranges.map((range) => range.end as number) ?? [])]),
+  ].sort((a, b) => a - b);
   const ranges = ends.map((end) => {
-    const old = before === null ? drawReplicaSet() : findReplicaSets(before, position(end)).new;
-    return { end: position(end), old, new: draw(g, fc.boolean()) ? old : drawReplicaSet(), since: new Map() };
+    const old = previousLayout === null ? drawReplicaSet() : findReplicaSets(previousLayout, position(end)).new;
+    return { end: position(end), old, new: draw(generator, fc.boolean()) ? old : drawReplicaSet(), since: new Map() };
   });
   return { ...base, phase: 'moving', ranges };
 }
 
 type Kind = 'object' | 'tombstone';
-const opposite = (kind: Kind): Kind => (kind === 'object' ? 'tombstone' : 'object');
+const toggleKind = (kind: Kind): Kind => (kind === 'object' ? 'tombstone' : 'object');
 
 /** Picks lagging replicas such that the rest still form a quorum of both the previous and the next replica set. */
-function drawLaggards(
-  g: Draw,
+function drawLaggingReplicas(
+  generator: ValueGenerator,
   sets: { readonly old: readonly NodeId[]; readonly new: readonly NodeId[]; readonly all: readonly NodeId[] },
 ): Set<NodeId> {
-  const laggards = new Set<NodeId>();
-  const canMiss = (set: readonly NodeId[]): boolean =>
-    set.filter((id) => laggards.has(id)).length <= Math.ceil(set.length / 2) - 1;
-  for (const id of draw(g, fc.shuffledSubarray([...sets.all]))) {
-    laggards.add(id);
-    if (!canMiss(sets.old) || !canMiss(sets.new)) laggards.delete(id);
+  const laggingReplicas = new Set<NodeId>();
+  const hasQuorum = (set: readonly NodeId[]): boolean =>
+    set.filter((id) => laggingReplicas.has(id)).length <= Math.ceil(set.length / 2) - 1;
+  for (const id of draw(generator, fc.shuffledSubarray([...sets.all]))) {
+    laggingReplicas.add(id);
+    if (!hasQuorum(sets.old) || !hasQuorum(sets.new)) laggingReplicas.delete(id);
   }
-  return laggards;
+  return laggingReplicas;
 }
 
-function hasQuorums(layout: Layout, down: ReadonlySet<NodeId>): boolean {
+function hasQuorums(layout: Layout, downNodes: ReadonlySet<NodeId>): boolean {
   return layout.ranges.every((range) =>
-    [range.old, range.new].every((set) => set.filter((id) => !down.has(id)).length > set.length / 2),
+    [range.old, range.new].every((set) => set.filter((id) => !downNodes.has(id)).length > set.length / 2),
   );
 }
 
@@ -80,14 +87,14 @@ interface Listing {
 }
 
 async function listAllPages(
-  ring: ListingRing,
+  cluster: ListingRing,
   coordinator: ListingNode,
   request: Partial<ListRequest> & { readonly limit: number },
 ): Promise<Listing> {
   const listing: Listing = { objects: [], prefixes: [], pages: 0 };
   let pages = 0;
   for (let cursor: string | null = null; pages === 0 || cursor !== null;) {
-    const page = await ring.list(coordinator, { ...request, cursor });
+    const page = await cluster.list(coordinator, { ...request, cursor });
     if (page.kind === 'failed') throw new Error(`${page.code}: ${page.detail}`);
     expect(page.objects.length + page.commonPrefixes.length).toBeLessThanOrEqual(request.limit);
     listing.objects.push(...page.objects.map(({ name }) => name));
@@ -105,7 +112,7 @@ function expectOrdered(names: readonly string[]): void {
 }
 
 /** Returns the objects and common prefixes expected for these keys. */
-function modelListing(
+function computeExpectedListing(
   names: readonly string[],
   prefix: string,
   delimiter: string | null,
@@ -129,112 +136,128 @@ function expectListing(
 ): void {
   expectOrdered(listing.objects);
   expectOrdered(listing.prefixes);
-  const required = modelListing(requiredKeys, prefix, delimiter);
-  const possible = modelListing([...requiredKeys, ...optionalKeys], prefix, delimiter);
+  const required = computeExpectedListing(requiredKeys, prefix, delimiter);
+  const possible = computeExpectedListing([...requiredKeys, ...optionalKeys], prefix, delimiter);
   expect(listing.objects.filter((name) => !possible.objects.has(name))).toEqual([]);
   expect(listing.prefixes.filter((text) => !possible.prefixes.has(text))).toEqual([]);
   expect([...required.objects].filter((name) => !listing.objects.includes(name))).toEqual([]);
   expect([...required.prefixes].filter((text) => !listing.prefixes.includes(text))).toEqual([]);
 }
 
-const drawSelection = (g: Draw): { prefix: string; delimiter: string | null; limit: number } => ({
-  prefix: draw(g, fc.oneof({ weight: 3, arbitrary: fc.constant('') }, { weight: 1, arbitrary: NAME })),
-  delimiter: draw(g, fc.constantFrom(null, '/', 'a', 'b/')),
-  limit: draw(g, fc.integer({ min: 1, max: 9 })),
+const drawSelection = (generator: ValueGenerator): { prefix: string; delimiter: string | null; limit: number } => ({
+  prefix: draw(generator, fc.oneof({ weight: 3, arbitrary: fc.constant('') }, { weight: 1, arbitrary: arbitraryKey })),
+  delimiter: draw(generator, fc.constantFrom(null, '/', 'a', 'b/')),
+  limit: draw(generator, fc.integer({ min: 1, max: 9 })),
 });
-const drawOptions = (g: Draw) => ({
-  entriesMax: draw(g, fc.integer({ min: 1, max: 9 })),
-  scanLimit: draw(g, fc.integer({ min: 1, max: 9 })),
+const drawOptions = (generator: ValueGenerator) => ({
+  entriesMax: draw(generator, fc.integer({ min: 1, max: 9 })),
+  scanLimit: draw(generator, fc.integer({ min: 1, max: 9 })),
 });
 
 test('lists every committed object once and in order, even if replicas are lagging, stale or down', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.gen(), async (g) => {
-      const nodeCount = draw(g, fc.integer({ min: 1, max: 6 }));
-      const layout = drawLayout(g, nodeCount, 2, draw(g, fc.boolean()) ? drawLayout(g, nodeCount, 1, null) : null);
-      const ring = new ListingRing(layout, drawOptions(g));
+    fc.asyncProperty(fc.gen(), async (generator) => {
+      const nodeCount = draw(generator, fc.integer({ min: 1, max: 6 }));
+      const layout = drawLayout(
+        generator,
+        nodeCount,
+        2,
+        draw(generator, fc.boolean()) ? drawLayout(generator, nodeCount, 1, null) : null,
+      );
+      const cluster = new ListingRing(layout, drawOptions(generator));
       const requiredKeys: string[] = [];
       const optionalKeys: string[] = [];
-      const chosen = new Map<string, Kind>();
-      ring.stubRead = (name) => (chosen.get(name) === 'object' ? toFoundOutcome(ballot(10)) : { kind: 'absent' });
-      for (const name of draw(g, NAMES)) {
+      const committedKinds = new Map<string, Kind>();
+      cluster.stubRead = (name) =>
+        committedKinds.get(name) === 'object' ? toFoundOutcome(ballot(10)) : { kind: 'absent' };
+      for (const name of draw(generator, arbitraryKeys)) {
         const sets = findReplicaSets(layout, hasher(name, KEY_BITS));
-        const kind = draw(g, fc.constantFrom<Kind>('object', 'object', 'tombstone'));
-        chosen.set(name, kind);
-        const laggards = drawLaggards(g, sets);
-        for (const node of ring.nodes) {
+        const kind = draw(generator, fc.constantFrom<Kind>('object', 'object', 'tombstone'));
+        committedKinds.set(name, kind);
+        const laggingReplicas = drawLaggingReplicas(generator, sets);
+        for (const node of cluster.nodes) {
           if (!sets.all.includes(node.id)) {
-            if (draw(g, fc.boolean())) ring.write(node.id, name, ballot(99), opposite(kind));
-          } else if (!laggards.has(node.id)) {
-            ring.write(node.id, name, ballot(10), kind);
-          } else if (draw(g, fc.boolean())) {
-            ring.write(node.id, name, ballot(5), opposite(kind));
+            if (draw(generator, fc.boolean())) cluster.write(node.id, name, ballot(99), toggleKind(kind));
+          } else if (!laggingReplicas.has(node.id)) {
+            cluster.write(node.id, name, ballot(10), kind);
+          } else if (draw(generator, fc.boolean())) {
+            cluster.write(node.id, name, ballot(5), toggleKind(kind));
           }
         }
-        const isUnfinished = draw(g, fc.nat(4)) === 0;
-        if (isUnfinished) ring.write(draw(g, fc.constantFrom(...sets.all)), name, ballot(20), opposite(kind));
+        const isUnfinished = draw(generator, fc.nat(4)) === 0;
+        if (isUnfinished)
+          cluster.write(draw(generator, fc.constantFrom(...sets.all)), name, ballot(20), toggleKind(kind));
         if (isUnfinished && sets.all.length === 1) optionalKeys.push(name);
         else if (kind === 'object') requiredKeys.push(name);
       }
-      const ids = ring.nodes.map((node) => node.id);
-      const down = new Set(nodeCount >= 3 ? draw(g, fc.shuffledSubarray(ids, { maxLength: 3 })) : []);
-      for (const id of ids) if (!hasQuorums(layout, down)) down.delete(id);
-      const failureMode = draw(g, fc.constantFrom('lose', 'hang'));
-      ring.interfere = (to) => (down.has(to) ? failureMode : undefined);
-      const { prefix, delimiter, limit } = drawSelection(g);
-      const listing = await listAllPages(ring, draw(g, fc.constantFrom(...ring.nodes)), { prefix, delimiter, limit });
+      const ids = cluster.nodes.map((node) => node.id);
+      const downNodes = new Set(nodeCount >= 3 ? draw(generator, fc.shuffledSubarray(ids, { maxLength: 3 })) : []);
+      for (const id of ids) if (!hasQuorums(layout, downNodes)) downNodes.delete(id);
+      const failureMode = draw(generator, fc.constantFrom('lose', 'hang'));
+      cluster.interfere = (to) => (downNodes.has(to) ? failureMode : undefined);
+      const { prefix, delimiter, limit } = drawSelection(generator);
+      const listing = await listAllPages(cluster, draw(generator, fc.constantFrom(...cluster.nodes)), {
+        prefix,
+        delimiter,
+        limit,
+      });
       expectListing(listing, requiredKeys, optionalKeys, prefix, delimiter);
       // The listing never waits for a down node while the others form a quorum.
-      expect(ring.clock.nowMs).toBe(0);
+      expect(cluster.clock.nowMs).toBe(0);
     }),
     { numRuns: 400 },
   );
 });
 
 test('lists every unmodified key exactly once during concurrent writes and layout changes', async () => {
-  let moves = 0;
+  let rebalanceCount = 0;
   await fc.assert(
-    fc.asyncProperty(fc.gen(), async (g) => {
-      const nodeCount = draw(g, fc.integer({ min: 3, max: 6 }));
-      let layout = drawLayout(g, nodeCount, 1, null);
-      const ring = new ListingRing(layout, drawOptions(g));
-      const names = draw(g, NAMES);
-      const requiredKeys = names.filter(() => draw(g, fc.boolean()));
-      const changing = names.filter((name) => !requiredKeys.includes(name));
-      let hlc = 1;
+    fc.asyncProperty(fc.gen(), async (generator) => {
+      const nodeCount = draw(generator, fc.integer({ min: 3, max: 6 }));
+      let layout = drawLayout(generator, nodeCount, 1, null);
+      const cluster = new ListingRing(layout, drawOptions(generator));
+      const names = draw(generator, arbitraryKeys);
+      const requiredKeys = names.filter(() => draw(generator, fc.boolean()));
+      const modifiedKeys = names.filter((name) => !requiredKeys.includes(name));
+      let timestamp = 1;
       const kinds = new Map<string, Kind>(names.map((name) => [name, 'object']));
-      ring.stubRead = (name) =>
-        kinds.get(name) === 'object' ? toFoundOutcome(ballot(hlc, layout.epoch)) : { kind: 'absent' };
-      const write = (name: string, withLaggards: boolean): void => {
+      cluster.stubRead = (name) =>
+        kinds.get(name) === 'object' ? toFoundOutcome(ballot(timestamp, layout.epoch)) : { kind: 'absent' };
+      const write = (name: string, hasLaggingReplicas: boolean): void => {
         const sets = findReplicaSets(layout, hasher(name, KEY_BITS));
-        const laggards = withLaggards ? drawLaggards(g, sets) : new Set();
+        const laggingReplicas = hasLaggingReplicas ? drawLaggingReplicas(generator, sets) : new Set();
         for (const id of sets.all)
-          if (!laggards.has(id)) ring.write(id, name, ballot(hlc, layout.epoch), kinds.get(name) ?? 'object');
-        hlc += 1;
+          if (!laggingReplicas.has(id))
+            cluster.write(id, name, ballot(timestamp, layout.epoch), kinds.get(name) ?? 'object');
+        timestamp += 1;
       };
       for (const name of names) write(name, true);
-      const move = (): void => {
-        layout = drawLayout(g, nodeCount, layout.epoch + 1, layout);
+      const rebalance = (): void => {
+        layout = drawLayout(generator, nodeCount, layout.epoch + 1, layout);
         for (const name of names) write(name, false);
-        // Nodes that do not get the new layout here receive it through the listing's requests or replies.
-        for (const node of ring.nodes) if (draw(g, fc.boolean())) void node.views.adopt(layout);
-        moves += 1;
+        // The other nodes receive the new layout through the listing's requests or replies.
+        for (const node of cluster.nodes) if (draw(generator, fc.boolean())) void node.views.adopt(layout);
+        rebalanceCount += 1;
       };
       let calls = 0;
-      ring.interfere = () => {
+      cluster.interfere = () => {
         calls += 1;
-        for (const name of changing.filter(() => draw(g, fc.nat(3)) === 0)) {
-          kinds.set(name, opposite(kinds.get(name) ?? 'object'));
+        for (const name of modifiedKeys.filter(() => draw(generator, fc.nat(3)) === 0)) {
+          kinds.set(name, toggleKind(kinds.get(name) ?? 'object'));
           write(name, true);
         }
-        if (calls < 60 && draw(g, fc.nat(7)) === 0) move();
+        if (calls < 60 && draw(generator, fc.nat(7)) === 0) rebalance();
         return undefined;
       };
-      const { prefix, delimiter, limit } = drawSelection(g);
-      const listing = await listAllPages(ring, draw(g, fc.constantFrom(...ring.nodes)), { prefix, delimiter, limit });
-      expectListing(listing, requiredKeys, changing, prefix, delimiter);
+      const { prefix, delimiter, limit } = drawSelection(generator);
+      const listing = await listAllPages(cluster, draw(generator, fc.constantFrom(...cluster.nodes)), {
+        prefix,
+        delimiter,
+        limit,
+      });
+      expectListing(listing, requiredKeys, modifiedKeys, prefix, delimiter);
     }),
     { numRuns: 200 },
   );
-  expect(moves).toBeGreaterThan(100);
+  expect(rebalanceCount).toBeGreaterThan(100);
 });

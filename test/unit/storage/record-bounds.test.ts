@@ -1,4 +1,4 @@
-/** The store must reject records that it could not decode, and still decode oversized records from early releases. */
+/** The store must not write a record that it cannot read back, but must read oversized records from early releases. */
 import { expect, test } from '@jest/globals';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES } from '../../../src/common/domain/limits.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
@@ -9,17 +9,17 @@ import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixtur
 import { testSimDisk } from './test-disk.ts';
 
 const record: LiveRecord = liveRecord(ballot(1), bodyId(1), 1);
-const longType: LiveRecord = { ...record, contentType: '\u00e9'.repeat(MAX_CONTENT_TYPE_BYTES + 1) };
-const longMeta: LiveRecord = { ...record, meta: [['a', '\u00e9'.repeat(MAX_META_BYTES / 2 + 1)]] };
+const recordWithLongType: LiveRecord = { ...record, contentType: '\u00e9'.repeat(MAX_CONTENT_TYPE_BYTES + 1) };
+const recordWithLongMetadata: LiveRecord = { ...record, meta: [['a', '\u00e9'.repeat(MAX_META_BYTES / 2 + 1)]] };
 
 test.each([
-  ['Content-Type', longType],
-  ['meta', longMeta],
-])('rejects a record whose %s is too long and keeps the log readable', async (_, tooLong) => {
+  ['Content-Type', recordWithLongType],
+  ['meta', recordWithLongMetadata],
+])('rejects a record whose %s is too long and keeps the log readable', async (_, oversizedRecord) => {
   const disk = testSimDisk('1');
   const store = await mustOpenStore(disk.boot());
   await store.promise(keyAt(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: Buffer.from('x') });
-  await expect(store.accept(keyAt(1), 'n', ballot(1), tooLong)).rejects.toMatchObject({
+  await expect(store.accept(keyAt(1), 'n', ballot(1), oversizedRecord)).rejects.toMatchObject({
     code: 'DHT_ERR_REQUEST_INVALID',
   });
   await store.close();

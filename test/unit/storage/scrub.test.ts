@@ -5,42 +5,45 @@ import { keyAt } from './store-fixture.ts';
 import { testClock, testSimDisk } from './test-disk.ts';
 
 const DAY_MS = 24 * 3600 * 1000;
-const PASS_MS = 14 * DAY_MS;
+const PASS_DURATION_MS = 14 * DAY_MS;
 
 test.each([
   ['one object with a large record and no body', 1, 0, 3305],
   ['one empty object', 1, 0, 200],
   ['two objects', 2, 1_000_000, 500_000],
-])('the delay after verifying a key never exceeds the pass duration: %s', async (_, registers, bodyBytes, bytes) => {
-  const clock = testClock();
-  const delays: number[] = [];
-  const after = (delayMs: number, fn: () => void): Timer => {
-    delays.push(delayMs);
-    return clock.after(delayMs, fn);
-  };
-  const scrub = new Scrub(
-    {
-      disk: testSimDisk('1').boot(),
-      clock: { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after },
-      store: {
-        keyAfter: () => keyAt(1),
-        verify: () => Promise.resolve({ bytes, isIntact: true }),
-        verifyCheckpoints: () => Promise.resolve(true),
-        totals: () => ({ registers, bodyBytes }),
+])(
+  'the delay between keys never exceeds the duration of a full scrub pass: %s',
+  async (_, keyCount, bodyBytes, bytes) => {
+    const clock = testClock();
+    const delays: number[] = [];
+    const after = (delayMs: number, fn: () => void): Timer => {
+      delays.push(delayMs);
+      return clock.after(delayMs, fn);
+    };
+    const scrub = new Scrub(
+      {
+        disk: testSimDisk('1').boot(),
+        clock: { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after },
+        store: {
+          keyAfter: () => keyAt(1),
+          verify: () => Promise.resolve({ bytes, isIntact: true }),
+          verifyCheckpoints: () => Promise.resolve(true),
+          totals: () => ({ registers: keyCount, bodyBytes }),
+        },
+        onVerified: () => undefined,
+        onCorrupt: () => undefined,
       },
-      onVerified: () => undefined,
-      onCorrupt: () => undefined,
-    },
-    { directory: '/data', passDurationMs: PASS_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
-  );
-  scrub.start();
-  while (delays.length === 0) await new Promise((resolve) => setImmediate(resolve));
-  expect(delays[0]).toBeGreaterThan(PASS_MS / registers / 100);
-  expect(delays[0]).toBeLessThanOrEqual(PASS_MS);
-  await scrub.stop();
-});
+      { directory: '/data', passDurationMs: PASS_DURATION_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
+    );
+    scrub.start();
+    while (delays.length === 0) await new Promise((resolve) => setImmediate(resolve));
+    expect(delays[0]).toBeGreaterThan(PASS_DURATION_MS / keyCount / 100);
+    expect(delays[0]).toBeLessThanOrEqual(PASS_DURATION_MS);
+    await scrub.stop();
+  },
+);
 
-test('a pass ends by verifying the checkpoints and reports a corrupt one', async () => {
+test('a scrub pass ends by verifying the checkpoints, and reports a corrupt checkpoint', async () => {
   const clock = testClock();
   const results: string[] = [];
   const scrub = new Scrub(
@@ -61,7 +64,7 @@ test('a pass ends by verifying the checkpoints and reports a corrupt one', async
       },
       onCorrupt: () => undefined,
     },
-    { directory: '/data', passDurationMs: PASS_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
+    { directory: '/data', passDurationMs: PASS_DURATION_MS, chunkDelayMs: 1000, saveIntervalMs: DAY_MS },
   );
   scrub.start();
   while (scrub.view().lastPassAtMs === null) {

@@ -83,16 +83,16 @@ async function putStreamed(
   maxBytes: number,
 ): Promise<void> {
   const { contentType, meta, condition, identity } = headers;
-  const check = new DigestCheck(headers.digests);
+  const digestCheck = new DigestCheck(headers.digests);
   const source = new RequestBody(exchange.req, exchange.res, {
     maxBytes,
     onBytes: (bytes) => {
-      check.update(bytes);
+      digestCheck.update(bytes);
       exchange.recordReceived(bytes.length);
     },
   });
   const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } | null => {
-    const detail = check.findMismatch();
+    const detail = digestCheck.findMismatch();
     return detail === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail };
   };
   let outcome: ObjectPutOutcome | null = null;
@@ -120,6 +120,7 @@ async function putStreamed(
 
 function sendPutResponse(exchange: Exchange, outcome: ObjectPutOutcome): void {
   if (outcome.kind !== 'stored') return exchange.sendWriteFailure(outcome);
+  // The receipt describes the stored object and its replicas.
   const { receipt } = outcome;
   exchange.audit?.set({ createdVersionId: outcome.versionId });
   const responseBody = Buffer.from(`${JSON.stringify(receipt)}\n`);

@@ -1,12 +1,11 @@
 /**
- * Detects lost state after a restart. Before the node serves replica requests, a majority of the members must confirm
- * that the log position it recovered from disk is not below the last position that it reported to them. A single
- * rejection proves that state was lost, and the node must rejoin under a new identity. A new node has nothing to
- * confirm.
+ * Detects data loss after a restart. Each node reports its durable log position to its peers. Before a restarted node
+ * serves replica requests, a majority of the members must confirm that its recovered log reaches the position they last
+ * recorded. A single rejection proves that data was lost, and the node must rejoin under a new identity. A new node
+ * skips this check.
  *
  * The node counts toward its own majority. Otherwise, in a three-node cluster with one node down, no other node could
- * be restarted.
- * Source: protocol R16.
+ * be restarted. Source: protocol R16.
  */
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
@@ -97,6 +96,7 @@ export class BootConfirmation {
     if (!outcome.reply.isConfirmed) {
       this.#state = 'lost';
       this.#retryTimer?.cancel();
+      // `remembered` is the wire field for the last log position that the peer recorded for this node.
       this.#deps.onLost(outcome.reply.remembered, nodeId);
       return;
     }

@@ -1,7 +1,9 @@
 /**
- * Replaces layout consensus in the register simulation, so that many rebalances fit into a few seconds. It picks random
- * replica sets. `old` and `new` are a token range's replicas before and after a rebalance, and `since` is the epoch
- * from which each node has replicated the range.
+ * Replaces consensus on the cluster layout in the Paxos simulation, so that many rebalances fit into a few seconds.
+ * Picks replica sets at random.
+ *
+ * Stored layout fields: `old` and `new` are a token range's replicas before and after a rebalance, `since` is the epoch
+ * from which each node has replicated the range, and the phase `moving` means that a rebalance is in progress.
  */
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
@@ -15,8 +17,8 @@ import type { MemoryNode } from './memory-node.ts';
 
 export const REPLICAS = 3;
 export const KEY_BITS = 48;
-/** Milliseconds after which a stalled range movement is aborted. */
-const ABORT_MS = 1_500;
+/** Milliseconds after which a stalled rebalance is aborted. */
+const REBALANCE_TIMEOUT_MS = 1_500;
 
 export class LayoutOracle {
   readonly #random: SimRandom;
@@ -44,7 +46,7 @@ export class LayoutOracle {
       replicas: REPLICAS,
       tokensPerNode: 1,
       candidatesPerToken: 1,
-      members: this.#members(),
+      members: this.#buildMembers(),
       voters: [],
       phase: 'stable',
       ranges,
@@ -58,29 +60,29 @@ export class LayoutOracle {
 
   /** Whether no active replica set contains a wiped node. Only then may another disk be lost. */
   get isIntact(): boolean {
-    return getAllReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#exists(nodeId)));
+    return getAllReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#nodeExists(nodeId)));
   }
 
   /** Returns true if a new layout was decided. */
-  tick(nowMs: number, shouldMove: boolean): boolean {
+  tick(nowMs: number, shouldRebalance: boolean): boolean {
     const { newest } = this;
     if (newest.phase === 'stable') {
-      if (!shouldMove && this.isIntact) return false;
+      if (!shouldRebalance && this.isIntact) return false;
       this.moves++;
       this.#decide(nowMs, 'moving', (sets) => ({ old: sets.old, new: this.#drawNextReplicas(sets.old) }));
     } else if (this.#isCaughtUp()) this.#decide(nowMs, 'stable', (sets) => ({ old: sets.new, new: sets.new }));
     else if (
-      nowMs - this.#decidedAtMs > ABORT_MS &&
-      getAllReplicaSets(newest).every(({ old }) => old.every(this.#exists))
+      nowMs - this.#decidedAtMs > REBALANCE_TIMEOUT_MS &&
+      getAllReplicaSets(newest).every(({ old }) => old.every(this.#nodeExists))
     )
       this.#decide(nowMs, 'stable', (sets) => ({ old: sets.old, new: sets.old }));
     else return false;
     return true;
   }
 
-  readonly #exists = (nodeId: NodeId): boolean => this.#nodes.some(({ log }) => log.nodeId === nodeId);
+  readonly #nodeExists = (nodeId: NodeId): boolean => this.#nodes.some(({ log }) => log.nodeId === nodeId);
 
-  #members(): Layout['members'] {
+  #buildMembers(): Layout['members'] {
     return this.#nodes.map(({ name, log: { nodeId } }, i) => ({
       nodeId,
       name,
@@ -93,14 +95,15 @@ export class LayoutOracle {
   }
 
   #drawNextReplicas(old: readonly NodeId[]): readonly NodeId[] {
-    const kept = old.filter(this.#exists);
-    const leavingCount = kept.length === REPLICAS && chance(this.#random, 0.6) ? this.#random.below(REPLICAS) : 0;
-    for (let i = 0; i < leavingCount; i++) kept.splice(this.#random.below(kept.length), 1);
-    return this.#fillReplicas(kept);
+    const keptReplicas = old.filter(this.#nodeExists);
+    const leavingCount =
+      keptReplicas.length === REPLICAS && chance(this.#random, 0.6) ? this.#random.below(REPLICAS) : 0;
+    for (let i = 0; i < leavingCount; i++) keptReplicas.splice(this.#random.below(keptReplicas.length), 1);
+    return this.#fillReplicas(keptReplicas);
   }
 
-  #fillReplicas(kept: readonly NodeId[]): readonly NodeId[] {
-    const replicas = [...kept];
+  #fillReplicas(keptReplicas: readonly NodeId[]): readonly NodeId[] {
+    const replicas = [...keptReplicas];
     while (replicas.length < REPLICAS) {
       const { nodeId } = pick(this.#random, this.#nodes).log;
       if (!replicas.includes(nodeId)) replicas.push(nodeId);
@@ -131,7 +134,7 @@ export class LayoutOracle {
       (end) => getSets(findReplicaSets(newest, end)),
       this.#durableEpochs,
     );
-    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#members(), ranges };
+    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#buildMembers(), ranges };
     this.#decidedAtMs = nowMs;
   }
 }

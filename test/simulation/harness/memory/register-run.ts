@@ -3,9 +3,9 @@
  * crashes, disk wipes, expiring uploads, tombstone GC, clock skew and network faults. Every history is checked for
  * linearizability. After faults stop, every key must be readable and every tombstone purged.
  *
- * The wire protocol, log files and layout consensus are omitted for speed. Each seed enables its own subset of faults,
- * because enabling all of them hid some injected bugs for tens of thousands of seeds. Source: protocol#registers,
- * protocol#tests.
+ * The wire protocol, log files and layout consensus are omitted for speed. Each seed enables its own subset of faults.
+ * With all faults enabled at once, some injected bugs went undetected for tens of thousands of seeds. Source:
+ * protocol#registers, protocol#tests.
  */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -23,9 +23,9 @@ import { MemoryNode, type MemoryNodeDeps } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
 
 const NODES = Array.from({ length: 5 }, (_, i) => `node:${i + 1}`);
-const NAMES = ['k0', 'k1', 'k2'];
-const CLIENTS = 5;
-const MAX_THINK_MS = 120;
+const OBJECT_KEYS = ['k0', 'k1', 'k2'];
+const CLIENT_COUNT = 5;
+const MAX_THINK_TIME_MS = 120;
 const GOSSIP_MS = 1_000;
 /** Duration of the fault phase, in virtual milliseconds. */
 const FAULT_PHASE_MS = 6_000;
@@ -38,7 +38,7 @@ export interface SeedReport {
   readonly counts: Readonly<Record<string, number>>;
 }
 
-/** Probabilities per tick. `crash` and `wipe` apply to each node. */
+/** Probabilities per tick. `crash` and `wipe` apply to each node, and `move` starts a rebalance. */
 interface FaultRates {
   readonly crash: number;
   readonly wipe: number;
@@ -138,27 +138,27 @@ class RegisterRun {
     );
     const skewMsMax = chance(random, 0.5) ? random.below(300) : 0;
     for (const node of this.#nodes) node.skew.skewMs = random.below(2 * skewMsMax + 1) - skewMsMax;
-    this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, NAMES);
-    this.#clients = new MemoryClients(sim, this.#nodes, NAMES);
+    this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, OBJECT_KEYS);
+    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS);
   }
 
   async run(seed: number): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
-      for (const node of this.#nodes) this.#startJoined(node);
-      this.#every(20, () => {
+      for (const node of this.#nodes) this.#startAsMember(node);
+      this.#runPeriodically(20, () => {
         if (this.#isFaultPhase) this.#injectFaults();
       });
-      this.#every(15, () => {
-        const shouldMove = this.#isFaultPhase && chance(this.#random, this.#rates.move);
-        if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldMove)) this.#announce();
+      this.#runPeriodically(15, () => {
+        const shouldRebalance = this.#isFaultPhase && chance(this.#random, this.#rates.move);
+        if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldRebalance)) this.#announceLayout();
       });
-      this.#every(GOSSIP_MS, () => {
-        this.#announce();
+      this.#runPeriodically(GOSSIP_MS, () => {
+        this.#announceLayout();
       });
-      this.#clients.start(CLIENTS, MAX_THINK_MS);
+      this.#clients.start(CLIENT_COUNT, MAX_THINK_TIME_MS);
       await this.#sim.clock.sleep(FAULT_PHASE_MS);
       this.#stopFaults();
-      await this.#checkEnd();
+      await this.#checkFinalState();
     });
     const purges = this.#nodes.flatMap(({ log }) => log.records.filter(({ record }) => record.kind === 'purge'));
     const counts = {
@@ -172,22 +172,22 @@ class RegisterRun {
   }
 
   /** Starts a node with the newest layout on disk, as if it had joined. */
-  #startJoined(node: MemoryNode): void {
+  #startAsMember(node: MemoryNode): void {
     const record = { kind: 'adopt-layout', layout: this.#oracle.newest, discards: [] } as const;
     node.log.durable = node.log.records.push({ record, body: null });
     this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newest);
     node.start();
   }
 
-  #every(periodMs: number, run: () => void): void {
+  #runPeriodically(periodMs: number, run: () => void): void {
     this.#sim.clock.after(periodMs, () => {
       run();
-      this.#every(periodMs, run);
+      this.#runPeriodically(periodMs, run);
     });
   }
 
   /** Sends the newest layout to nodes that lack it. */
-  #announce(): void {
+  #announceLayout(): void {
     const { newest } = this.#oracle;
     for (const node of this.#nodes)
       if (node.process?.store.layout()?.epoch !== newest.epoch && chance(this.#random, this.#rates.announce))
@@ -198,17 +198,15 @@ class RegisterRun {
         );
   }
 
-  // ------------------------------------------------------------------------------------------------------- faults
-
   #injectFaults(): void {
     const { blockedLinks } = this.#network;
     const rates = this.#rates;
     const random = this.#random;
-    const isBlackout = rates.crash > 0 && chance(random, 0.002);
+    const shouldCrashAllNodes = rates.crash > 0 && chance(random, 0.002);
     for (const node of this.#nodes) {
       if (node.process === null) continue;
       if (chance(random, rates.wipe) && this.#oracle.isIntact) this.#wipe(node);
-      else if (isBlackout || chance(random, rates.crash)) this.#crash(node);
+      else if (shouldCrashAllNodes || chance(random, rates.crash)) this.#crash(node);
     }
     if (!chance(random, rates.partition)) return;
     const isolatedNode = pick(random, NODES);
@@ -238,11 +236,9 @@ class RegisterRun {
     // Keep the boot count, or peers would detect the regressed incarnation.
     if (!this.#rules.emptyDiskGetsNewId) node.log.boots = boots;
     this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
-      this.#startJoined(node);
+      this.#startAsMember(node);
     });
   }
-
-  // -------------------------------------------------------------------------------------------------------- checks
 
   #stopFaults(): void {
     this.#isFaultPhase = false;
@@ -251,7 +247,7 @@ class RegisterRun {
     this.#network.blockedLinks.clear();
   }
 
-  async #checkEnd(): Promise<void> {
+  async #checkFinalState(): Promise<void> {
     const isUp = (): boolean => this.#nodes.every(({ process }) => process !== null);
     await this.#sim.waitUntil(isUp, 3_000, 10);
     for (const { name, process } of this.#nodes)
@@ -259,7 +255,7 @@ class RegisterRun {
         (await checkBodies(name, process.store, () => false)).forEach((violation) => {
           this.#sim.fail(violation);
         });
-    for (const name of NAMES) {
+    for (const name of OBJECT_KEYS) {
       const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
       if (coordinator === undefined || !(await this.#clients.read(name, coordinator)))
         this.#sim.fail(`${name} can't be read after the faults`);
@@ -272,7 +268,7 @@ class RegisterRun {
 
   /** Returns the keys that still have a tombstone on some replica. */
   #findTombstones(): readonly string[] {
-    return NAMES.filter((name) => {
+    return OBJECT_KEYS.filter((name) => {
       const replicas = findReplicaSets(this.#oracle.newest, hasher(name, KEY_BITS)).old;
       return this.#nodes.some(
         ({ process, log }) =>

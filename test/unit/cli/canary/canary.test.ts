@@ -1,4 +1,7 @@
-/** Tests the canary against a fake cluster in virtual time. It must detect every injected bug, with no false alarms. */
+/**
+ * The canary continuously writes objects and reads them back to detect data loss. These tests run it against a fake
+ * cluster in virtual time. It must detect every injected bug, with no false alarms.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
 import { V1Requests } from '../../../../src/cli/canary/v1-requests.ts';
@@ -217,7 +220,7 @@ describe('a canary', () => {
     expect(findings).toEqual({ ...NO_FINDINGS, resurrected: 1 });
   });
 
-  test('detects a loss during its downtime and keeps the count across restarts', async () => {
+  test('detects an object lost while the canary was stopped, and keeps the count across restarts', async () => {
     await runSimulation(13, async ({ simulation, cluster, start, waitMinutes }) => {
       const first = start();
       await waitMinutes(5);

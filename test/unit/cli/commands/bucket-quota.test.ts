@@ -1,4 +1,4 @@
-/** `dht bucket quota`: size parsing and output. */
+/** `dht bucket quota`: size parsing and output. `counted` is the API's field name for the time of measurement. */
 import { expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';

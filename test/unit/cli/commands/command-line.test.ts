@@ -10,7 +10,9 @@ import { escapeControlCharacters, formatBytes } from '../../../../src/cli/comman
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
-// The fixtures use public API names: `M` (ring position bits), `arcs` (token ranges) and `rights` (permissions).
+// The fixtures use these public API names: `M` (ring position bits), `arcs` (token ranges), `moves` (rebalance
+// progress), `rights` (permissions), `refusal` (rejection reason), `heldShare` (fraction of the ring that a node
+// stores), `holds` (a replica's record), `safety` (health summary), and the roles `see` (viewer) and `own` (admin).
 let adapters: FakeAdapters;
 
 beforeEach(() => {
@@ -35,7 +37,7 @@ const COMMAND_NAMES = PROGRAM.commands.map((command) => command.name());
 
 const sha256 = (text: string, encoding: 'hex' | 'base64' = 'hex'): string =>
   createHash('sha256').update(text).digest(encoding);
-const putResult = (name: string, text: string): Record<string, unknown> => ({
+const buildPutResult = (name: string, text: string): Record<string, unknown> => ({
   name,
   size: text.length,
   sha256: sha256(text),
@@ -43,7 +45,7 @@ const putResult = (name: string, text: string): Record<string, unknown> => ({
   replicationFactor: 3,
   owner: 'localhost:7401',
 });
-const objectResponse = (text: string): { status: number; headers: Map<string, string>; body: Buffer } => ({
+const buildObjectResponse = (text: string): { status: number; headers: Map<string, string>; body: Buffer } => ({
   status: 200,
   headers: new Map([
     ['repr-digest', `sha-256=:${sha256(text, 'base64')}:`],
@@ -155,7 +157,7 @@ describe('dht', () => {
 describe('dht put', () => {
   test('uploads a file under its base name with an idempotency key', async () => {
     adapters.inputFiles.set('dir/ä b.txt', Buffer.from('hello'));
-    adapters.responses = [jsonResponse(201, putResult('ä b.txt', 'hello'))];
+    adapters.responses = [jsonResponse(201, buildPutResult('ä b.txt', 'hello'))];
     expect(await run(['put', 'dir/ä b.txt'], { DHT_URL: 'http://h:1/', DHT_TOKEN: 't' })).toBe(EXIT.OK);
     expect(adapters.requests[0]).toMatchObject({
       method: 'PUT',
@@ -170,7 +172,7 @@ describe('dht put', () => {
     adapters.inputFiles.set('a', Buffer.from('x'));
     adapters.responses = [
       jsonResponse(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true }),
-      jsonResponse(200, putResult('a', 'x')),
+      jsonResponse(200, buildPutResult('a', 'x')),
     ];
     expect(await run(['put', 'a'])).toBe(EXIT.OK);
     expect(new Set(adapters.requests.map((request) => request.headers['idempotency-key'])).size).toBe(1);
@@ -201,7 +203,7 @@ describe('dht put', () => {
 
   test('shows a progress bar only on a terminal', async () => {
     adapters.inputFiles.set('a', Buffer.from('x'));
-    adapters.responses = [jsonResponse(201, putResult('a', 'x'))];
+    adapters.responses = [jsonResponse(201, buildPutResult('a', 'x'))];
     await run(['put', 'a']);
     expect(adapters.stderr).toBe('');
     adapters.isInteractive = true;
@@ -212,7 +214,7 @@ describe('dht put', () => {
 
 describe('dht get', () => {
   test('uses the key as a path relative to the current directory', async () => {
-    adapters.responses = [objectResponse('hello')];
+    adapters.responses = [buildObjectResponse('hello')];
     expect(await run(['get', 'etc/passwd'])).toBe(EXIT.OK);
     expect([...adapters.outputFiles.keys()]).toEqual(['etc/passwd']);
   });
@@ -226,7 +228,7 @@ describe('dht get', () => {
   test.each(['/etc/passwd', 'etc//passwd'])(
     'requires -o for %j, whose path could collide with another key',
     async (name) => {
-      adapters.responses = [objectResponse('hello')];
+      adapters.responses = [buildObjectResponse('hello')];
       expect(await run(['get', name])).toBe(EXIT.ERROR);
       expect([adapters.outputFiles.size, adapters.requests.length]).toEqual([0, 0]);
       expect(adapters.stderr).toContain(`${name}: the key is not a valid relative path`);
@@ -236,7 +238,7 @@ describe('dht get', () => {
   );
 
   test('supports -o FILE, -o - and --json', async () => {
-    adapters.responses = [objectResponse('hello')];
+    adapters.responses = [buildObjectResponse('hello')];
     expect(await run(['get', 'a', '-o', '../b'])).toBe(EXIT.OK);
     expect(adapters.outputFiles.get('../b')?.toString()).toBe('hello');
     adapters.stdout = '';
@@ -258,7 +260,7 @@ describe('dht get', () => {
       ['etag', '"1"'],
       ['x-dht-version', '1'],
     ]);
-    adapters.responses = [{ ...objectResponse('hello'), headers }];
+    adapters.responses = [{ ...buildObjectResponse('hello'), headers }];
     expect(await run(['get', 'photos/a'])).toBe(EXIT.OK);
     expect(adapters.outputFiles.get('photos/a')?.toString()).toBe('hello');
     headers.delete('x-dht-version');
@@ -275,7 +277,7 @@ describe('dht get', () => {
   });
 
   test('saves nothing on a checksum mismatch', async () => {
-    adapters.responses = [{ ...objectResponse('hello'), body: Buffer.from('hellO') }];
+    adapters.responses = [{ ...buildObjectResponse('hello'), body: Buffer.from('hellO') }];
     expect(await run(['get', 'a'])).toBe(EXIT.ERROR);
     expect(adapters.outputFiles.size).toBe(0);
   });
@@ -301,7 +303,6 @@ describe('cluster commands', () => {
     const preview = {
       name: 'b:2',
       refusal: null,
-      // `arcs` is the API's field name for token ranges.
       arcs: 3,
       bytes: 2048,
       receivers: [{ name: 'a:1', arcs: 3, bytes: 2048 }],
@@ -377,7 +378,6 @@ describe('cluster commands', () => {
           { ...member, name: 'a:1', key: 3, isVoter: false, liveness: 'down' },
         ],
         arcs: { total: 8, healthy: 7, degraded: 1, unavailable: 0 },
-        // `moves` is the API's field name for rebalance progress.
         moves: { arcs: 2, keysLeft: 10, bytesLeft: 2048, estimatedSeconds: 1.5 },
         safety: 'Degraded: 1 of 2 nodes is down.',
         warnings: ['A two-node cluster cannot tolerate a failure.'],
@@ -427,7 +427,7 @@ Warning: A two-node cluster cannot tolerate a failure.
 
 describe('dht dev', () => {
   const nextTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-  async function until(condition: () => boolean): Promise<void> {
+  async function waitUntil(condition: () => boolean): Promise<void> {
     for (let i = 0; i < 1000 && !condition(); i++) await nextTick();
     expect(condition()).toBe(true);
   }
@@ -436,7 +436,7 @@ describe('dht dev', () => {
   let signInPath: string | null = '/';
 
   /** Returns a handler that simulates a ready cluster with these peer ports. */
-  const fakeCluster =
+  const createClusterHandler =
     (...ports: readonly number[]) =>
     ({ url }: { readonly url: string }) =>
       jsonResponse(
@@ -449,20 +449,20 @@ describe('dht dev', () => {
   test('starts all nodes with the same seeds and secret, and stops them on a signal', async () => {
     let isFirst = true;
     adapters.handler = (request) => {
-      if (!isFirst) return fakeCluster(7400, 7401, 7402)(request);
+      if (!isFirst) return createClusterHandler(7400, 7401, 7402)(request);
       isFirst = false;
       return jsonResponse(503, {});
     };
     const exitCode = run(['dev', '--nodes', '3', '--', '--key-bits', '16'], { DHT_PORT: '1', PATH: '/bin' });
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     expect(adapters.children).toHaveLength(3);
-    const second = adapters.children[1]?.options;
-    expect(second).toMatchObject({
+    const secondNodeOptions = adapters.children[1]?.options;
+    expect(secondNodeOptions).toMatchObject({
       command: 'node',
       environment: { PATH: '/bin' },
       outputFile: './data/logs/localhost_7401.log',
     });
-    expect(second?.args.join(' ')).toBe(
+    expect(secondNodeOptions?.args.join(' ')).toBe(
       './bin/dht.js node --host localhost --port 7401 --http-port 8081 --admin-port 9465 --console-port 9081 ' +
         '--data-dir ./data --cluster-secret-file ./data/cluster-secret ' +
         '--join localhost:7400,localhost:7401,localhost:7402 --bootstrap-expect 3 --key-bits 16',
@@ -474,7 +474,7 @@ describe('dht dev', () => {
     );
 
     adapters.children[1]?.end('SIGKILL');
-    await until(() => adapters.stderr !== '');
+    await waitUntil(() => adapters.stderr !== '');
     expect(adapters.stderr).toContain(
       'localhost:7401 exited (SIGKILL); 2 of 3 nodes are running. Restart it with:\n\n  node ' +
         './bin/dht.js node --host localhost --port 7401',
@@ -491,9 +491,9 @@ describe('dht dev', () => {
     [null, 'http://localhost:9080\n\nSign in with your access key.\n'],
   ])('prints sign-in instructions when authentication is enabled (%j)', async (path, text) => {
     signInPath = path;
-    adapters.handler = fakeCluster(7400, 7401);
+    adapters.handler = createClusterHandler(7400, 7401);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     expect(adapters.stdout).toContain(text);
     signInPath = '/';
     adapters.stop();
@@ -504,9 +504,9 @@ describe('dht dev', () => {
   test('stops the other nodes and reports the cause when a node fails to start', async () => {
     adapters.responses = [jsonResponse(503, {})];
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.children.length === 2);
+    await waitUntil(() => adapters.children.length === 2);
     adapters.children[0]?.end('exit code 1');
-    await until(() => (adapters.children[1]?.signals.length ?? 0) > 0);
+    await waitUntil(() => (adapters.children[1]?.signals.length ?? 0) > 0);
     adapters.children[1]?.end('exit code 0');
     expect(await exitCode).toBe(EXIT.ERROR);
     expect(adapters.stderr).toContain('localhost:7400 exited (exit code 1); see ./data/logs/localhost_7400.log');
@@ -528,9 +528,9 @@ describe('dht dev', () => {
   });
 
   test('fails if all nodes exit after startup', async () => {
-    adapters.handler = fakeCluster(7400, 7401);
+    adapters.handler = createClusterHandler(7400, 7401);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     adapters.inputFiles.set(
       './data/logs/localhost_7400.log',
       Buffer.from('{"level":"error","message":"The node failed","detail":"the disk \\"x\\" is gone"}\n'),
@@ -541,11 +541,11 @@ describe('dht dev', () => {
   });
 
   test('sends SIGKILL to a node that ignores SIGTERM', async () => {
-    adapters.handler = fakeCluster(7400);
+    adapters.handler = createClusterHandler(7400);
     const exitCode = run(['dev', '--nodes', '1']);
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     adapters.stop();
-    await until(() => adapters.children[0]?.signals.includes('SIGKILL') === true);
+    await waitUntil(() => adapters.children[0]?.signals.includes('SIGKILL') === true);
     adapters.children[0]?.end('SIGKILL');
     expect(await exitCode).toBe(EXIT.OK);
   });
@@ -559,9 +559,9 @@ describe('dht dev', () => {
   test('also starts existing members beyond --nodes', async () => {
     for (const port of [7400, 7401, 7402, 7403])
       adapters.inputFiles.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
-    adapters.handler = fakeCluster(7400, 7401, 7402, 7403);
+    adapters.handler = createClusterHandler(7400, 7401, 7402, 7403);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     expect(adapters.stderr).toContain(
       'the cluster in ./data has 4 nodes; also starting localhost:7402, localhost:7403',
     );
@@ -577,9 +577,9 @@ describe('dht dev', () => {
       adapters.inputFiles.set(`./data/localhost_${port}/node.json`, Buffer.from('{}'));
       adapters.inputFiles.set(`./data/logs/localhost_${port}.log`, Buffer.from('x'));
     }
-    adapters.handler = fakeCluster(7500);
+    adapters.handler = createClusterHandler(7500);
     const exitCode = run(['dev', '--nodes', '1', '--port', '7500']);
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     expect(adapters.stderr).toBe(
       'dht: starting a new, empty cluster. ./data also contains a cluster of 2 nodes; ' +
         'use --port 7400 to start that one.\n',
@@ -588,9 +588,9 @@ describe('dht dev', () => {
   });
 
   test('reports members that it cannot start', async () => {
-    adapters.handler = fakeCluster(7399, 7400, 7401, 9000);
+    adapters.handler = createClusterHandler(7399, 7400, 7401, 9000);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     expect(adapters.stdout).toContain('2 of 4 nodes are ready');
     expect(adapters.stdout).toContain('not running: localhost:7399, localhost:9000. Start them with');
     expect(adapters.children).toHaveLength(2);
@@ -599,12 +599,12 @@ describe('dht dev', () => {
 
   test('waits until all nodes have joined', async () => {
     const members = [7400];
-    adapters.handler = (request) => fakeCluster(...members)(request);
+    adapters.handler = (request) => createClusterHandler(...members)(request);
     const exitCode = run(['dev', '--nodes', '2']);
-    await until(() => adapters.requests.filter(({ url }) => url.endsWith('/v1/ring')).length > 3);
+    await waitUntil(() => adapters.requests.filter(({ url }) => url.endsWith('/v1/ring')).length > 3);
     expect(adapters.stdout).toBe('');
     members.push(7401);
-    await until(() => adapters.stdout !== '');
+    await waitUntil(() => adapters.stdout !== '');
     expect(await stopCluster(exitCode)).toBe(EXIT.OK);
   });
 });

@@ -31,7 +31,10 @@ export function buildMember(label: string, tokens: readonly number[], zone = '')
   };
 }
 
-/** Builds a stable layout. `keyBits` may be below the production minimum, to reproduce examples from the papers. */
+/**
+ * Builds a layout with no rebalance in progress. `keyBits` may be below the production minimum, so that tests can
+ * reproduce the examples in the Chord and Dynamo papers.
+ */
 export function buildStableLayout(
   members: readonly LayoutMember[],
   options: { keyBits?: number; replicas?: number; epoch?: number } = {},

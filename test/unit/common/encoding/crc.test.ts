@@ -11,7 +11,7 @@ function computeCrc(algorithm: CrcAlgorithm, ...chunks: readonly Uint8Array[]): 
   return crc.digest();
 }
 
-/** Source: [CRC catalogue] "Check". */
+/** A check value is the CRC of "123456789". Source: [CRC catalogue] "Check". */
 test.each([
   ['CRC32', 'cbf43926', '00000000'],
   ['CRC32C', 'e3069283', '00000000'],
@@ -26,10 +26,10 @@ const partLists = fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 6 });
 test.each(ALGORITHMS)('incremental and combined %s values equal the CRC of the whole input', (algorithm) => {
   fc.assert(
     fc.property(partLists, (parts) => {
-      const whole = computeCrc(algorithm, Buffer.concat(parts));
-      expect(computeCrc(algorithm, ...parts)).toEqual(whole);
-      const sums = parts.map((part) => ({ sum: computeCrc(algorithm, part), length: part.length }));
-      expect(combineCrcs(algorithm, sums)).toEqual(whole);
+      const expectedCrc = computeCrc(algorithm, Buffer.concat(parts));
+      expect(computeCrc(algorithm, ...parts)).toEqual(expectedCrc);
+      const partCrcs = parts.map((part) => ({ sum: computeCrc(algorithm, part), length: part.length }));
+      expect(combineCrcs(algorithm, partCrcs)).toEqual(expectedCrc);
     }),
   );
 });

@@ -24,7 +24,7 @@ const listKeys = (store: HintStore, target: NodeId, max = 10): readonly string[]
   (store.peekOldest(target, max)?.entries ?? []).map(({ key }) => key);
 
 describe('hints', () => {
-  test('are stored per node, oldest first, with only the newest ballot of each key', () => {
+  test('are stored per target node, oldest first, keeping only the highest Paxos ballot of each key', () => {
     const { store } = createStore();
     store.add(B, keyAt(1), ballot(1), 'write', toWallMs(5));
     store.add(C, keyAt(9), ballot(1), 'write', toWallMs(3));
@@ -42,7 +42,7 @@ describe('hints', () => {
     expect(listKeys(store, B, 1)).toEqual([keyAt(1)]);
   });
 
-  test('are removed on delivery unless their ballot has since been updated', () => {
+  test('are removed on delivery, unless a newer ballot was added in the meantime', () => {
     const { store } = createStore();
     for (const key of [keyAt(1), keyAt(2)]) store.add(B, key, ballot(1), 'write', toWallMs(0));
     const batch = store.peekOldest(B, 10)?.entries ?? [];
@@ -72,7 +72,7 @@ describe('hints', () => {
     expect([store.count, drops.at(-1)]).toEqual([0, ['expired', 1]]);
   });
 
-  test('are batched by cause', () => {
+  test('are batched by the operation that created them (read or write)', () => {
     const { store } = createStore();
     store.add(B, keyAt(1), ballot(1), 'read', toWallMs(0));
     store.add(B, keyAt(2), ballot(1), 'write', toWallMs(0));

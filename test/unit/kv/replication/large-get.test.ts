@@ -15,7 +15,7 @@ import {
 const BYTES = generateBytes(330);
 const FULL_RANGE = { offset: 0, length: 330 };
 
-describe('a large get', () => {
+describe('reading a large object', () => {
   test('returns the same bytes through every node', async () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
@@ -132,8 +132,8 @@ describe('replica failure during a read', () => {
   });
 });
 
-describe('replacing an object', () => {
-  test('during a read fails that read immediately instead of mixing versions', async () => {
+describe('overwriting an object', () => {
+  test('fails a read in progress immediately, instead of mixing versions', async () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
@@ -145,7 +145,7 @@ describe('replacing an object', () => {
     expect(cluster.clock.nowMs).toBe(startedAt);
   });
 
-  test('before the first byte is sent restarts the read on the new record', async () => {
+  test('restarts a read on the new version if no bytes have been sent yet', async () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), generateBytes(200, 3));
     await flushMicrotasks();
@@ -166,7 +166,7 @@ describe('replacing an object', () => {
 describe('a corrupt body', () => {
   const corruptBytes = Buffer.from(BYTES).fill(0, 100, 101);
 
-  test('is visible in the digest that inspect reports', async () => {
+  test('changes the SHA-256 that the inspect RPC reports', async () => {
     const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();
@@ -181,7 +181,7 @@ describe('a corrupt body', () => {
   });
 });
 
-test('a replica that cannot fetch a large body does not accept its record and queues a repair', async () => {
+test('a replica that cannot fetch a large body rejects the Paxos ACCEPT and queues a repair', async () => {
   const cluster = createLargeBodyRing();
   await putBytes(cluster, cluster.node(0), BYTES);
   await flushMicrotasks();

@@ -18,9 +18,9 @@ function createCluster(names: readonly string[], options = LIST_LIMITS): { clust
   );
   for (const name of names)
     for (const { id } of cluster.nodes) cluster.write(id, name, ballot(1024_000_000), 'object', 7);
-  const [first] = cluster.nodes;
-  if (first === undefined) throw new Error('no node');
-  return { cluster, first };
+  const [firstNode] = cluster.nodes;
+  if (firstNode === undefined) throw new Error('no node');
+  return { cluster, first: firstNode };
 }
 
 function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }> {
@@ -30,8 +30,8 @@ function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }
 
 describe('a listing page', () => {
   test('has the size, ETag and modification time of each object, and no cursor at the end', async () => {
-    const { cluster, first } = createCluster(['b', 'a']);
-    expect(await cluster.list(first, {})).toEqual({
+    const { cluster, first: firstNode } = createCluster(['b', 'a']);
+    expect(await cluster.list(firstNode, {})).toEqual({
       kind: 'page',
       objects: ['a', 'b'].map((name) => ({
         name,
@@ -45,18 +45,22 @@ describe('a listing page', () => {
   });
 
   test('has a cursor when it is full, even if it ends with a common prefix', async () => {
-    const { cluster, first } = createCluster(['a/1', 'a/2', 'b', 'c/1', 'd']);
-    const firstPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 1 }));
+    const { cluster, first: firstNode } = createCluster(['a/1', 'a/2', 'b', 'c/1', 'd']);
+    const firstPage = expectPage(await cluster.list(firstNode, { delimiter: '/', limit: 1 }));
     expect(firstPage).toMatchObject({ objects: [], commonPrefixes: ['a/'] });
-    const secondPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 2, cursor: firstPage.cursor }));
+    const secondPage = expectPage(
+      await cluster.list(firstNode, { delimiter: '/', limit: 2, cursor: firstPage.cursor }),
+    );
     expect(secondPage).toMatchObject({ objects: [{ name: 'b' }], commonPrefixes: ['c/'] });
-    const thirdPage = expectPage(await cluster.list(first, { delimiter: '/', limit: 2, cursor: secondPage.cursor }));
+    const thirdPage = expectPage(
+      await cluster.list(firstNode, { delimiter: '/', limit: 2, cursor: secondPage.cursor }),
+    );
     expect(thirdPage).toMatchObject({ objects: [{ name: 'd' }], commonPrefixes: [], cursor: null });
   });
 
   test('needs one request per node if the replicas agree', async () => {
-    const { cluster, first } = createCluster(Array.from({ length: 60 }, (_, i) => `n${i}`));
-    expect(expectPage(await cluster.list(first, { limit: 50 })).objects).toHaveLength(50);
+    const { cluster, first: firstNode } = createCluster(Array.from({ length: 60 }, (_, i) => `n${i}`));
+    expect(expectPage(await cluster.list(firstNode, { limit: 50 })).objects).toHaveLength(50);
     expect(cluster.listCalls).toHaveLength(3);
     expect(cluster.reads).toEqual([]);
   });
@@ -65,31 +69,31 @@ describe('a listing page', () => {
     const names = Array.from({ length: 40 }, (_, group) =>
       Array.from({ length: 50 }, (__, i) => `g${String(group).padStart(2, '0')}/${i}`),
     ).flat();
-    const { cluster, first } = createCluster(names, { entriesMax: 1000, scanLimit: 10_000 });
-    expect(expectPage(await cluster.list(first, { delimiter: '/', limit: 30 })).commonPrefixes).toHaveLength(30);
+    const { cluster, first: firstNode } = createCluster(names, { entriesMax: 1000, scanLimit: 10_000 });
+    expect(expectPage(await cluster.list(firstNode, { delimiter: '/', limit: 30 })).commonPrefixes).toHaveLength(30);
     expect(cluster.listCalls).toHaveLength(3);
   });
 
   test('includes a common prefix whose only live key follows many tombstones', async () => {
-    const { cluster, first } = createCluster(['g/z']);
+    const { cluster, first: firstNode } = createCluster(['g/z']);
     for (let i = 0; i < 500; i++)
       for (const { id } of cluster.nodes) cluster.write(id, `g/${i}`, ballot(9), 'tombstone');
-    expect(expectPage(await cluster.list(first, { delimiter: '/' }))).toMatchObject({
+    expect(expectPage(await cluster.list(firstNode, { delimiter: '/' }))).toMatchObject({
       commonPrefixes: ['g/'],
       cursor: null,
     });
     expect(cluster.listCalls.length).toBeLessThan(50);
   });
 
-  test('starts at the prefix if the cursor precedes it, and is empty if the cursor is past it', async () => {
-    const { cluster, first } = createCluster(['a', 'm1', 'm2', 'z']);
+  test('starts at the prefix if the cursor sorts before the prefix, and is empty if it sorts after', async () => {
+    const { cluster, first: firstNode } = createCluster(['a', 'm1', 'm2', 'z']);
     expect(
       expectPage(
-        await cluster.list(first, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'a' }) }),
+        await cluster.list(firstNode, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'a' }) }),
       ).objects.map(({ name }) => name),
     ).toEqual(['m1', 'm2']);
     expect(
-      expectPage(await cluster.list(first, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'z' }) })),
+      expectPage(await cluster.list(firstNode, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'z' }) })),
     ).toMatchObject({ objects: [], cursor: null });
   });
 });
@@ -97,17 +101,17 @@ describe('a listing page', () => {
 describe('a key on which the replicas disagree', () => {
   /** One replica has accepted a delete of `b`, and the third replica does not reply. */
   function createPartialDelete(): { cluster: ListingRing; first: ListingNode } {
-    const { cluster, first } = createCluster(['a', 'b', 'c', 'd']);
-    cluster.write(first.id, 'b', ballot(2048_000_000), 'tombstone');
+    const { cluster, first: firstNode } = createCluster(['a', 'b', 'c', 'd']);
+    cluster.write(firstNode.id, 'b', ballot(2048_000_000), 'tombstone');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
-    return { cluster, first };
+    return { cluster, first: firstNode };
   }
   const names = (outcome: ListOutcome): readonly string[] => expectPage(outcome).objects.map(({ name }) => name);
 
-  test('is read, and listed if it exists', async () => {
-    const { cluster, first } = createPartialDelete();
+  test('is resolved by a quorum read, and listed if it exists', async () => {
+    const { cluster, first: firstNode } = createPartialDelete();
     cluster.stubRead = () => toFoundOutcome(ballot(3072_000_000));
-    expect(expectPage(await cluster.list(first, {})).objects[1]).toEqual({
+    expect(expectPage(await cluster.list(firstNode, {})).objects[1]).toEqual({
       name: 'b',
       size: 1,
       etag: `"1-b71b0000-${'a'.repeat(32)}"`,
@@ -117,39 +121,39 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('is skipped if the read finds nothing, and later keys fill the page', async () => {
-    const { cluster, first } = createPartialDelete();
-    expect(names(await cluster.list(first, { limit: 3 }))).toEqual(['a', 'c', 'd']);
+    const { cluster, first: firstNode } = createPartialDelete();
+    expect(names(await cluster.list(firstNode, { limit: 3 }))).toEqual(['a', 'c', 'd']);
   });
 
   test('is listed on the next page if it is the first key that does not fit', async () => {
-    const { cluster, first } = createPartialDelete();
+    const { cluster, first: firstNode } = createPartialDelete();
     cluster.stubRead = () => toFoundOutcome(ballot(3));
-    const firstPage = await cluster.list(first, { limit: 1 });
+    const firstPage = await cluster.list(firstNode, { limit: 1 });
     expect(names(firstPage)).toEqual(['a']);
-    expect(names(await cluster.list(first, { limit: 1, cursor: expectPage(firstPage).cursor }))).toEqual(['b']);
+    expect(names(await cluster.list(firstNode, { limit: 1, cursor: expectPage(firstPage).cursor }))).toEqual(['b']);
   });
 
   test('determines whether its common prefix is listed', async () => {
-    const { cluster, first } = createCluster(['x/1', 'y/1', 'z']);
-    for (const name of ['x/1', 'y/1']) cluster.write(first.id, name, ballot(2048_000_000), 'tombstone');
+    const { cluster, first: firstNode } = createCluster(['x/1', 'y/1', 'z']);
+    for (const name of ['x/1', 'y/1']) cluster.write(firstNode.id, name, ballot(2048_000_000), 'tombstone');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = (name) => (name === 'y/1' ? toFoundOutcome(ballot(3)) : { kind: 'absent' });
-    expect(expectPage(await cluster.list(first, { delimiter: '/' }))).toMatchObject({
+    expect(expectPage(await cluster.list(firstNode, { delimiter: '/' }))).toMatchObject({
       objects: [{ name: 'z' }],
       commonPrefixes: ['y/'],
     });
   });
 
-  test('truncates the page if it cannot be read', async () => {
-    const { cluster, first } = createPartialDelete();
+  test('ends the page early if its quorum read fails', async () => {
+    const { cluster, first: firstNode } = createPartialDelete();
     cluster.stubRead = () => ({
       kind: 'unavailable',
       code: 'DHT_ERR_NO_QUORUM',
       detail: 'two of three replicas are down',
     });
-    const partialPage = await cluster.list(first, {});
+    const partialPage = await cluster.list(firstNode, {});
     expect(names(partialPage)).toEqual(['a']);
-    expect(await cluster.list(first, { cursor: expectPage(partialPage).cursor })).toEqual({
+    expect(await cluster.list(firstNode, { cursor: expectPage(partialPage).cursor })).toEqual({
       kind: 'failed',
       code: 'DHT_ERR_NO_QUORUM',
       detail: 'cannot read "b": two of three replicas are down',
@@ -157,16 +161,16 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('is resolved in batches with other such keys', async () => {
-    const all = Array.from({ length: 100 }, (_, i) => `n${String(i).padStart(3, '0')}`);
-    const { cluster, first } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
-    for (const name of all) cluster.write(first.id, name, ballot(9), 'object');
+    const allNames = Array.from({ length: 100 }, (_, i) => `n${String(i).padStart(3, '0')}`);
+    const { cluster, first: firstNode } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
+    for (const name of allNames) cluster.write(firstNode.id, name, ballot(9), 'object');
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = () => toFoundOutcome(ballot(9));
-    expect(names(await cluster.list(first, {}))).toEqual(all);
-    expect(cluster.reads).toEqual(all);
+    expect(names(await cluster.list(firstNode, {}))).toEqual(allNames);
+    expect(cluster.reads).toEqual(allNames);
   });
 
-  test('is read during a rebalance only if it was written after the rebalance began', async () => {
+  test('needs a quorum read during a rebalance only if it was written after the rebalance began', async () => {
     const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
     const cluster = new ListingRing(createSingleRangeLayout(4, [a, b, c, d], [a, b, c], [b, c, d]), LIST_LIMITS);
     for (const id of [a, b, c]) cluster.write(id, 'before', ballot(9, 3), 'object');
@@ -180,16 +184,16 @@ describe('a key on which the replicas disagree', () => {
 
 describe('a listing', () => {
   test('does not wait for a node outside the quorum', async () => {
-    const { cluster, first } = createCluster(['a']);
+    const { cluster, first: firstNode } = createCluster(['a']);
     cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'hang' : undefined);
-    expect(expectPage(await cluster.list(first, {})).objects).toHaveLength(1);
+    expect(expectPage(await cluster.list(firstNode, {})).objects).toHaveLength(1);
     expect(cluster.clock.nowMs).toBe(0);
   });
 
   test('reports the token ranges without a quorum and the unresponsive nodes', async () => {
-    const { cluster, first } = createCluster(['a']);
-    cluster.interfere = (to) => (to === first.id ? undefined : 'lose');
-    expect(await cluster.list(first, {})).toEqual({
+    const { cluster, first: firstNode } = createCluster(['a']);
+    cluster.interfere = (to) => (to === firstNode.id ? undefined : 'lose');
+    expect(await cluster.list(firstNode, {})).toEqual({
       kind: 'failed',
       code: 'DHT_ERR_NO_QUORUM',
       detail: '3 of 3 token ranges have no quorum; no reply from b:7000, c:7000',
@@ -198,24 +202,24 @@ describe('a listing', () => {
   });
 
   test('succeeds if nodes recover before the deadline', async () => {
-    const { cluster, first } = createCluster(['a', 'b']);
-    cluster.interfere = (to) => (to === first.id || cluster.clock.nowMs > 100 ? undefined : 'lose');
-    expect(expectPage(await cluster.list(first, {})).objects).toHaveLength(2);
+    const { cluster, first: firstNode } = createCluster(['a', 'b']);
+    cluster.interfere = (to) => (to === firstNode.id || cluster.clock.nowMs > 100 ? undefined : 'lose');
+    expect(expectPage(await cluster.list(firstNode, {})).objects).toHaveLength(2);
   });
 
   test('returns a partial page and a cursor if the quorum is lost midway', async () => {
-    const { cluster, first } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
-    cluster.interfere = (to) => (to === first.id || cluster.listCalls.length < 3 ? undefined : 'lose');
-    const partialPage = expectPage(await cluster.list(first, {}));
+    const { cluster, first: firstNode } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
+    cluster.interfere = (to) => (to === firstNode.id || cluster.listCalls.length < 3 ? undefined : 'lose');
+    const partialPage = expectPage(await cluster.list(firstNode, {}));
     expect(partialPage.objects.map(({ name }) => name)).toEqual(['a', 'b']);
     cluster.interfere = () => undefined;
     expect(
-      expectPage(await cluster.list(first, { cursor: partialPage.cursor })).objects.map(({ name }) => name),
+      expectPage(await cluster.list(firstNode, { cursor: partialPage.cursor })).objects.map(({ name }) => name),
     ).toEqual(['c', 'd']);
   });
 
   test('drops a node whose reply is out of order or makes no progress', async () => {
-    const { cluster, first } = createCluster(['a', 'b']);
+    const { cluster, first: firstNode } = createCluster(['a', 'b']);
     const entry = { accepted: ballot(5), version: ballot(5), recordKind: 'object' as const, size: 0 };
     const faultyNode = cluster.nodes[1]?.id;
     for (const entries of [
@@ -231,7 +235,7 @@ describe('a listing', () => {
     ]) {
       cluster.interfere = (to) =>
         to === faultyNode ? { kind: 'list-reply', epoch: 1, entries, isLast: false } : undefined;
-      expect(expectPage(await cluster.list(first, {})).objects.map(({ name }) => name)).toEqual(['a', 'b']);
+      expect(expectPage(await cluster.list(firstNode, {})).objects.map(({ name }) => name)).toEqual(['a', 'b']);
     }
   });
 
@@ -244,13 +248,16 @@ describe('a listing', () => {
     encodeCursor({ kind: 'name', text: 'a'.repeat(2000) }),
     `${encodeCursor({ kind: 'name', text: 'a' })}=`,
   ])('rejects the cursor "%s"', async (cursor) => {
-    const { cluster, first } = createCluster([]);
-    expect(await cluster.list(first, { cursor })).toMatchObject({ kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID' });
+    const { cluster, first: firstNode } = createCluster([]);
+    expect(await cluster.list(firstNode, { cursor })).toMatchObject({
+      kind: 'failed',
+      code: 'DHT_ERR_REQUEST_INVALID',
+    });
     expect(cluster.listCalls).toEqual([]);
   });
 
   test('rejects an empty, malformed or oversized delimiter and a malformed or oversized prefix', async () => {
-    const { cluster, first } = createCluster([]);
+    const { cluster, first: firstNode } = createCluster([]);
     for (const invalidOptions of [
       { delimiter: '' },
       { delimiter: '\udfff' },
@@ -258,7 +265,7 @@ describe('a listing', () => {
       { prefix: 'x'.repeat(MAX_NAME_BYTES + 1) },
       { prefix: '\ud800' },
     ]) {
-      expect(await cluster.list(first, invalidOptions)).toMatchObject({
+      expect(await cluster.list(firstNode, invalidOptions)).toMatchObject({
         kind: 'failed',
         code: 'DHT_ERR_REQUEST_INVALID',
       });
@@ -279,35 +286,35 @@ describe('a listing', () => {
 });
 
 describe('ListSource', () => {
-  test('replies only in its own epoch, and only after any new layout and the log are durable', async () => {
-    const { cluster, first } = createCluster(['a']);
+  test('replies only if the epochs match, and only after the layout and the log are durable', async () => {
+    const { cluster, first: firstNode } = createCluster(['a']);
     const request = { kind: 'list' as const, epoch: 2, prefix: '', from: null, limit: 5, grouping: null };
-    expect(await first.source.list(request)).toEqual({ kind: 'stale-epoch', epoch: 1, layout: null });
-    expect(await first.source.list({ ...request, epoch: 0 })).toMatchObject({
+    expect(await firstNode.source.list(request)).toEqual({ kind: 'stale-epoch', epoch: 1, layout: null });
+    expect(await firstNode.source.list({ ...request, epoch: 0 })).toMatchObject({
       kind: 'stale-epoch',
       epoch: 1,
       layout: { epoch: 1 },
     });
     const events: string[] = [];
-    first.names.flushed = () => {
+    firstNode.names.flushed = () => {
       events.push('flush');
       return Promise.resolve();
     };
-    first.views.closed = Promise.resolve().then(() => {
+    firstNode.views.closed = Promise.resolve().then(() => {
       events.push('open');
-      first.views.closed = null;
+      firstNode.views.closed = null;
     });
-    expect(await first.source.list({ ...request, epoch: 1 })).toMatchObject({ kind: 'list-reply', isLast: true });
+    expect(await firstNode.source.list({ ...request, epoch: 1 })).toMatchObject({ kind: 'list-reply', isLast: true });
     expect(events).toEqual(['open', 'flush']);
     expect(cluster.nodes).toHaveLength(3);
   });
 
   test('limits a reply to one frame', async () => {
-    const { first } = createCluster(
+    const { first: firstNode } = createCluster(
       Array.from({ length: 1000 }, (_, i) => `${i}`.padStart(1024, '0')),
       { entriesMax: 5000, scanLimit: 5000 },
     );
-    const reply = await first.source.list({
+    const reply = await firstNode.source.list({
       kind: 'list',
       epoch: 1,
       prefix: '',
@@ -332,7 +339,7 @@ describe('cursors', () => {
       expect(parseCursor(encodeCursor(point))).toEqual(point);
   });
 
-  test('cannot resume after the highest possible prefix, and exclude a maximum-length prefix when resuming', () => {
+  test('end after the highest possible prefix, and resume exclusively after a maximum-length prefix', () => {
     expect(getResumeBound({ kind: 'prefix', text: '\u{10ffff}' })).toBeNull();
     const longest = '\x7f'.repeat(MAX_NAME_BYTES);
     expect(getResumeBound({ kind: 'prefix', text: longest })).toEqual({ name: longest, isInclusive: false });

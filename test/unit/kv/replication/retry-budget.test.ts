@@ -5,6 +5,7 @@ import { RetryBudget, type RetryBudgetOptions } from '../../../../src/kv/replica
 const OPTIONS: RetryBudgetOptions = { share: 0.1, perSecond: 10, burst: 5, waitMsMax: 1_000 };
 const toMonotonicMs = (ms: number): MonotonicMs => ms as MonotonicMs;
 
+/** Takes `count` retry tokens and returns the delay in milliseconds before each retry. */
 function takeMany(budget: RetryBudget, count: number, now: number): number[] {
   return Array.from({ length: count }, () => Math.round(budget.take(toMonotonicMs(now))));
 }
@@ -20,7 +21,7 @@ describe('RetryBudget', () => {
     expect(takeMany(budget, 1, 1_100)).toEqual([0]);
   });
 
-  test('earns a tenth of a token per success', () => {
+  test('adds a tenth of a retry token for each successful request', () => {
     const budget = new RetryBudget(toMonotonicMs(0), OPTIONS);
     takeMany(budget, 5, 0);
     for (let i = 0; i < 21; i++) budget.recordSuccess();
