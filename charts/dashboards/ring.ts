@@ -50,16 +50,16 @@ function buildMembershipRow(): Row {
         title: 'Members by state, per observer',
         unit: 'short',
         description:
-          'Members that each node considers alive, suspect or down. Persistent disagreement indicates a network ' +
-          'partition; check connection failures.',
+          'Number of members that each node considers alive, suspect or down. Persistent disagreement indicates ' +
+          'a network partition; check connection failures.',
         queries: [query(`max by (instance, state) (${selector('dht_ring_members')}) > 0`, '{{instance}}: {{state}}')],
       }),
       timeSeries({
         title: 'Membership changes',
         unit: 'short',
         description:
-          'Membership changes in adopted layouts. remove: automatic removal of a member that was down too long. ' +
-          'recover: an operator declared nodes lost.',
+          'Changes to the cluster layout (members and their tokens). remove: automatic removal of a member that ' +
+          'was down too long. recover: an operator declared nodes lost.',
         queries: [query(`max by (change) (${increase('dht_ring_changes_total')})`, '{{change}}')],
       }),
       stat({
@@ -213,8 +213,8 @@ function buildFailureDetectionRow(): Row {
         unit: 's',
         limit: 10,
         description:
-          'Time from the last contact with a member until its monitors stop routing to it. Typically 1 to 3 s. ' +
-          'Data appears only after a failure.',
+          'Time from the last contact with a member until the nodes that probe it mark it unreachable. ' +
+          'Typically 1 to 3 s. Data appears only after a failure.',
         queries: [
           query(quantile(0.5, 'dht_failure_detector_detection_duration_seconds'), 'p50'),
           query(quantile(0.9, 'dht_failure_detector_detection_duration_seconds'), 'p90'),
@@ -246,7 +246,7 @@ function buildFailureDetectionRow(): Row {
         unit: 'ops',
         description:
           'Membership messages sent, by type. Expect about two pings per second per neighbor. Sustained layout ' +
-          'messages indicate that voters cannot reach consensus.',
+          'messages indicate that the nodes cannot reach consensus on a new layout.',
         queries: [query(`sum by (type) (${rate('dht_gossip_messages_total', 'direction="out"')}) > 0`, '{{type}}')],
       }),
       timeSeries({
@@ -382,9 +382,9 @@ function buildRepairRow(): Row {
         title: 'Writes by outcome',
         unit: 'reqps',
         description:
-          'full: all replicas acknowledged. quorum: only a quorum did, and repair follows; a sustained rate ' +
-          'indicates a slow or down node. not_applied: rejected, or a precondition failed. unknown: may have ' +
-          'been applied; if sustained, check for a partition.',
+          'full: all replicas acknowledged the write. quorum: only a quorum acknowledged it; a sustained rate ' +
+          'indicates a slow or down node. not_applied: the write was rejected, or a precondition failed. ' +
+          'unknown: the write may have been applied; if sustained, check for a partition.',
         queries: [query(`sum by (result) (${rate('dht_replication_writes_total')})`, '{{result}}')],
       }),
       timeSeries({

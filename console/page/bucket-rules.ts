@@ -46,8 +46,8 @@ export async function getSetting(bucket: string, name: string): Promise<string |
 }
 
 /**
- * Replaces a bucket setting, or deletes it if `body` is null. Throws if the stored one is no longer `expected`.
- * S3 has no conditional write for settings, so a change between the two requests still goes unnoticed.
+ * Replaces a bucket setting, or deletes it if `body` is null. Throws if the stored value differs from `expected`. S3
+ * has no conditional write for settings, so a change between the GET and the PUT goes undetected.
  */
 export async function setSetting(
   bucket: string,
@@ -154,7 +154,7 @@ export async function setCors(bucket: string, { rules, storedConfig }: LoadedRul
 function parseElements(text: string | null, name: string): readonly Element[] {
   if (text === null) return [];
   const parsed = parseXml(text);
-  // DOMParser returns the part before an error. Saving that would drop the remaining rules.
+  // On a syntax error, DOMParser returns a partial document. Saving it would drop the remaining rules.
   if (parsed.querySelector('parsererror') !== null)
     throw new Error('These rules cannot be displayed. Edit them with an S3 client.');
   return [...parsed.getElementsByTagName(name)];

@@ -72,7 +72,7 @@ export class ZipfRanks {
 
 export const MIN_BODY_BYTES = 1024;
 export const MAX_BODY_BYTES = 8 * 1024 * 1024;
-/** Parameters of ln(bytes). The median is 32 KiB and 2.5% of bodies exceed 1.6 MiB, as is typical of object stores. */
+/** Mean and standard deviation of ln(size). The median size is 32 KiB, and 2.5% of bodies exceed 1.6 MiB. */
 const SIZE_LOG_MEAN = Math.log(32 * 1024);
 const SIZE_LOG_DEVIATION = 2;
 

@@ -1,5 +1,6 @@
 /**
- * Object bodies are a function of key, generation and size, so any reader can verify one without shared state.
+ * Object bodies are a function of key, generation (the key's write counter) and size, so any reader can verify a body
+ * without shared state.
  *
  * A body repeats a 4 KiB block of precomputed noise, and each block is stamped with the key hash, generation, size and
  * block index. Truncation, reordered blocks and mixed versions therefore all change the digest. Building a body is
@@ -14,28 +15,28 @@ const SECOND_OFFSET = 0x9e3779b9;
 
 let noise: Uint8Array | null = null;
 
-/** Returns the body for one generation of a key. */
 export function payload(key: string, generation: number, size: number): ArrayBuffer {
   const pattern = (noise ??= generateNoise());
   const bytes = new Uint8Array(size);
-  const first = hashText(key, FNV_OFFSET);
-  const second = hashText(key, SECOND_OFFSET);
-  const offset = (first ^ Math.imul(generation, FNV_PRIME)) >>> 20;
+  const firstHash = hashText(key, FNV_OFFSET);
+  const secondHash = hashText(key, SECOND_OFFSET);
+  const offset = (firstHash ^ Math.imul(generation, FNV_PRIME)) >>> 20;
   const block = pattern.subarray(offset, offset + BLOCK_BYTES);
   const view = new DataView(bytes.buffer);
-  const stamp = [first, second, generation >>> 0, size >>> 0, 0];
-  for (let start = 0, index = 0; start < size; start += BLOCK_BYTES, index++) {
-    const remaining = size - start;
-    bytes.set(remaining < BLOCK_BYTES ? block.subarray(0, remaining) : block, start);
+  const stamp = [firstHash, secondHash, generation >>> 0, size >>> 0, 0];
+  for (let blockStart = 0, index = 0; blockStart < size; blockStart += BLOCK_BYTES, index++) {
+    const remaining = size - blockStart;
+    bytes.set(remaining < BLOCK_BYTES ? block.subarray(0, remaining) : block, blockStart);
     stamp[4] = index;
-    if (remaining >= STAMP_BYTES) for (let i = 0; i < stamp.length; i++) view.setUint32(start + 4 * i, stamp[i] ?? 0);
+    if (remaining >= STAMP_BYTES)
+      for (let i = 0; i < stamp.length; i++) view.setUint32(blockStart + 4 * i, stamp[i] ?? 0);
   }
   return bytes.buffer;
 }
 
 /** Computes FNV-1a with the given offset basis. */
-export function hashText(text: string, start: number = FNV_OFFSET): number {
-  let hash = start;
+export function hashText(text: string, offsetBasis: number = FNV_OFFSET): number {
+  let hash = offsetBasis;
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), FNV_PRIME);
   return hash >>> 0;
 }

@@ -1,4 +1,9 @@
-/** Formats a report for the terminal: overall result, thresholds, measurements, then the environment. */
+/**
+ * Formats a report for the terminal: overall result, thresholds, measurements, then the environment.
+ *
+ * Field names come from the JSON report: `limits` are thresholds, with a description (`what`) and a pass flag
+ * (`isKept`), and `reached` is the achieved request rate.
+ */
 import { findKnee, type Report, type Step } from './report.ts';
 
 /** Metrics to print, in order. The JSON report has all of them. */
@@ -37,7 +42,7 @@ export function formatReport(report: Report): string {
       lines.push(`  ${metric.padEnd(52)} ${formatValues(values, unit)}`);
     }
   }
-  if (report.steps.length > 0) lines.push('', ...report.steps.map(formatStep), '', formatKnee(report.steps));
+  if (report.steps.length > 0) lines.push('', ...report.steps.map(formatStep), '', formatSaturationPoint(report.steps));
   for (const note of report.notes) lines.push(`  ${note}`);
   lines.push('', `  ${formatEnvironment(report)}`, '');
   return lines.join('\n');
@@ -67,7 +72,7 @@ function formatStep({ rate, reached, p99, failedShare, isPassed }: Step): string
   );
 }
 
-function formatKnee(steps: readonly Step[]): string {
+function formatSaturationPoint(steps: readonly Step[]): string {
   const highest = findKnee(steps);
   if (highest === null) return '  No step passed.';
   const suffix = steps.every(({ isPassed }) => isPassed) ? ' (no step failed: the saturation point is higher)' : '';

@@ -11,14 +11,24 @@ export const MUTANTS: readonly Mutant[] = [
     from: 'sessions.some(({ id }) => id === session.id)',
     to: 'false',
   },
-  { ...SESSIONS, name: 'pruning revives a session', from: 'session.expiresMs <= revokedThroughMs ||', to: '' },
+  {
+    ...SESSIONS,
+    name: 'pruning the revocation list makes a revoked session valid again',
+    from: 'session.expiresMs <= revokedThroughMs ||',
+    to: '',
+  },
   {
     ...SESSIONS,
     name: 'unexpired revocations are deleted',
     from: 'if (lastExpiryMs + RETENTION_MS > clock.wallNow()) continue;',
     to: '',
   },
-  { ...SESSIONS, name: 'recreating a key revives its sessions', from: "key.createdMs ?? ''", to: "''" },
+  {
+    ...SESSIONS,
+    name: 'recreating an access key makes its old sessions valid again',
+    from: "key.createdMs ?? ''",
+    to: "''",
+  },
   { ...APP, name: 'bucket CORS rules apply to the console', from: 'delete req.headers.origin;', to: '' },
   { ...APP, name: 'object URLs reach the /v1 API', from: '!isBucketName(bucket) ||', to: '' },
   {

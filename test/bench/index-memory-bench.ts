@@ -13,7 +13,7 @@ import { KeyIndex } from '../../src/storage/index/key-index.ts';
 import { NameIndex } from '../../src/storage/index/name-index.ts';
 import type { Report } from './report.ts';
 
-const COUNTS = [100_000, Number(process.env['BENCH_NAMES'] ?? 1_000_000)];
+const KEY_COUNTS = [100_000, Number(process.env['BENCH_NAMES'] ?? 1_000_000)];
 const BALLOT: Ballot = { epoch: 1, hlc: 1_700_000_000_000 * 1024, nodeId: 'a'.repeat(32) as NodeId };
 
 const KEY_PATTERNS: Readonly<Record<string, (n: number) => string>> = {
@@ -23,28 +23,32 @@ const KEY_PATTERNS: Readonly<Record<string, (n: number) => string>> = {
 
 export function runIndexMemoryBench(report: Report): void {
   setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  const residentBytes = (): number => {
-    collect();
+  const collectGarbage = runInNewContext('gc') as () => void;
+  const measureResidentBytes = (): number => {
+    collectGarbage();
     return process.memoryUsage.rss();
   };
-  // The first fill absorbs one-time costs. Every index is retained so that the next cannot reuse its memory.
-  const retained = [fill(10_000, String)];
+  // The first run absorbs one-time costs. Every index is retained so that later runs cannot reuse its memory.
+  const retained = [buildIndexes(10_000, String)];
   for (const [pattern, makeName] of Object.entries(KEY_PATTERNS)) {
-    for (const count of COUNTS) {
-      const before = residentBytes();
-      const indexes = fill(count, makeName);
+    for (const count of KEY_COUNTS) {
+      const before = measureResidentBytes();
+      const indexes = buildIndexes(count, makeName);
       retained.push(indexes);
       report({
         label: `${count} ${pattern}: resident bytes per key`,
-        perSecond: (residentBytes() - before) / count,
+        // The report's value column is named `perSecond`, but here the value is bytes per key.
+        perSecond: (measureResidentBytes() - before) / count,
         budget: estimateIndexBytes(indexes) / count,
       });
     }
   }
 }
 
-function fill(count: number, makeName: (n: number) => string): { readonly index: KeyIndex; readonly names: NameIndex } {
+function buildIndexes(
+  count: number,
+  makeName: (n: number) => string,
+): { readonly index: KeyIndex; readonly names: NameIndex } {
   const index = new KeyIndex();
   const names = new NameIndex({ hashName: (name) => computeObjectKey(name, 48), isLive: () => true });
   names.seal();

@@ -1,4 +1,4 @@
-/** 64 MiB workloads at concurrency 4, against local files and against a cluster. */
+/** Measures the throughput of 64 MiB objects at concurrency 4, on local files and on a cluster. */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import os from 'node:os';
@@ -8,8 +8,8 @@ import { BulkClient } from './bulk-client.ts';
 
 const CHUNK_BYTES = 2 ** 20;
 const CHUNKS: readonly Buffer[] = Array.from({ length: 64 }, () => randomBytes(CHUNK_BYTES));
-const SIZE = CHUNKS.length * CHUNK_BYTES;
-const COPIES = 3;
+const OBJECT_BYTES = CHUNKS.length * CHUNK_BYTES;
+const REPLICAS = 3;
 export const IN_FLIGHT = 4;
 
 export interface Rate {
@@ -30,10 +30,10 @@ async function measureRate(seconds: number, work: (worker: number, i: number) =>
       }
     }),
   );
-  return { megabytesPerSecond: (completed * SIZE) / 1e6 / ((performance.now() - startMs) / 1000), failures };
+  return { megabytesPerSecond: (completed * OBJECT_BYTES) / 1e6 / ((performance.now() - startMs) / 1000), failures };
 }
 
-/** Baseline: writes and fsyncs three local files concurrently. */
+/** Measures the baseline: each operation writes and fsyncs one local file per replica, concurrently. */
 export async function measureDiskBaseline(seconds: number): Promise<Rate> {
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-plain-'));
   const write = async (name: string): Promise<void> => {
@@ -44,7 +44,7 @@ export async function measureDiskBaseline(seconds: number): Promise<Rate> {
   };
   try {
     return await measureRate(seconds, async (worker, i) => {
-      await Promise.all(Array.from({ length: COPIES }, (_, copy) => write(`${worker}-${i % 2}-${copy}`)));
+      await Promise.all(Array.from({ length: REPLICAS }, (_, replica) => write(`${worker}-${i % 2}-${replica}`)));
       return true;
     });
   } finally {
@@ -62,14 +62,14 @@ export async function putAndGetFiles(
       BulkClient.open(cluster.nodes[worker % cluster.nodes.length]?.httpPort ?? 0),
     ),
   );
-  const client = (worker: number): BulkClient => clients[worker] as BulkClient;
+  const getClient = (worker: number): BulkClient => clients[worker] as BulkClient;
   try {
     const put = await measureRate(seconds, async (worker, i) =>
-      [200, 201].includes((await client(worker).put(`/v1/objects/large/${worker}-${i % 2}`, CHUNKS)).status),
+      [200, 201].includes((await getClient(worker).put(`/v1/objects/large/${worker}-${i % 2}`, CHUNKS)).status),
     );
     const get = await measureRate(seconds, async (worker, i) => {
-      const { status, bytes } = await client(worker).get(`/v1/objects/large/${(worker + i) % IN_FLIGHT}-0`);
-      return status === 200 && bytes === SIZE;
+      const { status, bytes } = await getClient(worker).get(`/v1/objects/large/${(worker + i) % IN_FLIGHT}-0`);
+      return status === 200 && bytes === OBJECT_BYTES;
     });
     return { put, get };
   } finally {

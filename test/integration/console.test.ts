@@ -1,4 +1,9 @@
-/** The console port: sign-in, session permissions and CSRF protection. */
+/**
+ * Tests the web console's server: sign-in, session permissions and CSRF protection.
+ *
+ * In the /session response, `isOpen` means that authentication is disabled, and `mayRun` means that the user has the
+ * operator role.
+ */
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import type { WallMs } from '../../src/common/domain/instant.ts';
@@ -24,35 +29,39 @@ class OffsetClock extends NodeClock {
 }
 
 const clock = new OffsetClock();
-const registers = new MemoryObjects();
-const documents = new Documents(registers);
+const objectStore = new MemoryObjects();
+const documents = new Documents(objectStore);
 let fixture: HttpFixture;
 
 /** All nodes started here share one in-memory store. */
 function startNode(): Promise<HttpFixture> {
-  const service = Object.assign(new FakeNode(), { objects: registers });
+  const service = Object.assign(new FakeNode(), { objects: objectStore });
   return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens(`ci:${TOKEN}`), clock });
 }
 
 beforeAll(async () => {
   fixture = await startNode();
-  const root = await createSession(ROOT.id, ROOT.secret);
-  await call('/gateway/photos', { method: 'PUT', headers: { ...CSRF_HEADER, cookie: root } });
-  await call('/gateway/photos/a.html', {
+  const rootCookie = await createSession(ROOT.id, ROOT.secret);
+  await fetchConsole('/gateway/photos', { method: 'PUT', headers: { ...CSRF_HEADER, cookie: rootCookie } });
+  await fetchConsole('/gateway/photos/a.html', {
     method: 'PUT',
-    headers: { ...CSRF_HEADER, cookie: root, 'content-type': 'text/html' },
+    headers: { ...CSRF_HEADER, cookie: rootCookie, 'content-type': 'text/html' },
     body: '<script>alert(1)</script>',
   });
 });
 
 afterAll(() => fixture.stop());
 
-function call(path: string, init: RequestInit = {}): Promise<Response> {
+function fetchConsole(path: string, init: RequestInit = {}): Promise<Response> {
   return fetch(`http://127.0.0.1:${fixture.consolePort}${path}`, init);
 }
 
 function signIn(accessKey: string, secretKey: string): Promise<Response> {
-  return call('/session', { method: 'POST', headers: CSRF_HEADER, body: JSON.stringify({ accessKey, secretKey }) });
+  return fetchConsole('/session', {
+    method: 'POST',
+    headers: CSRF_HEADER,
+    body: JSON.stringify({ accessKey, secretKey }),
+  });
 }
 
 /** Signs in and returns the session cookie. */
@@ -65,15 +74,15 @@ async function createSession(accessKey: string, secretKey: string): Promise<stri
 /** Creates a user with an access key and no grants, and returns a session cookie for that user. */
 async function createUserSession(name: string): Promise<string> {
   const headers = { ...CSRF_HEADER, cookie: await createSession(ROOT.id, ROOT.secret) };
-  await call(`/gateway/v1/users/${name}`, { method: 'PUT', headers, body: '{}' });
+  await fetchConsole(`/gateway/v1/users/${name}`, { method: 'PUT', headers, body: '{}' });
   const body = JSON.stringify({ accessKey: `${name}-key`, secretKey: `${name}-secret` });
-  expect((await call(`/gateway/v1/users/${name}/keys`, { method: 'POST', headers, body })).status).toBe(200);
+  expect((await fetchConsole(`/gateway/v1/users/${name}/keys`, { method: 'POST', headers, body })).status).toBe(200);
   return await createSession(`${name}-key`, `${name}-secret`);
 }
 
 describe('console page', () => {
   test('has a Content-Security-Policy that allows only its own script and forbids framing', async () => {
-    const response = await call('/');
+    const response = await fetchConsole('/');
     const policy = response.headers.get('content-security-policy') ?? '';
     const toCspHash = (text: string): string => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;
     expect(await response.text()).toContain('<script>1</script>');
@@ -105,26 +114,29 @@ describe('session', () => {
     const cookie = await createSession(ROOT.id, ROOT.secret);
     const otherCookie = cookie.replace(/^[^=]+=./, 'dht-session-1=x');
     expect(cookie).toMatch(new RegExp(`^dht-session-${fixture.consolePort}=`));
-    expect((await call('/gateway/', { headers: { cookie: `${otherCookie}; ${cookie}` } })).status).toBe(200);
-    expect((await call('/gateway/', { headers: { cookie: otherCookie } })).status).toBe(401);
+    expect((await fetchConsole('/gateway/', { headers: { cookie: `${otherCookie}; ${cookie}` } })).status).toBe(200);
+    expect((await fetchConsole('/gateway/', { headers: { cookie: otherCookie } })).status).toBe(401);
   });
 
-  test('reports its user and has the permissions of the access key', async () => {
+  test('reports the signed-in user and has the permissions of the access key', async () => {
     const headers = { cookie: await createSession(ROOT.id, ROOT.secret) };
-    expect(await (await call('/session', { headers })).json()).toMatchObject({ isOpen: false, user: { name: 'root' } });
-    expect(await (await call('/gateway/', { headers })).text()).toContain('<Name>photos</Name>');
-    expect((await call('/admin/v1/ring', { headers })).status).toBe(200);
+    expect(await (await fetchConsole('/session', { headers })).json()).toMatchObject({
+      isOpen: false,
+      user: { name: 'root' },
+    });
+    expect(await (await fetchConsole('/gateway/', { headers })).text()).toContain('<Name>photos</Name>');
+    expect((await fetchConsole('/admin/v1/ring', { headers })).status).toBe(200);
   });
 
   test('is required for the gateway and admin routes', async () => {
     for (const path of ['/gateway/', '/gateway/photos/a.html', '/gateway/v1/users', '/admin/v1/ring', '/admin/metrics'])
-      expect([path, (await call(path)).status]).toEqual([path, 401]);
+      expect([path, (await fetchConsole(path)).status]).toEqual([path, 401]);
   });
 
   test('is invalid after tampering, expiry or deletion of its access key', async () => {
     const cookie = await createSession(ROOT.id, ROOT.secret);
     const getStatusWithCookie = async (text: string): Promise<number> =>
-      (await call('/gateway/', { headers: { cookie: text } })).status;
+      (await fetchConsole('/gateway/', { headers: { cookie: text } })).status;
     const [, expiry = ''] = cookie.split('.');
     expect(await getStatusWithCookie(cookie.replace(expiry, String(Number(expiry) + 1)))).toBe(401);
     clock.offsetMs = 11 * HOUR_MS;
@@ -135,7 +147,7 @@ describe('session', () => {
 
     const shortSession = await createUserSession('short');
     expect(await getStatusWithCookie(shortSession)).toBe(200);
-    await call('/gateway/v1/keys/short-key', { method: 'DELETE', headers: { ...CSRF_HEADER, cookie } });
+    await fetchConsole('/gateway/v1/keys/short-key', { method: 'DELETE', headers: { ...CSRF_HEADER, cookie } });
     expect(await getStatusWithCookie(shortSession)).toBe(401);
   });
 
@@ -145,7 +157,7 @@ describe('session', () => {
     const { path } = (await linkResponse.json()) as { path: string };
     expect(path).toMatch(/^\/#\/sign-in\/\w{64}$/);
     const signInWithLink = (): Promise<Response> =>
-      call('/session', {
+      fetchConsole('/session', {
         method: 'POST',
         headers: CSRF_HEADER,
         body: JSON.stringify({ link: path.split('/').at(-1) }),
@@ -153,7 +165,7 @@ describe('session', () => {
     const response = await signInWithLink();
     expect(await response.json()).toMatchObject({ user: { name: 'root' } });
     const cookie = response.headers.get('set-cookie')?.split(';')[0] ?? '';
-    expect((await call('/gateway/v1/users', { headers: { cookie } })).status).toBe(200);
+    expect((await fetchConsole('/gateway/v1/users', { headers: { cookie } })).status).toBe(200);
     expect([
       (await signInWithLink()).status,
       (await fixture.fetchAdmin('/v1/sign-in-link', { method: 'POST' })).status,
@@ -162,19 +174,22 @@ describe('session', () => {
 
   test('can be created with a gateway token', async () => {
     const headers = { cookie: await createSession('ci', TOKEN) };
-    expect((await call('/gateway/photos/a.html', { headers })).status).toBe(200);
-    expect((await call('/gateway/v1/users', { headers })).status).toBe(401);
+    expect((await fetchConsole('/gateway/photos/a.html', { headers })).status).toBe(200);
+    expect((await fetchConsole('/gateway/v1/users', { headers })).status).toBe(401);
   });
 });
 
 describe('sign-out', () => {
   const signOut = (cookie: string): Promise<Response> =>
-    call('/session', { method: 'DELETE', headers: { ...CSRF_HEADER, cookie } });
+    fetchConsole('/session', { method: 'DELETE', headers: { ...CSRF_HEADER, cookie } });
   const getStatus = async (cookie: string): Promise<number> =>
-    (await call('/gateway/', { headers: { cookie } })).status;
+    (await fetchConsole('/gateway/', { headers: { cookie } })).status;
 
   test('revokes only that session, on every node', async () => {
-    const [cookie, other] = [await createSession(ROOT.id, ROOT.secret), await createSession(ROOT.id, ROOT.secret)];
+    const [cookie, otherCookie] = [
+      await createSession(ROOT.id, ROOT.secret),
+      await createSession(ROOT.id, ROOT.secret),
+    ];
     const peer = await startNode();
     const getStatusFromPeer = async (text: string): Promise<number> => {
       const headers = { cookie: text.replace(String(fixture.consolePort), String(peer.consolePort)) };
@@ -182,28 +197,30 @@ describe('sign-out', () => {
     };
     expect(await getStatusFromPeer(cookie)).toBe(200);
     expect((await signOut(cookie)).status).toBe(200);
-    expect([await getStatus(cookie), await getStatusFromPeer(cookie), await getStatusFromPeer(other)]).toEqual([
+    expect([await getStatus(cookie), await getStatusFromPeer(cookie), await getStatusFromPeer(otherCookie)]).toEqual([
       401, 401, 200,
     ]);
     const body = JSON.stringify({ path: '/photos/a.html', seconds: 60 });
-    expect((await call('/links', { method: 'POST', headers: { ...CSRF_HEADER, cookie }, body })).status).toBe(401);
+    expect((await fetchConsole('/links', { method: 'POST', headers: { ...CSRF_HEADER, cookie }, body })).status).toBe(
+      401,
+    );
     await peer.stop();
   });
 
-  test('fails if the revocation is not stored, and sessions fail if it cannot be read', async () => {
+  test('requests fail with 503 if the revocation list cannot be written or read', async () => {
     const cookie = await createSession(ROOT.id, ROOT.secret);
     const failure = { code: 'DHT_ERR_NOT_READY', detail: 'no quorum' } as const;
-    const put = jest.spyOn(registers, 'put').mockResolvedValue({ kind: 'not-applied', ...failure });
+    const put = jest.spyOn(objectStore, 'put').mockResolvedValue({ kind: 'not-applied', ...failure });
     const response = await signOut(cookie);
     put.mockRestore();
     expect([response.status, response.headers.get('set-cookie')]).toEqual([503, expect.stringContaining('Max-Age=0')]);
-    const get = jest.spyOn(registers, 'get').mockResolvedValue({ kind: 'unavailable', ...failure });
-    const { status } = await call('/admin/v1/ring', { headers: { cookie } });
+    const get = jest.spyOn(objectStore, 'get').mockResolvedValue({ kind: 'unavailable', ...failure });
+    const { status } = await fetchConsole('/admin/v1/ring', { headers: { cookie } });
     get.mockRestore();
     expect(status).toBe(503);
   });
 
-  test('bounds the revocation list without reviving a session, and deletes the list after expiry', async () => {
+  test('caps the revocation list, keeps evicted sessions revoked, and deletes the list after expiry', async () => {
     const cookies = [await createUserSession('busy')];
     while (cookies.length < 103) cookies.push(await createSession('busy-key', 'busy-secret'));
     for (const cookie of cookies) await signOut(cookie);
@@ -215,7 +232,7 @@ describe('sign-out', () => {
     const existsAfter = async (hours: number): Promise<boolean> => {
       clock.offsetMs = hours * HOUR_MS;
       await signOut(await createSession(ROOT.id, ROOT.secret));
-      await call('/session');
+      await fetchConsole('/session');
       clock.offsetMs = 0;
       return (await documents.read(name)) !== null;
     };
@@ -225,7 +242,7 @@ describe('sign-out', () => {
 
   test('closes an open event stream', async () => {
     const cookie = await createSession(ROOT.id, ROOT.secret);
-    const stream = await call('/admin/v1/events', { headers: { cookie } });
+    const stream = await fetchConsole('/admin/v1/events', { headers: { cookie } });
     expect(stream.status).toBe(200);
     await signOut(cookie);
     await expect(stream.text()).rejects.toThrow('terminated');
@@ -234,39 +251,41 @@ describe('sign-out', () => {
   test("deleting a user ends that user's sessions, even if the user and access key are re-created", async () => {
     const cookie = await createUserSession('gone');
     const headers = { ...CSRF_HEADER, cookie: await createSession(ROOT.id, ROOT.secret) };
-    await call('/gateway/v1/users/gone', { method: 'DELETE', headers });
+    await fetchConsole('/gateway/v1/users/gone', { method: 'DELETE', headers });
     expect(await getStatus(cookie)).toBe(401);
     expect([await getStatus(await createUserSession('gone')), await getStatus(cookie)]).toEqual([200, 401]);
   });
 });
 
-describe('keys that URL parsers rewrite', () => {
+describe('object keys that URL normalization would change', () => {
   const objectUrl = (key: string): string => `/object/inbox/${Buffer.from(key).toString('base64url')}`;
   const KEYS = ['../photos/a.html', 'a/./b', 'a/..', '/a//b/', '..\\photos\\a.html', '%2e%2e/x', 'a?acl#b', '.', '..'];
 
   test.each(KEYS)('%s is written, shared and deleted without normalization', async (key) => {
     const headers = { ...CSRF_HEADER, cookie: await createSession(ROOT.id, ROOT.secret) };
-    await call('/gateway/inbox', { method: 'PUT', headers });
-    expect((await call(objectUrl(key), { method: 'PUT', headers, body: key })).status).toBe(200);
-    expect(await (await call('/gateway/inbox', { headers })).text()).toContain(`<Key>${key}</Key>`);
+    await fetchConsole('/gateway/inbox', { method: 'PUT', headers });
+    expect((await fetchConsole(objectUrl(key), { method: 'PUT', headers, body: key })).status).toBe(200);
+    expect(await (await fetchConsole('/gateway/inbox', { headers })).text()).toContain(`<Key>${key}</Key>`);
 
     const body = JSON.stringify({ path: `/inbox/${key.split('/').map(encodeURIComponent).join('/')}`, seconds: 60 });
-    const { url } = (await (await call('/links', { method: 'POST', headers, body })).json()) as { url?: string };
+    const { url } = (await (await fetchConsole('/links', { method: 'POST', headers, body })).json()) as {
+      url?: string;
+    };
     const sharedBody = url === undefined ? null : await (await fetch(url)).text();
     expect(sharedBody).toBe(key === '.' || key === '..' ? null : key);
 
-    expect((await call(objectUrl(key), { method: 'DELETE', headers })).status).toBe(204);
-    expect(await (await call('/gateway/inbox', { headers })).text()).not.toContain('<Key>');
-    expect(await (await call('/gateway/photos/a.html', { headers })).text()).toContain('alert');
+    expect((await fetchConsole(objectUrl(key), { method: 'DELETE', headers })).status).toBe(204);
+    expect(await (await fetchConsole('/gateway/inbox', { headers })).text()).not.toContain('<Key>');
+    expect(await (await fetchConsole('/gateway/photos/a.html', { headers })).text()).toContain('alert');
   });
 
   test('object URLs and share links cannot address a bucket or the /v1 API', async () => {
     const headers = { ...CSRF_HEADER, cookie: await createSession(ROOT.id, ROOT.secret) };
     for (const path of ['/object/v1/dXNlcnM', '/object/photos/', '/object/photos/A', '/object/photos/_w'])
-      expect([path, (await call(path, { headers })).status]).toEqual([path, 400]);
+      expect([path, (await fetchConsole(path, { headers })).status]).toEqual([path, 400]);
     for (const path of ['/v1/users', '/photos', '/photos/', '/../photos/a.html']) {
       const body = JSON.stringify({ path, seconds: 60 });
-      expect([path, (await call('/links', { method: 'POST', headers, body })).status]).toEqual([path, 400]);
+      expect([path, (await fetchConsole('/links', { method: 'POST', headers, body })).status]).toEqual([path, 400]);
     }
   });
 });
@@ -274,7 +293,7 @@ describe('keys that URL parsers rewrite', () => {
 describe('user without permissions', () => {
   test('cannot list, read or modify objects, or access the user and admin APIs', async () => {
     const headers = { ...CSRF_HEADER, cookie: await createUserSession('ann') };
-    expect(await (await call('/gateway/', { headers })).text()).not.toContain('photos');
+    expect(await (await fetchConsole('/gateway/', { headers })).text()).not.toContain('photos');
     const deniedRequests = [
       ['GET', '/gateway/photos/a.html', 403],
       ['PUT', '/gateway/photos/b.txt', 403],
@@ -283,7 +302,7 @@ describe('user without permissions', () => {
       ['GET', '/admin/v1/ring', 401],
     ] as const;
     for (const [method, path, status] of deniedRequests)
-      expect([method, path, (await call(path, { method, headers })).status]).toEqual([method, path, status]);
+      expect([method, path, (await fetchConsole(path, { method, headers })).status]).toEqual([method, path, status]);
   });
 });
 
@@ -292,11 +311,13 @@ describe('cross-site request', () => {
     const cookie = await createSession(ROOT.id, ROOT.secret);
     for (const site of ['cross-site', 'same-site'])
       for (const path of ['/gateway/photos/a.html', '/admin/v1/ring', '/session'])
-        expect((await call(path, { headers: { ...CSRF_HEADER, cookie, 'sec-fetch-site': site } })).status).toBe(403);
+        expect((await fetchConsole(path, { headers: { ...CSRF_HEADER, cookie, 'sec-fetch-site': site } })).status).toBe(
+          403,
+        );
     // Without Sec-Fetch-Site, writes rely on the custom header, which a cross-site page cannot set.
     for (const method of ['PUT', 'POST', 'DELETE'])
-      expect((await call('/gateway/photos/a.html', { method, headers: { cookie } })).status).toBe(403);
-    expect((await call('/session', { method: 'POST', body: JSON.stringify(ROOT) })).status).toBe(403);
+      expect((await fetchConsole('/gateway/photos/a.html', { method, headers: { cookie } })).status).toBe(403);
+    expect((await fetchConsole('/session', { method: 'POST', body: JSON.stringify(ROOT) })).status).toBe(403);
   });
 
   test("cannot use a bucket's CORS rules to read through the console", async () => {
@@ -305,9 +326,9 @@ describe('cross-site request', () => {
     const rule = `<CORSRule><AllowedOrigin>${origin}</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule>`;
     const body = `<CORSConfiguration>${rule}</CORSConfiguration>`;
     expect(
-      (await call('/gateway/photos?cors', { method: 'PUT', headers: { ...CSRF_HEADER, cookie }, body })).status,
+      (await fetchConsole('/gateway/photos?cors', { method: 'PUT', headers: { ...CSRF_HEADER, cookie }, body })).status,
     ).toBe(200);
-    const { headers } = await call('/gateway/photos/a.html', { headers: { cookie, origin } });
+    const { headers } = await fetchConsole('/gateway/photos/a.html', { headers: { cookie, origin } });
     expect([headers.get('access-control-allow-origin'), headers.get('vary')]).toEqual([null, 'cookie']);
   });
 });
@@ -315,7 +336,7 @@ describe('cross-site request', () => {
 describe('console port', () => {
   test('serves stored HTML in a sandbox', async () => {
     const headers = { cookie: await createSession(ROOT.id, ROOT.secret) };
-    const response = await call('/gateway/photos/a.html', { headers });
+    const response = await fetchConsole('/gateway/photos/a.html', { headers });
     expect(response.status).toBe(200);
     expect(response.headers.get('content-security-policy')).toMatch(/^sandbox(?:;|$)/);
     expect(response.headers.get('x-content-type-options')).toBe('nosniff');
@@ -324,17 +345,17 @@ describe('console port', () => {
   test('requires the operator role to remove a member', async () => {
     const body = JSON.stringify({ member: 'localhost:7401' });
     const getStatuses = async (headers: Record<string, string>): Promise<readonly number[]> => [
-      (await call('/admin/v1/ring/preview?remove=localhost%3A7401', { headers })).status,
-      (await call('/admin/v1/ring/remove', { method: 'POST', headers, body })).status,
+      (await fetchConsole('/admin/v1/ring/preview?remove=localhost%3A7401', { headers })).status,
+      (await fetchConsole('/admin/v1/ring/remove', { method: 'POST', headers, body })).status,
     ];
     const cookie = await createSession(ROOT.id, ROOT.secret);
-    expect(await (await call('/session', { headers: { cookie } })).json()).toMatchObject({ mayRun: true });
+    expect(await (await fetchConsole('/session', { headers: { cookie } })).json()).toMatchObject({ mayRun: true });
     expect(await getStatuses({ ...CSRF_HEADER, cookie })).toEqual([200, 202]);
-    expect((await call('/admin/v1/node/leave', { method: 'POST', headers: { ...CSRF_HEADER, cookie } })).status).toBe(
-      404,
-    );
+    expect(
+      (await fetchConsole('/admin/v1/node/leave', { method: 'POST', headers: { ...CSRF_HEADER, cookie } })).status,
+    ).toBe(404);
     const unprivilegedCookie = await createUserSession('bob');
-    expect(await (await call('/session', { headers: { cookie: unprivilegedCookie } })).json()).toMatchObject({
+    expect(await (await fetchConsole('/session', { headers: { cookie: unprivilegedCookie } })).json()).toMatchObject({
       mayRun: false,
     });
     expect(await getStatuses({ ...CSRF_HEADER, cookie: unprivilegedCookie })).toEqual([401, 401]);
@@ -345,14 +366,14 @@ describe('console port', () => {
   test('creates presigned URLs that allow anonymous reads until they expire', async () => {
     const headers = { ...CSRF_HEADER, cookie: await createSession(ROOT.id, ROOT.secret) };
     const body = JSON.stringify({ path: '/photos/a.html', seconds: 3600 });
-    const { url } = (await (await call('/links', { method: 'POST', headers, body })).json()) as { url: string };
+    const { url } = (await (await fetchConsole('/links', { method: 'POST', headers, body })).json()) as { url: string };
     expect(url).toContain(`http://127.0.0.1:${fixture.port}/photos/a.html?`);
     expect(await (await fetch(url)).text()).toContain('alert');
     expect((await fetch(url.replace('a.html', 'b.html'))).status).toBe(403);
     clock.offsetMs = 2 * HOUR_MS;
     expect((await fetch(url)).status).toBe(403);
     clock.offsetMs = 0;
-    expect((await call('/links', { method: 'POST', headers: CSRF_HEADER, body })).status).toBe(401);
+    expect((await fetchConsole('/links', { method: 'POST', headers: CSRF_HEADER, body })).status).toBe(401);
   });
 });
 
@@ -396,6 +417,6 @@ test.each([
   for (const [name, value] of Object.entries(validBody))
     for (const wrongValue of [{ toString: 1 }, [{ toString: 1 }], [value]]) {
       const body = JSON.stringify({ ...validBody, [name]: wrongValue });
-      expect([body, (await call(path, { method, headers, body })).status]).toEqual([body, 400]);
+      expect([body, (await fetchConsole(path, { method, headers, body })).status]).toEqual([body, 400]);
     }
 });

@@ -14,10 +14,10 @@ import {
 import { until } from '../support/real-ring.ts';
 import { HttpFixture, readProblem } from './http-fixture.ts';
 
-const ANNA = 'anna-token-0123456789';
-const BERT = 'bert-token-0123456789';
-const BERT_OLD = 'bert-token-of-last-year';
-const TOKENS = parseBearerTokens(`anna:${ANNA}\n\nbert: ${BERT}\r\nbert:${BERT_OLD}\n`);
+const ANNA_TOKEN = 'anna-token-0123456789';
+const BERT_TOKEN = 'bert-token-0123456789';
+const BERT_OLD_TOKEN = 'bert-token-of-last-year';
+const TOKENS = parseBearerTokens(`anna:${ANNA_TOKEN}\n\nbert: ${BERT_TOKEN}\r\nbert:${BERT_OLD_TOKEN}\n`);
 const TLS = { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) };
 const bearer = (token: string): { headers: { authorization: string } } => ({
   headers: { authorization: `Bearer ${token}` },
@@ -41,22 +41,22 @@ async function readMetric(line: string): Promise<number> {
 describe('gateway with bearer tokens', () => {
   test('accepts any configured token', async () => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
-    expect((await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA) })).status).toBe(201);
-    for (const token of [ANNA, BERT, BERT_OLD, `anna:${ANNA}`])
+    expect((await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) })).status).toBe(201);
+    for (const token of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN, `anna:${ANNA_TOKEN}`])
       expect(await (await fixture.fetchObject('x', bearer(token))).text()).toBe('hello');
-    expect((await fixture.fetchObject('x', { headers: { authorization: `bearer  ${ANNA}` } })).status).toBe(200);
+    expect((await fixture.fetchObject('x', { headers: { authorization: `bearer  ${ANNA_TOKEN}` } })).status).toBe(200);
   });
 
   test.each([
-    ['nothing', {}],
+    ['no credentials', {}],
     ['an unknown token', { authorization: 'Bearer unknown-0123456789ab' }],
-    ['a truncated token', { authorization: `Bearer ${ANNA.slice(0, -1)}` }],
-    ['a token with an extra character', { authorization: `Bearer ${ANNA}x` }],
+    ['a truncated token', { authorization: `Bearer ${ANNA_TOKEN.slice(0, -1)}` }],
+    ['a token with an extra character', { authorization: `Bearer ${ANNA_TOKEN}x` }],
     ['a token name without the token', { authorization: 'Bearer anna' }],
-    ["a token with another user's name", { authorization: `Bearer bert:${ANNA}` }],
-    ['another scheme', { authorization: `Basic ${ANNA}` }],
+    ["a token with another user's name", { authorization: `Bearer bert:${ANNA_TOKEN}` }],
+    ['another scheme', { authorization: `Basic ${ANNA_TOKEN}` }],
     ['an empty token', { authorization: 'Bearer ' }],
-  ])('returns 401 for %s and applies nothing', async (_label, headers) => {
+  ])('returns 401 and changes nothing when the client sends %s', async (_label, headers) => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
     for (const [method, outcome] of [
       ['PUT', 'not-applied'],
@@ -71,7 +71,7 @@ describe('gateway with bearer tokens', () => {
     }
     expect((await fixture.fetchObject('x', { method: 'HEAD', headers })).status).toBe(401);
     expect((await fetch(`http://127.0.0.1:${fixture.port}/v1/objects`, { headers })).status).toBe(401);
-    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(404);
+    expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(404);
   });
 
   test('closes the connection after an unauthenticated request', async () => {
@@ -91,19 +91,19 @@ describe('gateway with bearer tokens', () => {
         });
       });
     const pendingRequests = Array.from({ length: 3 }, () =>
-      fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA) }),
+      fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) }),
     );
     while (resolvers.length < 3) await new Promise((resolve) => setImmediate(resolve));
-    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(503);
-    expect((await fixture.fetchObject('x', bearer(BERT))).status).toBe(404);
+    expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(503);
+    expect((await fixture.fetchObject('x', bearer(BERT_TOKEN))).status).toBe(404);
     for (const resolve of resolvers) resolve();
     for (const { status } of await Promise.all(pendingRequests)) expect(status).toBe(412);
-    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(404);
+    expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(404);
   });
 
   test('scopes idempotency keys by user, across all tokens of that user', async () => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
-    for (const token of [ANNA, BERT, BERT_OLD]) {
+    for (const token of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN]) {
       expect(
         (
           await fixture.fetchObject('x', {
@@ -131,7 +131,7 @@ describe('gateway with bearer tokens', () => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
     const response = await fixture.sendRaw(
       'GET /v1/objects/x HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer wrong-0123456789abc\r\nAuthorization: ' +
-        `Bearer ${ANNA}\r\nConnection: close\r\n\r\n`,
+        `Bearer ${ANNA_TOKEN}\r\nConnection: close\r\n\r\n`,
     );
     expect(response).toMatch(/^HTTP\/1.1 401 /);
   });
@@ -148,9 +148,9 @@ describe('gateway with bearer tokens', () => {
   test('audits writes and denials without logging secrets', async () => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
     await fixture.fetchObject('x?X-Amz-Signature=secret', bearer('guess-0123456789abcdef'));
-    await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA) });
-    await fixture.fetchObject('x', bearer(ANNA));
-    await fetch(`http://127.0.0.1:${fixture.port}/v1/users/eve`, { method: 'PUT', ...bearer(BERT) });
+    await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) });
+    await fixture.fetchObject('x', bearer(ANNA_TOKEN));
+    await fetch(`http://127.0.0.1:${fixture.port}/v1/users/eve`, { method: 'PUT', ...bearer(BERT_TOKEN) });
     await until(() => Promise.resolve(fixture.auditLines.length === 3), 5_000, 'three audit entries are written');
     const lines = fixture.auditLines.map((line) => JSON.parse(line) as Record<string, unknown>);
     expect(lines).toMatchObject([
@@ -158,7 +158,8 @@ describe('gateway with bearer tokens', () => {
       { user: 'anna', method: 'PUT', path: '/v1/objects/x', status: 201, bytes: 5, remote: expect.any(String) },
       { user: 'bert', method: 'PUT', path: '/v1/users/eve', status: 401 },
     ]);
-    for (const secret of [ANNA, BERT, 'guess', 'secret']) expect(fixture.auditLines.join()).not.toContain(secret);
+    for (const secret of [ANNA_TOKEN, BERT_TOKEN, 'guess', 'secret'])
+      expect(fixture.auditLines.join()).not.toContain(secret);
   });
 
   test('serves the OpenAPI document without authentication', async () => {
@@ -168,8 +169,8 @@ describe('gateway with bearer tokens', () => {
 
   test('logs user names, omits them from metrics, and never exposes a token', async () => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
-    await fixture.fetchObject('x', bearer(BERT));
-    await fixture.fetchObject('x', bearer(BERT_OLD));
+    await fixture.fetchObject('x', bearer(BERT_TOKEN));
+    await fixture.fetchObject('x', bearer(BERT_OLD_TOKEN));
     await fixture.fetchObject('x', bearer('guess-0123456789abcdef'));
     await fixture.fetchObject('x');
     expect(await readMetric('dht_gateway_rejected_requests_total{reason="unauthorized"}')).toBe(2);
@@ -178,7 +179,8 @@ describe('gateway with bearer tokens', () => {
     expect(log).toContain('"user":"bert"');
     expect(log).toContain('Invalid token');
     const metrics = await (await fixture.fetchAdmin('/metrics')).text();
-    for (const secret of [ANNA, BERT, BERT_OLD, 'guess-']) expect(log + metrics).not.toContain(secret);
+    for (const secret of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN, 'guess-'])
+      expect(log + metrics).not.toContain(secret);
     expect(metrics).not.toMatch(/anna|bert/);
   });
 });
@@ -210,7 +212,9 @@ describe('admin port with bearer tokens', () => {
   });
   const start = async (adminToken: string | null = null): Promise<void> => {
     fixture = await HttpFixture.start({ tokens: TOKENS, adminToken });
-    expect((await fixture.fetchObject('secret.txt', { method: 'PUT', body: 'x', ...bearer(ANNA) })).status).toBe(201);
+    expect((await fixture.fetchObject('secret.txt', { method: 'PUT', body: 'x', ...bearer(ANNA_TOKEN) })).status).toBe(
+      201,
+    );
   };
   const getStatus = async (path: string, init?: RequestInit): Promise<number> => {
     const response = await fixture.fetchAdmin(path, init);
@@ -238,28 +242,28 @@ describe('admin port with bearer tokens', () => {
   test('allows reads with any token, and cluster operations only with the operator token', async () => {
     await start('of-the-operator');
     for (const path of ['/v1/node', '/v1/ring', '/v1/events']) {
-      for (const init of [bearer(ANNA), bearer('of-the-operator'), basic(BERT), basic('of-the-operator')])
+      for (const init of [bearer(ANNA_TOKEN), bearer('of-the-operator'), basic(BERT_TOKEN), basic('of-the-operator')])
         expect([path, await getStatus(path, init)]).toEqual([path, 200]);
     }
-    expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer(ANNA) })).toBe(401);
+    expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer(ANNA_TOKEN) })).toBe(401);
     expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer('of-the-operator') })).toBe(202);
   });
 
   test('shows object keys and digests only to administrators', async () => {
     await start('of-the-operator');
     for (const path of ['/v1/node?files=true', '/v1/node?limit=1&files=true', '/v1/ring/lookup?name=a']) {
-      expect([path, await getStatus(path, bearer(ANNA))]).toEqual([path, 401]);
+      expect([path, await getStatus(path, bearer(ANNA_TOKEN))]).toEqual([path, 401]);
       expect([path, await getStatus(path, bearer('of-the-operator'))]).toEqual([path, 200]);
     }
     fixture.node.stored.clear();
-    expect(await getStatus('/v1/node?files=true', bearer(ANNA))).toBe(200);
+    expect(await getStatus('/v1/node?files=true', bearer(ANNA_TOKEN))).toBe(200);
   });
 
   test('supports Basic authentication for browsers, but not from cross-site pages', async () => {
     await start();
     const { headers } = await fixture.fetchAdmin('/v1/ring');
     expect(headers.get('www-authenticate')).toMatch(/^Bearer, Basic realm="[^"]+"/);
-    const getStatusLine = async (lines: string, { authorization } = basic(ANNA).headers): Promise<string> =>
+    const getStatusLine = async (lines: string, { authorization } = basic(ANNA_TOKEN).headers): Promise<string> =>
       (
         await fixture.sendRaw(
           `GET /v1/ring HTTP/1.1\r\nConnection: close\r\nAuthorization: ${authorization}\r\n${lines}\r\n`,
@@ -270,7 +274,7 @@ describe('admin port with bearer tokens', () => {
     expect(await getStatusLine('Host: localhost:9464\r\nSec-Fetch-Site: cross-site\r\n')).toBe('HTTP/1.1 403');
     expect(await getStatusLine('Host: localhost:9464\r\nOrigin: https://site.example\r\n')).toBe('HTTP/1.1 403');
     expect(await getStatusLine('Host: site.example\r\nSec-Fetch-Site: same-origin\r\n')).toBe('HTTP/1.1 403');
-    expect(await getStatusLine('Host: site.example\r\n', bearer(ANNA).headers)).toBe('HTTP/1.1 200');
+    expect(await getStatusLine('Host: site.example\r\n', bearer(ANNA_TOKEN).headers)).toBe('HTTP/1.1 200');
   });
 });
 
@@ -279,7 +283,7 @@ describe('token rotation', () => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
     fixture.tokens = parseBearerTokens('carl:carl-token-0123456789');
     expect((await fixture.fetchObject('x', bearer('carl-token-0123456789'))).status).toBe(404);
-    expect((await fixture.fetchObject('x', bearer(ANNA))).status).toBe(401);
+    expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(401);
   });
 });
 
@@ -331,7 +335,7 @@ describe('gateway with TLS', () => {
   test('still requires a token', async () => {
     fixture = await HttpFixture.start({ tls: TLS, tokens: TOKENS });
     expect(await get('/v1/objects/x')).toMatchObject({ status: 401 });
-    expect(await get('/v1/objects/x', bearer(ANNA))).toMatchObject({ status: 404 });
+    expect(await get('/v1/objects/x', bearer(ANNA_TOKEN))).toMatchObject({ status: 404 });
   });
 
   test('disconnects plaintext and malformed clients and keeps serving', async () => {

@@ -1,4 +1,4 @@
-/** Node entry point that counts garbage collections and disk syncs, and writes the counts to COUNTS_FILE. */
+/** Starts a storage node that counts its garbage collections and disk syncs, and writes the counts to COUNTS_FILE. */
 import { writeFileSync } from 'node:fs';
 import { constants, PerformanceObserver, type PerformanceNodeEntry } from 'node:perf_hooks';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';

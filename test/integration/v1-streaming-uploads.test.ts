@@ -4,9 +4,9 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { HttpFixture, readProblem } from './http-fixture.ts';
 
-/** Streaming uploads through /v1: bodies above the inline limit, and slow or misbehaving clients. */
+/** Streaming uploads through /v1: bodies too large to store inline in the log, and slow or misbehaving clients. */
 const MIB = 1024 * 1024;
-const LARGE = Buffer.alloc(3 * MIB + 5, 'large body ');
+const LARGE_BODY = Buffer.alloc(3 * MIB + 5, 'large body ');
 let fixture: HttpFixture;
 
 beforeEach(async () => {
@@ -25,13 +25,13 @@ const putChunked = (name: string, body: Buffer, headers: Record<string, string> 
     headers,
   } as RequestInit);
 const getStoredBody = (name: string): Buffer | undefined => fixture.node.stored.get(name)?.body;
-const until = async (condition: () => boolean): Promise<void> => {
+const waitUntil = async (condition: () => boolean): Promise<void> => {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 };
 
 describe('large upload', () => {
-  test('with Content-Length is streamed with its size, headers and precondition', async () => {
-    const response = await put('x', LARGE, {
+  test('streams a body with Content-Length and passes on its size, headers and precondition', async () => {
+    const response = await put('x', LARGE_BODY, {
       'content-type': 'text/plain',
       'x-dht-meta-color': 'blue',
       'if-none-match': '*',
@@ -39,47 +39,47 @@ describe('large upload', () => {
     });
     expect(response.status).toBe(201);
     expect(await response.json()).toMatchObject({
-      size: LARGE.length,
-      sha256: createHash('sha256').update(LARGE).digest('hex'),
+      size: LARGE_BODY.length,
+      sha256: createHash('sha256').update(LARGE_BODY).digest('hex'),
     });
     expect(fixture.node.streams[0]).toMatchObject({
-      expectedSize: LARGE.length,
+      expectedSize: LARGE_BODY.length,
       contentType: 'text/plain',
       meta: [['color', 'blue']],
       condition: { kind: 'absent' },
     });
     expect(fixture.node.streams[0]?.opId).toMatch(/^[0-9a-f]{32}$/);
-    expect(getStoredBody('x')?.equals(LARGE)).toBe(true);
-    expect((await put('x', LARGE, { 'if-none-match': '*' })).status).toBe(412);
-    expect((await put('x', LARGE)).status).toBe(200);
+    expect(getStoredBody('x')?.equals(LARGE_BODY)).toBe(true);
+    expect((await put('x', LARGE_BODY, { 'if-none-match': '*' })).status).toBe(412);
+    expect((await put('x', LARGE_BODY)).status).toBe(200);
   });
 
-  test('with chunked encoding is streamed regardless of size', async () => {
-    for (const length of [1, MAX_INLINE_BODY_BYTES, MAX_INLINE_BODY_BYTES + 1, LARGE.length]) {
-      expect((await putChunked(`${length}`, LARGE.subarray(0, length))).status).toBe(201);
+  test('streams a chunked body regardless of its size', async () => {
+    for (const length of [1, MAX_INLINE_BODY_BYTES, MAX_INLINE_BODY_BYTES + 1, LARGE_BODY.length]) {
+      expect((await putChunked(`${length}`, LARGE_BODY.subarray(0, length))).status).toBe(201);
       expect(fixture.node.streams.at(-1)?.expectedSize).toBeNull();
-      expect(getStoredBody(`${length}`)?.equals(LARGE.subarray(0, length))).toBe(true);
+      expect(getStoredBody(`${length}`)?.equals(LARGE_BODY.subarray(0, length))).toBe(true);
     }
   });
 
-  test('is buffered up to the inline limit and streamed above it', async () => {
-    await put('at', LARGE.subarray(0, MAX_INLINE_BODY_BYTES));
+  test('buffers a body up to the inline limit and streams a larger body', async () => {
+    await put('at', LARGE_BODY.subarray(0, MAX_INLINE_BODY_BYTES));
     expect(fixture.node.streams).toHaveLength(0);
-    await put('above', LARGE.subarray(0, MAX_INLINE_BODY_BYTES + 1));
+    await put('above', LARGE_BODY.subarray(0, MAX_INLINE_BODY_BYTES + 1));
     expect(fixture.node.streams).toHaveLength(1);
   });
 
-  test('is stored only if it matches its declared digests', async () => {
+  test('stores the body only if it matches the declared digests', async () => {
     const digestHeaders = {
-      'content-md5': createHash('md5').update(LARGE).digest('base64'),
-      'content-digest': `sha-256=:${createHash('sha256').update(LARGE).digest('base64')}:`,
-      'repr-digest': `sha-512=:${createHash('sha512').update(LARGE).digest('base64')}:`,
+      'content-md5': createHash('md5').update(LARGE_BODY).digest('base64'),
+      'content-digest': `sha-256=:${createHash('sha256').update(LARGE_BODY).digest('base64')}:`,
+      'repr-digest': `sha-512=:${createHash('sha512').update(LARGE_BODY).digest('base64')}:`,
     };
-    expect((await put('good', LARGE, digestHeaders)).status).toBe(201);
+    expect((await put('good', LARGE_BODY, digestHeaders)).status).toBe(201);
     for (const header of Object.keys(digestHeaders)) {
       for (const send of [put, putChunked]) {
-        const corruptBody = Buffer.from(LARGE);
-        corruptBody[LARGE.length - 1] = 0;
+        const corruptBody = Buffer.from(LARGE_BODY);
+        corruptBody[LARGE_BODY.length - 1] = 0;
         expect(
           await readProblem(
             await send('bad', corruptBody, { [header]: digestHeaders[header as keyof typeof digestHeaders] }),
@@ -94,7 +94,7 @@ describe('large upload', () => {
     expect(getStoredBody('bad')).toBeUndefined();
   });
 
-  test('is rejected as soon as its declared or received size exceeds the maximum', async () => {
+  test('rejects the body as soon as its declared or received size exceeds the maximum', async () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ objectBytesMax: MIB });
     const declaredSizeResponse = await fixture.sendRaw(
@@ -106,11 +106,11 @@ describe('large upload', () => {
     expect(declaredSizeResponse).toMatch(/^HTTP\/1\.1 413 /);
     expect(declaredSizeResponse).toContain('"outcome":"not-applied"');
     expect(fixture.node.streams).toHaveLength(0);
-    expect(await readProblem(await putChunked('x', LARGE.subarray(0, MIB + 1)))).toMatchObject({
+    expect(await readProblem(await putChunked('x', LARGE_BODY.subarray(0, MIB + 1)))).toMatchObject({
       status: 413,
       outcome: 'not-applied',
     });
-    expect((await putChunked('y', LARGE.subarray(0, MIB))).status).toBe(201);
+    expect((await putChunked('y', LARGE_BODY.subarray(0, MIB))).status).toBe(201);
     expect(getStoredBody('x')).toBeUndefined();
     const overflowResponse = await fixture.sendRaw(
       'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999999999999\r\n\r\n',
@@ -118,21 +118,21 @@ describe('large upload', () => {
     expect(overflowResponse).toMatch(/^HTTP\/1\.1 4(13|00) /);
   });
 
-  test('receives 100 Continue only when the node starts reading the body', async () => {
-    const head =
+  test('sends 100 Continue only when the node starts reading the body', async () => {
+    const requestHeaders =
       'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nExpect: 100-continue\r\nContent-Length: ' +
-      `${LARGE.length}\r\n\r\n`;
-    expect(await fixture.sendRaw(Buffer.concat([Buffer.from(head), LARGE]))).toMatch(
+      `${LARGE_BODY.length}\r\n\r\n`;
+    expect(await fixture.sendRaw(Buffer.concat([Buffer.from(requestHeaders), LARGE_BODY]))).toMatch(
       /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 201 /,
     );
     fixture.node.objects.putStream = () =>
       Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'alone' });
-    const rejection = await fixture.sendRaw(head.replace('Connection: close\r\n', ''));
+    const rejection = await fixture.sendRaw(requestHeaders.replace('Connection: close\r\n', ''));
     expect(rejection).toMatch(/^HTTP\/1\.1 503 /);
     expect(rejection.toLowerCase()).toContain('connection: close');
   });
 
-  test('that is rejected midway gets a response and leaves the connection usable', async () => {
+  test('sends a response and keeps the connection usable after rejecting an upload midway', async () => {
     fixture.node.objects.putStream = async ({ source }) => {
       await source.next();
       return { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'full' };
@@ -140,8 +140,8 @@ describe('large upload', () => {
     const get = 'GET /v1/objects/none HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n';
     const response = await fixture.sendRaw(
       Buffer.concat([
-        Buffer.from(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\n`),
-        LARGE,
+        Buffer.from(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE_BODY.length}\r\n\r\n`),
+        LARGE_BODY,
         Buffer.from(get),
       ]),
     );
@@ -149,29 +149,29 @@ describe('large upload', () => {
   });
 });
 
-describe('client', () => {
+describe('slow or misbehaving clients', () => {
   test.each([
-    ['aborts the upload', `Content-Length: ${LARGE.length}\r\n\r\n${'x'.repeat(MIB)}`],
+    ['aborts the upload', `Content-Length: ${LARGE_BODY.length}\r\n\r\n${'x'.repeat(MIB)}`],
     ['sends fewer bytes than Content-Length', `Content-Length: ${MIB + 1}\r\n\r\n${'x'.repeat(MIB)}`],
     ['aborts between chunks', `Transfer-Encoding: chunked\r\n\r\n40000\r\n${'x'.repeat(0x40000)}\r\n`],
     ['aborts within a chunk', `Transfer-Encoding: chunked\r\n\r\n40001\r\n${'x'.repeat(0x40000)}`],
     ['sends an invalid chunk size', `Transfer-Encoding: chunked\r\n\r\n40000\r\n${'x'.repeat(0x40000)}\r\nzz\r\n`],
-  ])('that %s leaves the previous version intact', async (_label, requestTail) => {
+  ])('the previous version stays intact if the client %s', async (_label, requestTail) => {
     await put('x', Buffer.from('old'));
     await fixture.sendRaw(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\n${requestTail}`, { end: true });
-    await until(() => fixture.node.streams.length === 1);
+    await waitUntil(() => fixture.node.streams.length === 1);
     expect(getStoredBody('x')?.toString()).toBe('old');
-    expect((await put('y', LARGE)).status).toBe(201);
+    expect((await put('y', LARGE_BODY)).status).toBe(201);
     expect(fixture.logLines).toEqual([]);
   });
 
-  test('that disconnects midway causes later reads of the body source to fail', async () => {
+  test('reading the request body fails after the client disconnects midway', async () => {
     const socket = net.connect(fixture.port, '127.0.0.1');
     socket.on('error', () => undefined);
     socket.write(
-      `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\n${'x'.repeat(200_000)}`,
+      `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE_BODY.length}\r\n\r\n${'x'.repeat(200_000)}`,
     );
-    await until(() => fixture.node.streams.length === 1);
+    await waitUntil(() => fixture.node.streams.length === 1);
     socket.resetAndDestroy();
     while (
       !(await (await fixture.fetchAdmin('/metrics')).text()).includes(
@@ -182,11 +182,11 @@ describe('client', () => {
     expect(fixture.node.puts).toEqual([]);
   });
 
-  test('that sends faster than the cluster writes gets backpressure', async () => {
-    let release: () => void = () => undefined;
-    const gate = new Promise<void>((resolve) => (release = resolve));
+  test('backpressure applies if the client sends faster than the cluster writes', async () => {
+    let unblockReads: () => void = () => undefined;
+    const readsUnblocked = new Promise<void>((resolve) => (unblockReads = resolve));
     let reads = 0;
-    fixture.node.beforeRead = () => (reads++ === 0 ? Promise.resolve() : gate);
+    fixture.node.beforeRead = () => (reads++ === 0 ? Promise.resolve() : readsUnblocked);
     const size = 64 * MIB;
     const socket = net.connect(fixture.port, '127.0.0.1');
     socket.write(`PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: ${size}\r\n\r\n`);
@@ -200,7 +200,7 @@ describe('client', () => {
     }
     expect(socket.bytesWritten - socket.writableLength).toBeLessThan(24 * MIB);
     fixture.node.discardsBodies = true;
-    release();
+    unblockReads();
     const response = await new Promise<string>((resolve) =>
       socket.once('data', (chunk: Buffer) => resolve(chunk.toString())),
     );
@@ -209,42 +209,45 @@ describe('client', () => {
   });
 
   test.each([
-    ['stalls in a large body', `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\nabc`],
+    [
+      'stalls in a large body',
+      `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE_BODY.length}\r\n\r\nabc`,
+    ],
     ['stalls in a small body', 'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nabc'],
     [
       'stalls in a form',
       'POST /v1/objects HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; ' +
         'boundary=b\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n--b\r\n',
     ],
-  ])('that %s is disconnected', async (_label, bytes) => {
+  ])('a client that %s is disconnected', async (_label, bytes) => {
     await fixture.stop();
     fixture = await HttpFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
     expect(await fixture.sendRaw(bytes)).toBe('');
     expect(fixture.node.puts).toEqual([]);
-    expect((await put('y', LARGE)).status).toBe(201);
+    expect((await put('y', LARGE_BODY)).status).toBe(201);
   });
 
-  test('that does not read the response is disconnected', async () => {
+  test('a client that does not read the response is disconnected', async () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
-    await put('x', LARGE);
+    await put('x', LARGE_BODY);
     const outcome = await fixture.node.objects.get({ name: 'x', consistency: 'linearizable', wantBody: true });
     if (outcome.kind !== 'found') throw new Error('Object not found');
     let isCanceled = false;
     fixture.node.nextGet = {
       ...outcome,
       record: { ...outcome.record, body: { ...outcome.record.body, size: 1e9 } },
-      open: () => ({ next: () => Promise.resolve(LARGE), cancel: () => (isCanceled = true) }),
+      open: () => ({ next: () => Promise.resolve(LARGE_BODY), cancel: () => (isCanceled = true) }),
     };
     const socket = net.connect(fixture.port, '127.0.0.1');
     socket.on('error', () => undefined);
     socket.pause();
     socket.write('GET /v1/objects/x HTTP/1.1\r\nHost: x\r\n\r\n');
-    await until(() => isCanceled);
+    await waitUntil(() => isCanceled);
     socket.destroy();
   });
 
-  test('that sends slowly but makes progress is served', async () => {
+  test('a slow upload succeeds as long as it makes progress', async () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ progress: { intervalMs: 100, sentBytesMin: 10, stalledChecksMax: 3 } });
     const socket = net.connect(fixture.port, '127.0.0.1');
@@ -283,9 +286,9 @@ test('memory use stays bounded during a 400 MiB upload and download', async () =
       duplex: 'half',
     } as unknown as RequestInit);
     expect(response.status).toBe(201);
-    await put('y', LARGE);
+    await put('y', LARGE_BODY);
     fixture.node.discardsBodies = false;
-    await put('y', LARGE);
+    await put('y', LARGE_BODY);
     const outcome = await fixture.node.objects.get({ name: 'y', consistency: 'linearizable', wantBody: true });
     if (outcome.kind !== 'found') throw new Error('Object not found');
     let producedBytes = 0;

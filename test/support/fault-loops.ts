@@ -25,7 +25,7 @@ export abstract class FaultLoops {
     this.#logEvent = logEvent;
   }
 
-  /** Runs until `end` is called, then clears all faults. */
+  /** Runs until the injector is stopped, then clears all faults. */
   abstract run(): Promise<void>;
 
   end(): void {
@@ -35,20 +35,20 @@ export abstract class FaultLoops {
   /**
    * Runs one loop.
    *
-   * @param isAwaited - Whether `runWhenHealthy` waits for this loop's active fault. Must be false for the loop that
-   *   calls it.
+   * @param isTracked - Whether `runWhenHealthy` waits for this loop's active fault to end. Must be false for a loop
+   *   that calls `runWhenHealthy`, which would otherwise deadlock.
    */
-  protected async runFaultLoop(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
+  protected async runFaultLoop(name: string, maxIntervalMs: number, fault: Fault, isTracked: boolean): Promise<void> {
     const random = this.#random.fork(name);
     for (;;) {
       await this.sleep(between(random, maxIntervalMs / 5, maxIntervalMs));
       while (this.#isSuspended && !this.#isStopped) await this.sleep(POLL_INTERVAL_MS);
       if (this.#isStopped) return;
-      if (isAwaited) this.#activeFaults += 1;
+      if (isTracked) this.#activeFaults += 1;
       try {
         await fault(random);
       } finally {
-        if (isAwaited) this.#activeFaults -= 1;
+        if (isTracked) this.#activeFaults -= 1;
       }
     }
   }
@@ -88,7 +88,7 @@ export abstract class FaultLoops {
     this.#logEvent(event);
   }
 
-  /** Returns early once `end` is called. */
+  /** Sleeps for `ms`, or until the injector is stopped. */
   protected async sleep(ms: number): Promise<void> {
     const deadline = performance.now() + ms;
     while (performance.now() < deadline && !this.#isStopped)

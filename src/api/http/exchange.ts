@@ -37,13 +37,14 @@ const HALF_CLOSED_MS = 5_000;
 /** A listing is charged for at least this many entries, because skipping delete markers can read a whole page. */
 const MIN_LISTING_ENTRIES = 100;
 
+/** Optional fields and headers of an error response, which is an RFC 9457 problem details document. */
 export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
   readonly headers?: readonly (readonly [string, string])[];
 };
 
 export class Exchange implements EvictableRequest {
   readonly #deps: ExchangeDeps;
-  readonly #startedAt: MonotonicMs;
+  readonly #receivedAt: MonotonicMs;
   readonly #route: Route;
   readonly #bytes = { received: 0, sent: 0 };
   /** When the client's half-close was first observed. */
@@ -51,10 +52,10 @@ export class Exchange implements EvictableRequest {
   #reservedBytes = 0;
   #accessCheckedAt: MonotonicMs;
   #hasAccess = Promise.resolve(true);
-  readonly #releases: (() => void)[] = [];
+  readonly #deferredReleases: (() => void)[] = [];
   /** The client ID against which response memory is charged. Set on admission. */
   client = '';
-  /** The fair-queuing key, set on admission: the user, or the client ID for an anonymous request. */
+  /** The fair-queuing key, set on admission. It identifies the user, or the client if the request is anonymous. */
   queueKey = '';
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
@@ -65,7 +66,7 @@ export class Exchange implements EvictableRequest {
   user: string | null = null;
   /** Security headers for the response, as alternating names and values. */
   browserHeaders: readonly string[] = BROWSER_HEADER_LIST;
-  /** When processing started. Null while the request is queued, during which its body is not read. */
+  /** When processing started, or null while the request is queued. The body of a queued request is not read. */
   startedAt: MonotonicMs | null;
 
   constructor(
@@ -83,9 +84,9 @@ export class Exchange implements EvictableRequest {
     this.requestId = request.requestId;
     this.audit = getAudit(request.req);
     this.#route = request.route;
-    this.#startedAt = deps.clock.monotonicNow();
-    this.startedAt = this.#startedAt;
-    this.#accessCheckedAt = this.#startedAt;
+    this.#receivedAt = deps.clock.monotonicNow();
+    this.startedAt = this.#receivedAt;
+    this.#accessCheckedAt = this.#receivedAt;
   }
 
   get metrics(): GatewayMetrics {
@@ -130,9 +131,9 @@ export class Exchange implements EvictableRequest {
   /**
    * Runs `list` once the node has memory for its entries.
    *
-   * @param entryCount - The maximum number of entries that `list` holds.
-   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while it waited, DHT_ERR_FORBIDDEN if its access was
-   * revoked meanwhile.
+   * @param entryCount - The maximum number of entries that `list` keeps in memory.
+   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while queued, DHT_ERR_FORBIDDEN if its access was
+   *   revoked meanwhile.
    */
   runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
     return this.#runQueued(this.#deps.listedEntries, Math.max(entryCount, MIN_LISTING_ENTRIES), list);
@@ -171,13 +172,13 @@ export class Exchange implements EvictableRequest {
     });
   }
 
-  /** Defers `release` until the handler has returned, which can be long after the client has disconnected. */
+  /** Defers a resource cleanup until the handler has returned, which can be long after the client disconnects. */
   deferRelease(release: () => void): void {
-    this.#releases.push(release);
+    this.#deferredReleases.push(release);
   }
 
   runDeferredReleases(): void {
-    for (const release of this.#releases.splice(0)) release();
+    for (const release of this.#deferredReleases.splice(0)) release();
   }
 
   /**
@@ -275,7 +276,7 @@ export class Exchange implements EvictableRequest {
       this.#route,
       this.req.method ?? '',
       status,
-      elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow()),
+      elapsedMs(this.#receivedAt, this.#deps.clock.monotonicNow()),
       this.#bytes,
     );
   }
@@ -288,13 +289,13 @@ export class Exchange implements EvictableRequest {
       this.metrics.recordQuorumFailure(this.#route, req.method ?? '');
     this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome });
     const body = encodeProblem(problem);
-    const isUnread = !req.complete && hasRequestBody(req);
+    const hasUnreadBody = !req.complete && hasRequestBody(req);
     if (shouldCloseConnection(req, code)) res.setHeader('connection', 'close');
     for (const [name, value] of headers) res.setHeader(name, value);
     for (const [name, value] of Object.entries(buildProblemHeaders(problem, body.length)))
       if (value !== undefined) res.setHeader(name, value);
     this.respond(ERRORS[code].status, null, body);
-    if (isUnread) discardBody(req);
+    if (hasUnreadBody) discardBody(req);
   }
 
   /** Rejects the request before the operation starts. Writes report the outcome "not-applied". */

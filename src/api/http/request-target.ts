@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 
 const ABSOLUTE_FORM = /^https?:\/\/([^/?#]*)/i;
-/** Truncates an unknown parameter name in error messages. */
+/** Error messages truncate an unknown parameter name to this length. */
 const MAX_ECHOED_LENGTH = 100;
 
 export interface RequestTarget {
@@ -15,8 +15,10 @@ export interface RequestTarget {
  */
 export function parseRequestTarget(url: string): RequestTarget {
   const originForm = url.startsWith('/') ? url : url.replace(ABSOLUTE_FORM, '');
-  const at = originForm.indexOf('?');
-  return at < 0 ? { path: originForm, query: '' } : { path: originForm.slice(0, at), query: originForm.slice(at + 1) };
+  const separatorIndex = originForm.indexOf('?');
+  return separatorIndex < 0
+    ? { path: originForm, query: '' }
+    : { path: originForm.slice(0, separatorIndex), query: originForm.slice(separatorIndex + 1) };
 }
 
 /** Returns the host and port of a request. An absolute-form target overrides Host ([RFC 9112] "Request Target"). */
@@ -24,10 +26,7 @@ export function getRequestHost({ url = '', headers }: Pick<IncomingMessage, 'url
   return ABSOLUTE_FORM.exec(url)?.[1] ?? headers.host ?? '';
 }
 
-/**
- * Whether the path belongs to the /v1 API. It cannot collide with a bucket, because "v1" is too short for a bucket
- * name.
- */
+/** Whether the path belongs to the /v1 API. No bucket can be named "v1", because the name is too short. */
 export function isApiPath(path: string): boolean {
   return /^\/v1(?:\/|$)/.test(path);
 }
@@ -48,8 +47,9 @@ export function checkUnknownParameters(query: string, validNames: readonly strin
 export function getRawQueryValue(query: string, name: string): string | null {
   if (query === '') return null;
   for (const part of query.split('&')) {
-    const at = part.indexOf('=');
-    if ((at < 0 ? part : part.slice(0, at)) === name) return at < 0 ? '' : part.slice(at + 1).replaceAll('+', '%20');
+    const separatorIndex = part.indexOf('=');
+    if ((separatorIndex < 0 ? part : part.slice(0, separatorIndex)) === name)
+      return separatorIndex < 0 ? '' : part.slice(separatorIndex + 1).replaceAll('+', '%20');
   }
   return null;
 }

@@ -18,7 +18,7 @@ const LIMITS = {
   console: { burst: 10, intervalMs: 5_000, maxDelayMs: 0 },
   cookie: { burst: 20, intervalMs: 1_000, maxDelayMs: 2_000 },
   token: { burst: 20, intervalMs: 1_000, maxDelayMs: 2_000 },
-  // Higher, because a proxy that rewrites some requests causes mismatches even with the correct secret.
+  // The limit is higher because a proxy that rewrites requests can invalidate correct signatures.
   signature: { burst: 100, intervalMs: 200, maxDelayMs: 2_000 },
 } as const;
 const MAX_BUCKETS = 10_000;
@@ -27,7 +27,7 @@ export type Mechanism = keyof typeof LIMITS;
 
 export interface Attempt {
   readonly mechanism: Mechanism;
-  /** An existing access key ID, or "" for an unknown one, so that made-up IDs cannot evict other token buckets. */
+  /** An existing access key ID. All unknown IDs map to "", so that made-up IDs cannot evict other token buckets. */
   readonly keyId: string;
   readonly isValid: boolean;
   /** The authenticated user, if several users share the token bucket. */
@@ -70,8 +70,8 @@ export class SignInThrottle {
     { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
   ): Promise<void> {
     const bucket = `${getClientKey(getRemoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
-    // The exemption is per user. Otherwise an attacker could sign in as one user to get an unthrottled guess at
-    // another.
+    // The exemption is per user. Otherwise an attacker could sign in as one user and then make an unthrottled guess at
+    // another user's secret.
     const exemption = `${bucket} ${user}`;
     if (isValid && this.#exemptions.get(req.socket) === exemption) return;
     if (!isValid) this.#exemptions.delete(req.socket);

@@ -5,7 +5,7 @@ import type { RequestInputs } from './operation-inputs.ts';
 import { findOperation } from './s3-operations.ts';
 import type { Address } from './s3-request.ts';
 
-/** Returns as much as can be parsed. The dispatcher reports the errors of a malformed request. */
+/** Extracts the audit log fields of an S3 request. For a malformed request, returns the fields parsed so far. */
 export function describeS3Request(
   method: string,
   parseAddress: () => Address,

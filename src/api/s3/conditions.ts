@@ -14,7 +14,7 @@ import { parseHttpDate } from '../http/http-date.ts';
 import { parseIsoDate } from './dates.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
 
-const NONE: WriteCondition = { kind: 'none' };
+const NO_CONDITION: WriteCondition = { kind: 'none' };
 
 /** Parses an ETag list. "*" matches any ETag. */
 function parseEtags(header: string): readonly string[] {
@@ -26,8 +26,8 @@ function parseEtags(header: string): readonly string[] {
   );
 }
 
-function matches(tags: readonly string[], record: LiveRecord): boolean {
-  return tags.includes('*') || tags.includes(getEtag(record));
+function matchesEtag(etagList: readonly string[], record: LiveRecord): boolean {
+  return etagList.includes('*') || etagList.includes(getEtag(record));
 }
 
 /**
@@ -48,16 +48,15 @@ export function parsePrecondition(request: S3Request): Precondition | null {
  * Builds the condition of a write. For If-Match, a missing object is reported as NoSuchKey, not PreconditionFailed.
  *
  * @param inherited - The precondition with which the multipart upload was created.
- * @returns `isMatchWanted`, a stored field name, is true for If-Match.
- * @throws S3Error InvalidRequest if the request's precondition differs from `inherited`, or as `parsePrecondition`
- *   does.
+ * @returns `isMatchWanted` (a stored field name) is true for If-Match and false otherwise.
+ * @throws S3Error InvalidRequest if the request's precondition differs from `inherited`; see also `parsePrecondition`.
  */
 export function parseWriteCondition(
   request: S3Request,
   inherited: Precondition | null = null,
 ): { readonly condition: WriteCondition; readonly isMatchWanted: boolean } {
   const precondition = parsePrecondition(request) ?? inherited;
-  if (precondition === null) return { condition: NONE, isMatchWanted: false };
+  if (precondition === null) return { condition: NO_CONDITION, isMatchWanted: false };
   const { etags, isMatchWanted } = precondition;
   if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isMatchWanted))
     throw new S3Error('InvalidRequest', 'The precondition differs from that of CreateMultipartUpload.');
@@ -65,18 +64,20 @@ export function parseWriteCondition(
 }
 
 export function createEtagCondition(header: string, mustMatch: boolean): WriteCondition {
-  const tags = parseEtags(header);
-  if (tags.includes('*')) return { kind: mustMatch ? 'present' : 'absent' };
+  const etagList = parseEtags(header);
+  if (etagList.includes('*')) return { kind: mustMatch ? 'present' : 'absent' };
   return {
     kind: 'judged',
-    id: `${mustMatch ? 'if-match' : 'if-none-match'} ${tags.join()}`,
+    id: `${mustMatch ? 'if-match' : 'if-none-match'} ${etagList.join()}`,
     holds: (current: ObjectRecord | null) =>
-      current?.kind === 'object' && !isDeleteMarker(current) ? matches(tags, current) === mustMatch : !mustMatch,
+      current?.kind === 'object' && !isDeleteMarker(current)
+        ? matchesEtag(etagList, current) === mustMatch
+        : !mustMatch,
   };
 }
 
 /**
- * Returns the condition of a delete: on ETag, modification time and size.
+ * Builds the condition of a delete from the expected ETag, modification time and size.
  *
  * @param header - Returns the value of a DeleteObject header, or null if it is absent.
  * @throws S3Error InvalidArgument.
@@ -85,9 +86,9 @@ export function parseDeleteCondition(header: (name: string) => string | null): W
   const etag = header('if-match');
   const date = header('x-amz-if-match-last-modified-time');
   const size = header('x-amz-if-match-size');
-  if (etag === null && date === null && size === null) return NONE;
-  const tags = etag === null ? null : parseEtags(etag);
-  const seconds = date === null ? null : Math.floor(parseConditionDate('LastModifiedTime', date) / 1000);
+  if (etag === null && date === null && size === null) return NO_CONDITION;
+  const etagList = etag === null ? null : parseEtags(etag);
+  const modifiedTime = date === null ? null : Math.floor(parseConditionDate('LastModifiedTime', date) / 1000);
   if (size !== null && !/^\d{1,15}$/.test(size)) throw invalidArgument('Size', size, 'The size must be an integer.');
   return {
     kind: 'judged',
@@ -96,8 +97,8 @@ export function parseDeleteCondition(header: (name: string) => string | null): W
       current?.kind === 'object' &&
       // A delete marker has no ETag, so it matches only "*".
       (!isDeleteMarker(current) || etag === '*') &&
-      (tags === null || matches(tags, current)) &&
-      (seconds === null || Math.floor(modifiedMs(current) / 1000) === seconds) &&
+      (etagList === null || matchesEtag(etagList, current)) &&
+      (modifiedTime === null || Math.floor(modifiedMs(current) / 1000) === modifiedTime) &&
       (size === null || getObjectSize(current) === Number(size)),
   };
 }
@@ -109,8 +110,8 @@ function parseConditionDate(name: string, text: string): number {
 }
 
 /**
- * Returns whether the Range header applies: If-Range is absent or identifies this version. A date identifies no
- * version, because two can be written in the same second. Source: [RFC 9110] "If-Range".
+ * Returns whether the Range header applies, which requires If-Range to be absent or to match the ETag. A date never
+ * matches, because two versions can be written in the same second. Source: [RFC 9110] "If-Range".
  */
 export function isRangeApplicable(request: S3Request, record: LiveRecord): boolean {
   const validator = request.header('if-range');
@@ -122,7 +123,7 @@ export type ReadConditionResult = 'proceed' | 'not-modified' | 'failed';
 /**
  * Evaluates the preconditions of a read.
  *
- * @param prefix - "x-amz-copy-source-" to evaluate those of a copy source.
+ * @param prefix - The header name prefix: "x-amz-copy-source-" for the source of a copy.
  */
 export function evaluateReadConditions(request: S3Request, record: LiveRecord, prefix = ''): ReadConditionResult {
   const header = (name: string): string | null => request.header(prefix + name);
@@ -134,14 +135,14 @@ export function evaluateReadConditions(request: S3Request, record: LiveRecord, p
   };
   // An If-Modified-Since date in the future is ignored.
   const now = request.exchange.wallNow();
-  const seconds = Math.floor(modifiedMs(record) / 1000) * 1000;
+  const modifiedTime = Math.floor(modifiedMs(record) / 1000) * 1000;
   const ifMatch = header('if-match');
   const unmodifiedSince = date('if-unmodified-since');
   if (ifMatch !== null) {
-    if (!matches(parseEtags(ifMatch), record)) return 'failed';
-  } else if (unmodifiedSince !== null && seconds > unmodifiedSince) return 'failed';
+    if (!matchesEtag(parseEtags(ifMatch), record)) return 'failed';
+  } else if (unmodifiedSince !== null && modifiedTime > unmodifiedSince) return 'failed';
   const ifNoneMatch = header('if-none-match');
   const modifiedSince = date('if-modified-since');
-  if (ifNoneMatch !== null) return matches(parseEtags(ifNoneMatch), record) ? 'not-modified' : 'proceed';
-  return modifiedSince !== null && modifiedSince <= now && seconds <= modifiedSince ? 'not-modified' : 'proceed';
+  if (ifNoneMatch !== null) return matchesEtag(parseEtags(ifNoneMatch), record) ? 'not-modified' : 'proceed';
+  return modifiedSince !== null && modifiedSince <= now && modifiedTime <= modifiedSince ? 'not-modified' : 'proceed';
 }

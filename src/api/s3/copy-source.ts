@@ -45,7 +45,7 @@ export function parseCopySource(header: string): { name: string; key: string; ve
 /**
  * Rejects a copy request that has a body or a checksum value, neither of which would be used.
  *
- * @throws S3Error UnexpectedContent, InvalidRequest, or as `S3Request.body` does for a chunked body.
+ * @throws S3Error UnexpectedContent, InvalidRequest, or an error from reading a chunked body.
  */
 export async function rejectCopyPayload(request: S3Request): Promise<void> {
   // The copy operations do not declare these headers, so `request.header` omits them.
@@ -148,7 +148,7 @@ export async function storeCopy(
     cancel: () => reader.cancel(),
   };
   const write = { ...headers, source, expectedSize: range.length, verify: () => null, deriveMeta };
-  // A rejected write does not close the reader, which would leak its share of the node's read-ahead memory.
+  // A rejected write leaves the reader open. Cancel the reader to free its read-ahead buffers.
   const outcome = await store({ kind: 'stream', write }).finally(() => reader.cancel());
   return { outcome, etag, checksum };
 }

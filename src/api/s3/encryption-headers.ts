@@ -17,15 +17,15 @@ const SSE_HEADER = 'x-amz-server-side-encryption';
 const SSE_C_PREFIX = `${SSE_HEADER}-customer`;
 const COPY_SOURCE_SSE_C_PREFIX = 'x-amz-copy-source-server-side-encryption-customer';
 const ALGORITHM = 'AES256';
-/** There is no external KMS. Any key ID is accepted, and its key is derived from the cluster secret. */
+/** There is no external KMS. Any key ID is accepted, and the encryption key is derived from the cluster secret. */
 export const KMS_ALGORITHM = 'aws:kms';
 const KMS_KEY_ID_HEADER = `${SSE_HEADER}-aws-kms-key-id`;
 const DEFAULT_KMS_KEY_ID = 'aws/s3';
 
 /**
- * Returns a KMS key ID, or the default one if `text` is empty.
+ * Returns a KMS key ID, or the default ID if `text` is empty.
  *
- * @throws S3Error InvalidArgument if it could not be returned in a response header.
+ * @throws S3Error InvalidArgument if the ID is too long or is not valid in a response header.
  */
 export function parseKmsKeyId(text: string): string {
   if (/^[\x21-\x7e]{0,2048}$/.test(text)) return text === '' ? DEFAULT_KMS_KEY_ID : text;
@@ -74,9 +74,9 @@ export async function createObjectCipher(
   authz: Authorization,
   bucket: Bucket,
 ): Promise<BodyCipher | null> {
-  const customer = parseCustomerKey(request);
+  const customerKey = parseCustomerKey(request);
   const sseAlgorithm = request.header(SSE_HEADER);
-  if (customer !== null && sseAlgorithm !== null)
+  if (customerKey !== null && sseAlgorithm !== null)
     throw new S3Error(
       'InvalidArgument',
       'Server Side Encryption with Customer provided key is incompatible with the encryption method specified',
@@ -87,7 +87,7 @@ export async function createObjectCipher(
   if (sseAlgorithm !== KMS_ALGORITHM && keyName !== null && keyName !== '')
     throw new S3Error('InvalidArgument', 'A KMS key ID requires x-amz-server-side-encryption: aws:kms.');
   const keySource =
-    customer ??
+    customerKey ??
     (sseAlgorithm === null
       ? bucket.encryption
       : { keyName: sseAlgorithm === KMS_ALGORITHM ? parseKmsKeyId(keyName ?? '') : null });

@@ -13,23 +13,23 @@ export async function findUser({ service }: S3Request, nameOrId: string): Promis
 }
 
 /**
- * Binds the user names in a new policy to canonical IDs. A deleted user named in the current policy stays valid, so
- * that a policy can be read, edited and written back.
+ * Maps the user names in a new policy to canonical IDs. A deleted user is still accepted if the current policy names
+ * that user, so that a policy can be read, edited and written back.
  *
- * @throws S3Error MalformedPolicy if a principal does not exist, or if a Deny names an administrator.
+ * @throws S3Error MalformedPolicy if a principal does not exist, or if a Deny statement names an administrator.
  */
 export async function resolvePrincipals(request: S3Request, policy: Policy, bucket: Bucket): Promise<PrincipalIds> {
-  const denied = listNamedPrincipals(policy.filter(({ isDeny }) => isDeny));
-  const bound = new Map(bucket.policyPrincipalIds);
-  const current = listNamedPrincipals(bucket.access.policy ?? []);
+  const deniedNames = listNamedPrincipals(policy.filter(({ isDeny }) => isDeny));
+  const existingIds = new Map(bucket.policyPrincipalIds);
+  const currentNames = listNamedPrincipals(bucket.access.policy ?? []);
   const ids: [string, string][] = [];
   for (const name of listNamedPrincipals(policy)) {
     const user = await findUser(request, name);
-    if (user === null && !bound.has(name) && !current.has(name))
+    if (user === null && !existingIds.has(name) && !currentNames.has(name))
       throw new S3Error('MalformedPolicy', `Invalid principal in policy: user "${name}" does not exist.`);
-    if (user !== null && isAdmin(user) && denied.has(name))
+    if (user !== null && isAdmin(user) && deniedNames.has(name))
       throw new S3Error('MalformedPolicy', `Cannot deny "${name}": bucket policies do not apply to administrators.`);
-    const id = user === null ? bound.get(name) : user.id;
+    const id = user === null ? existingIds.get(name) : user.id;
     if (id !== undefined) ids.push([name, id]);
   }
   return ids;

@@ -1,7 +1,7 @@
 /**
- * The canary's persistent state: one "slot" per test object, and cumulative violation counts. It is stored in the
- * cluster under test and saved before every write, so after a restart the last write is treated as having an unknown
- * outcome.
+ * The canary's persistent state: one entry ("slot") per test object, and cumulative violation counts. The state is
+ * stored in the cluster under test and saved before every write. After a restart, the canary treats the outcome of its
+ * last write as unknown.
  *
  * The JSON field names are part of the stored format.
  */
@@ -20,7 +20,7 @@ export interface Findings {
 export interface KnownVersion {
   /** The S3 version ID. */
   readonly id: string;
-  /** The version number in its body; ABSENT for a delete marker. */
+  /** The canary's own version number, which is embedded in the object body. ABSENT for a delete marker. */
   readonly version: number;
 }
 
@@ -45,8 +45,7 @@ export interface CanaryState {
   readonly run: string;
   readonly findings: Findings;
   /**
-   * The objects written through the /v1 API. Each API has its own objects, so that switching APIs reports no false
-   * loss.
+   * The objects written through the /v1 API. S3 has separate objects, so switching APIs is not reported as data loss.
    */
   readonly slots: readonly SlotState[];
   readonly s3: { readonly bucket: string; readonly slots: readonly SlotState[] } | null;
@@ -56,13 +55,13 @@ export const NO_FINDINGS: Findings = { lost: 0, stale: 0, corrupt: 0, resurrecte
 export const NO_VERSIONS: VersionHistory = { live: [], deleted: null };
 export const NEW_SLOT: SlotState = { generation: 0, expectation: INITIAL_EXPECTATION, history: NO_VERSIONS };
 
-const FORMAT = 1;
+const FORMAT_VERSION = 1;
 
 export function getStateKey(prefix: string): string {
   return `${prefix}state`;
 }
 
-/** Returns the slot of a key of the form PREFIX INDEX[.GENERATION]; null for any other key. */
+/** Returns the slot index from a key of the form `<prefix><index>[.<generation>]`, or null for any other key. */
 export function parseSlotIndex(key: string, prefix: string): number | null {
   const index = key.startsWith(prefix) ? /^(\d+)(?:\.\d+)?$/.exec(key.slice(prefix.length))?.[1] : undefined;
   return index === undefined ? null : Number(index);
@@ -70,7 +69,7 @@ export function parseSlotIndex(key: string, prefix: string): number | null {
 
 export function serializeState({ seed, run, findings, slots, s3 }: CanaryState): string {
   return JSON.stringify({
-    format: FORMAT,
+    format: FORMAT_VERSION,
     seed,
     run,
     findings,
@@ -80,21 +79,21 @@ export function serializeState({ seed, run, findings, slots, s3 }: CanaryState):
 }
 
 function encodeSlot({ generation, expectation: { confirmed, next, pending }, history }: SlotState): readonly unknown[] {
-  const register = [generation, confirmed, next, pending.map(({ result, replaces }) => [result, replaces])];
+  const fields = [generation, confirmed, next, pending.map(({ result, replaces }) => [result, replaces])];
   const { live, deleted } = history;
-  return live.length === 0 && deleted === null ? register : [...register, live.map((v) => [v.id, v.version]), deleted];
+  return live.length === 0 && deleted === null ? fields : [...fields, live.map((v) => [v.id, v.version]), deleted];
 }
 
-const count = z.int().nonnegative();
+const countSchema = z.int().nonnegative();
 
-/** The inverse of `encodeSlot`. Pending anomalies are not stored, so their confirmation restarts. */
+/** The inverse of `encodeSlot`. An anomalous read is not stored, so the canary must detect it again after a restart. */
 const slotSchema = z
   .tuple([
-    count,
-    count.nullable(),
-    count,
-    z.array(z.tuple([count, count])),
-    z.array(z.tuple([z.string(), count])).optional(),
+    countSchema,
+    countSchema.nullable(),
+    countSchema,
+    z.array(z.tuple([countSchema, countSchema])),
+    z.array(z.tuple([z.string(), countSchema])).optional(),
     z.string().nullable().optional(),
   ])
   .transform(([generation, confirmed, next, pending, live = [], deleted = null]): SlotState => ({
@@ -109,10 +108,16 @@ const slotSchema = z
   }));
 
 const stateSchema = z.object({
-  format: z.literal(FORMAT),
+  format: z.literal(FORMAT_VERSION),
   seed: z.string().regex(/^[0-9a-f]{1,64}$/),
   run: z.string(),
-  findings: z.object({ lost: count, stale: count, corrupt: count, resurrected: count, unexpected: count }),
+  findings: z.object({
+    lost: countSchema,
+    stale: countSchema,
+    corrupt: countSchema,
+    resurrected: countSchema,
+    unexpected: countSchema,
+  }),
   slots: z.array(slotSchema),
   s3: z.object({ bucket: z.string(), slots: z.array(slotSchema) }).optional(),
 });

@@ -82,7 +82,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
       getOutHelpWidth: () => deps.terminal.columns,
     });
   const printHelp = (text: string): void => {
-    // Commander would print the general help for `dht UNKNOWN --help` and succeed.
+    // Without this check, Commander would print the general help for `dht UNKNOWN --help` and exit with 0.
     const [name = 'help'] = program.args;
     if (name !== 'help' && !name.startsWith('-') && !program.commands.some((command) => command.name() === name))
       throw createUsageError(`unknown command '${name}'`);
@@ -91,7 +91,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   // Commander fills in this object during parsing, before any action runs.
   const context: CommandContext = { deps, options, flags: program.opts<GlobalFlags>() };
 
-  // main.ts handles `dht node`. This entry provides its help and rejects global flags before it.
+  // main.ts handles `dht node`. This entry only provides the help text and rejects `dht FLAGS node`.
   program
     .commandsGroup('Nodes:')
     .command('node [settings...]')

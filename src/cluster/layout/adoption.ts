@@ -1,12 +1,13 @@
 /**
  * Determines which registers (per-key Paxos state) a node must discard when it adopts a newer cluster layout.
  *
- * If the node stopped replicating a token range in some layout that it missed, the other replicas may have chosen
- * values without it. Its earlier promises and values for that range must not count toward a quorum again. To detect
- * this, each range has a `since` map, which gives the epoch in which each node most recently became a replica.
+ * A node can miss intermediate layouts. If one of them excluded the node from a token range, the other replicas may
+ * have chosen values in the meantime. The node's earlier promises and values for that range must then not count toward
+ * a quorum. To detect this case, each range has a `since` map, which gives the epoch in which each node most recently
+ * became a replica.
  *
- * The discard must be durable no later than the layout. Object bodies may remain as a cache.
- * Source: protocol L10, R14.
+ * The discard must reach the disk before or together with the new layout. Object bodies may remain as a cache. Source:
+ * protocol L10, R14.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -16,8 +17,8 @@ import { filterRanges } from '../ring/replicated-ranges.ts';
 
 export interface AdoptionPlan {
   /**
-   * Token ranges whose registers are discarded. The watermark of an index bucket is cleared only if they cover all of
-   * it.
+   * Token ranges whose registers are discarded. An index bucket's watermark (the highest ballot of a purged tombstone)
+   * is cleared only if these ranges cover the whole bucket.
    */
   readonly discards: readonly TokenRange[];
 }
@@ -28,7 +29,7 @@ export function planAdoption(current: Layout | null, next: Layout, self: NodeId)
   return { discards: filterRanges(next, (_sets, i) => (next.ranges[i]?.since.get(self) ?? 0) > currentEpoch) };
 }
 
-/** Whether `incoming` supersedes `current`. */
+/** Whether `incoming` supersedes `current`, either as a later layout or as the result of disaster recovery. */
 export function isNewerLayout(incoming: Layout, current: Layout | null): boolean {
   if (current === null) return true;
   const lineage = compareLineage(incoming, current);

@@ -1,18 +1,13 @@
 /**
  * Direct failure detection for the neighbors that this node pings.
  *
- * Each monitored node is pinged once per period. After two consecutive misses, other nodes probe it indirectly. After
- * three, this node treats it as unreachable. If an indirect probe succeeds, only the link is faulty and nothing is
- * gossiped. Otherwise the monitored node becomes a suspect.
+ * Each target is pinged once per period. After two consecutive misses, other nodes probe the target indirectly. After
+ * three, this node treats the target as unreachable. If an indirect probe succeeds, only the link is faulty and nothing
+ * is gossiped. Otherwise the target becomes a suspect.
  *
- * ```
- *   up --miss--> 1 miss --miss--> 2 misses, probe --miss--> unconfirmed --probes fail----> unresponsive
- *    ^                                                           |-------probe succeeds--> indirectly-reachable
- *    +----------------------- ack, from any state ---------------+
- * ```
- * This class does no I/O: the caller sends pings and reports the results. Pings in flight during a local stall are
- * ignored. Cost: O(1) per event and O(monitored nodes) per tick, typically three.
- * Source: [SWIM] "SWIM Failure Detector".
+ * This class does no I/O: the caller sends pings and reports the results. Pings that were in flight while this process
+ * was stalled are ignored. Cost: O(1) per event and O(targets) per tick; there are typically three targets. Source:
+ * [SWIM] "SWIM Failure Detector".
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -46,8 +41,8 @@ interface TargetState {
 export class PingDetector {
   readonly #options: PingDetectorOptions;
   readonly #targets = new Map<NodeId, TargetState>();
-  /** Time of the last local stall. Misses of earlier pings are ignored. */
-  #validFrom: MonotonicMs | null = null;
+  /** When this process last stalled. A missed ping that was sent before that time is not counted. */
+  #lastStallAt: MonotonicMs | null = null;
 
   constructor(options: PingDetectorOptions) {
     this.#options = options;
@@ -69,17 +64,17 @@ export class PingDetector {
    * through its period is pinged too, so that an idle process wakes up less often.
    */
   takeDue(now: MonotonicMs): readonly NodeId[] {
-    const sinceMs = ({ lastPingAt }: TargetState): number =>
+    const getMsSinceLastPing = ({ lastPingAt }: TargetState): number =>
       lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now);
-    const idle = [...this.#targets].filter(([, target]) => !target.isPingInFlight);
+    const idleTargets = [...this.#targets].filter(([, target]) => !target.isPingInFlight);
     const { periodMs } = this.#options;
-    if (!idle.some(([, target]) => sinceMs(target) >= periodMs - TIMER_SLACK_MS)) return [];
-    const due = idle.filter(([, target]) => sinceMs(target) >= periodMs / 2);
-    for (const [, target] of due) {
+    if (!idleTargets.some(([, target]) => getMsSinceLastPing(target) >= periodMs - TIMER_SLACK_MS)) return [];
+    const dueTargets = idleTargets.filter(([, target]) => getMsSinceLastPing(target) >= periodMs / 2);
+    for (const [, target] of dueTargets) {
       target.lastPingAt = now;
       target.isPingInFlight = true;
     }
-    return due.map(([id]) => id);
+    return dueTargets.map(([id]) => id);
   }
 
   /** Milliseconds until the next ping is due. */
@@ -104,7 +99,7 @@ export class PingDetector {
     const target = this.#targets.get(id);
     if (target === undefined || target.lastPingAt !== sentAt) return null;
     target.isPingInFlight = false;
-    if (this.#validFrom !== null && sentAt < this.#validFrom) return null;
+    if (this.#lastStallAt !== null && sentAt < this.#lastStallAt) return null;
     target.misses += 1;
     const extraMisses = target.misses - this.#options.probeAfterMisses;
     if (extraMisses < 0 || extraMisses % this.#options.missesMax !== 0) return null;
@@ -128,8 +123,8 @@ export class PingDetector {
   }
 
   /**
-   * Discards indirect probe failures after the node refutes a suspicion. It stays locally unreachable until it acks a
-   * ping, and is suspected again only if new probes fail.
+   * Discards indirect probe failures after the target refutes a suspicion. The target still counts as unreachable until
+   * it acks a ping, and it is suspected again only if new probes fail.
    */
   recordRefutation(id: NodeId): void {
     const target = this.#targets.get(id);
@@ -140,7 +135,7 @@ export class PingDetector {
 
   /** Invalidates the pings in flight after a local stall. */
   recordStall(now: MonotonicMs): void {
-    this.#validFrom = now;
+    this.#lastStallAt = now;
   }
 
   getStatus(id: NodeId): PingStatus {

@@ -1,12 +1,13 @@
 /**
- * Collects pending membership changes and decides when to propose a new layout.
+ * Collects pending membership changes and decides when to propose a new cluster layout.
  *
- * The live voter with the lowest ID is the leader and proposes immediately. Any other voter takes over after a jittered
- * delay, so a stuck leader cannot block progress. Changes that arrive during a rebalance are batched into the next one.
- * Members that stay down for outAfterMs are removed automatically (layout/automatic-removal.ts).
+ * Layouts are chosen by Paxos among a subset of the members, the voters. The live voter with the lowest ID is the
+ * leader and proposes immediately. Any other voter takes over after a jittered delay, so a stuck leader cannot block
+ * progress. Changes that arrive during a rebalance are batched into the next rebalance. Members that stay down for too
+ * long are removed automatically (layout/automatic-removal.ts).
  *
- * Nothing here is persisted: nodes repeat their join requests, leave requests and catch-up reports.
- * Source: protocol L2, L4, L5, L6.
+ * Nothing here is persisted: nodes repeat their join requests, leave requests and catch-up reports. Source: protocol
+ * L2, L4, L5, L6.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -41,8 +42,8 @@ import type { MembershipTimes } from './membership-options.ts';
 /** Join requests beyond this limit are not queued, and their senders retry. */
 const MAX_PENDING_JOINS = 100;
 /**
- * Maximum token ranges in one catch-up report, which lists the ranges that a node has finished streaming. A frame
- * header has room for over 8,000.
+ * Maximum token ranges in one catch-up report, which lists the ranges that a node has finished streaming. The limit
+ * keeps a report below half of the maximum RPC frame header size.
  */
 const MAX_RANGES_PER_REPORT = 4_000;
 /** Delay before replanning an infeasible change, because planning is expensive. */
@@ -73,16 +74,16 @@ export class LayoutLeader {
   readonly #joins = new Map<NodeId, PendingJoin>();
   /** Time of the latest request from each leaving node. */
   readonly #leaves = new Map<NodeId, MonotonicMs>();
-  readonly #caughtUp = new Map<NodeId, Set<Position>>();
+  readonly #caughtUpRangeEnds = new Map<NodeId, Set<Position>>();
   #caughtUpSince: MonotonicMs | null = null;
   /** When this node takes over if the leader has not completed the pending work. */
   #takeoverAt: MonotonicMs | null = null;
   #nextPlanAt: MonotonicMs | null = null;
-  #reportAt: MonotonicMs | null = null;
+  #nextReportAt: MonotonicMs | null = null;
 
   constructor(deps: LayoutLeaderDeps, caughtUp: ReadonlySet<Position>) {
     this.#deps = deps;
-    if (caughtUp.size > 0) this.#caughtUp.set(deps.self.nodeId, new Set(caughtUp));
+    if (caughtUp.size > 0) this.#caughtUpRangeEnds.set(deps.self.nodeId, new Set(caughtUp));
   }
 
   /** Whether no joins or leaves are pending. */
@@ -152,8 +153,8 @@ export class LayoutLeader {
   }
 
   /**
-   * Removes the named members if they are down. They are orphans: the orchestrator has scaled down and will not restart
-   * them. The caller repeats the call until they are gone.
+   * Removes the named members if they are down. These members are orphans: the orchestrator has scaled down and will
+   * not restart them. Call this repeatedly until the members are gone.
    */
   removeOrphans(names: readonly string[], now: MonotonicMs): void {
     const { exchange, layoutState, table } = this.#deps;
@@ -171,9 +172,7 @@ export class LayoutLeader {
     }
   }
 
-  /**
-   * Requests a leave on behalf of a member, whether it is up or down. The caller repeats the call until it has left.
-   */
+  /** Requests a leave on behalf of a member that may be up or down. Call this repeatedly until the member has left. */
   remove(nodeId: NodeId, now: MonotonicMs): void {
     const {
       layoutState: { layout },
@@ -203,7 +202,7 @@ export class LayoutLeader {
   /** Records the token ranges that this node has finished streaming and reports them to the voters. */
   onLocalCaughtUp(epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
     this.#recordCaughtUp(this.#deps.self.nodeId, epoch, rangeEnds, now);
-    this.#report(now);
+    this.#sendCatchUpReport(now);
   }
 
   #recordCaughtUp(nodeId: NodeId, epoch: Epoch, rangeEnds: readonly Position[], now: MonotonicMs): void {
@@ -215,16 +214,16 @@ export class LayoutLeader {
       findMember(layout, nodeId) === undefined
     )
       return;
-    const ends = this.#caughtUp.get(nodeId) ?? new Set<Position>();
-    this.#caughtUp.set(nodeId, ends);
+    const ends = this.#caughtUpRangeEnds.get(nodeId) ?? new Set<Position>();
+    this.#caughtUpRangeEnds.set(nodeId, ends);
     for (const end of rangeEnds) ends.add(end);
     this.#nextPlanAt = now;
   }
 
-  #report(now: MonotonicMs): void {
+  #sendCatchUpReport(now: MonotonicMs): void {
     const { exchange, layoutState, self, times } = this.#deps;
-    this.#reportAt = plusMs(now, times.progressReportIntervalMs);
-    const ends = [...(this.#caughtUp.get(self.nodeId) ?? [])];
+    this.#nextReportAt = plusMs(now, times.progressReportIntervalMs);
+    const ends = [...(this.#caughtUpRangeEnds.get(self.nodeId) ?? [])];
     if (layoutState.layout === null || layoutState.layout.phase === 'stable' || ends.length === 0) return;
     for (const voter of this.#getOtherVoters(layoutState.layout)) {
       for (let i = 0; i < ends.length; i += MAX_RANGES_PER_REPORT) {
@@ -243,7 +242,7 @@ export class LayoutLeader {
 
   onLayoutChanged(layout: Layout | null): void {
     const { rules } = this.#deps;
-    if (rules.catchUpResetsOnNewEpoch) this.#caughtUp.clear();
+    if (rules.catchUpResetsOnNewEpoch) this.#caughtUpRangeEnds.clear();
     this.#caughtUpSince = null;
     this.#takeoverAt = null;
     this.#nextPlanAt = null;
@@ -253,7 +252,8 @@ export class LayoutLeader {
       return;
     }
     if (!rules.rebalanceWaitsForCatchUp)
-      for (const { nodeId } of layout.members) this.#caughtUp.set(nodeId, new Set(layout.ranges.map(({ end }) => end)));
+      for (const { nodeId } of layout.members)
+        this.#caughtUpRangeEnds.set(nodeId, new Set(layout.ranges.map(({ end }) => end)));
     for (const nodeId of this.#joins.keys()) if (findMember(layout, nodeId) !== undefined) this.#joins.delete(nodeId);
     for (const nodeId of this.#leaves.keys()) {
       const member = findMember(layout, nodeId);
@@ -268,7 +268,7 @@ export class LayoutLeader {
 
   tick(now: MonotonicMs): void {
     this.#expirePending(now);
-    if (this.#reportAt === null || isAtOrAfter(now, this.#reportAt)) this.#report(now);
+    if (this.#nextReportAt === null || isAtOrAfter(now, this.#nextReportAt)) this.#sendCatchUpReport(now);
     this.maybePropose(now);
   }
 
@@ -303,7 +303,10 @@ export class LayoutLeader {
   }
 
   #updateProgress(layout: Layout, now: MonotonicMs): void {
-    if (getRebalanceProgress(layout, { live: this.#getLiveNodes(layout), caughtUp: this.#caughtUp }) === 'waiting')
+    if (
+      getRebalanceProgress(layout, { live: this.#getLiveNodes(layout), caughtUp: this.#caughtUpRangeEnds }) ===
+      'waiting'
+    )
       this.#caughtUpSince = null;
     else this.#caughtUpSince ??= now;
   }
@@ -316,7 +319,7 @@ export class LayoutLeader {
       removals,
       live: this.#getLiveNodes(layout),
       seen: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
-      caughtUp: this.#caughtUp,
+      caughtUp: this.#caughtUpRangeEnds,
       layoutAgeMs: elapsedMs(layoutState.adoptedAt, now),
       caughtUpForMs: this.#caughtUpSince === null ? 0 : elapsedMs(this.#caughtUpSince, now),
     };

@@ -2,8 +2,8 @@
  * Maps ring positions to replica sets. Every operation does this lookup, so an index is built once per layout. A lookup
  * is a binary search and does not allocate.
  *
- * A range is moving only if a rebalance changes the members of its replica set. A change of order alone needs no data
- * transfer and no joint quorum.
+ * A token range is "moving" if a rebalance changes the members of its replica set. Reordering the same members needs no
+ * data transfer and no joint quorum.
  */
 import { must } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -14,7 +14,7 @@ import type { Position } from '../../common/domain/ring-position.ts';
 export interface ReplicaSets {
   readonly from: Position;
   readonly end: Position;
-  /** The replicas until the rebalance completes, in preference order. */
+  /** The replicas before the rebalance, in preference order. */
   readonly old: readonly NodeId[];
   /** The replicas after the rebalance. */
   readonly new: readonly NodeId[];

@@ -5,11 +5,11 @@ import { clockwiseDistance, ringSize } from '../../common/domain/ring-position.t
 import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
 export interface RingShare {
-  /** Fraction for which the member is first in the preference list. Sums to 1 over all members. */
+  /** Fraction for which the member is the primary replica. Sums to 1 over all members. */
   readonly ownedShare: number;
   /**
-   * Fraction that the member replicates, before or after any rebalance in progress. Sums to the replication factor in a
-   * stable layout.
+   * Fraction that the member replicates; `heldShare` is the status API's field name. During a rebalance, it includes
+   * both outgoing and incoming ranges. Otherwise it sums to the replication factor over all members.
    */
   readonly heldShare: number;
 }

@@ -1,8 +1,8 @@
 /**
  * The sorted tokens of a set of members, used to compute preference lists.
  *
- * Two members can have the same first token if the ring has few positions. Ties are ordered by nodeId, which leaves the
- * later token an empty range. Members are indexed in nodeId order so that lookups need no string comparisons.
+ * On a small ring, the tokens of two members can collide. Such ties are ordered by nodeId, so the later token owns an
+ * empty range. Members are indexed in nodeId order so that lookups need no string comparisons.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';

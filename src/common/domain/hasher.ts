@@ -1,19 +1,18 @@
 /**
  * Hashes strings to positions on the ring. A position is the SHA-256 as a big-endian integer mod 2^keyBits, so it can
- * be checked with `sha256sum`. Two object names can share a position, so the index key (ObjectKey) adds 112 more bits
- * of the same hash. `hasher` is the name that the Chord API uses for the hash function.
+ * be checked with `sha256sum`. Two object names can share a position, so the storage index key (ObjectKey) appends 112
+ * more bits of the same hash. `hasher` is the name that the Chord API uses for the hash function.
  *
- * Cost: one SHA-256 of a short string, about 1 microsecond.
- * Source: [Chord] "Consistent Hashing".
+ * Cost: one SHA-256 of a short string, about 1 microsecond. Source: [Chord] "Consistent Hashing".
  */
 import { hash } from 'node:crypto';
 import type { NodeAddress } from './node-address.ts';
 import { MAX_KEY_BITS, alignPosition, getKeyPosition, type ObjectKey, type Position } from './ring-position.ts';
 
-/** Hex digits in the last 48 bits of the hash. */
+/** Length of an ObjectKey's position prefix (48 bits), in hex digits. */
 const POSITION_DIGITS = MAX_KEY_BITS / 4;
-/** Hex digits of the 14 bytes of the hash in an ObjectKey. */
-const IDENTITY_DIGITS = 28;
+/** Length of an ObjectKey's hash suffix (112 bits), in hex digits. */
+const SUFFIX_DIGITS = 28;
 
 /** SHA-256 of the text's UTF-8 bytes, as a big-endian integer, mod 2^keyBits. */
 export function hasher(text: string, keyBits: number): Position {
@@ -63,7 +62,7 @@ export function computeObjectKey(name: string, keyBits: number): ObjectKey {
     keyBits === MAX_KEY_BITS
       ? digest.slice(-POSITION_DIGITS)
       : alignPosition(digestToPosition(digest, keyBits), keyBits).toString(16).padStart(POSITION_DIGITS, '0');
-  return (prefix + digest.slice(0, IDENTITY_DIGITS)) as ObjectKey;
+  return (prefix + digest.slice(0, SUFFIX_DIGITS)) as ObjectKey;
 }
 
 /** 2^keyBits divides 2^48, so the last 48 bits of the hash give the same remainder as the full hash. */

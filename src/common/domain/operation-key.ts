@@ -2,9 +2,8 @@
  * Generates `Idempotency-Key` values as UUIDv7, whose first 48 bits are the operation's start time. All attempts of a
  * write share one key, so a node can distinguish a late retry from a new write.
  *
- * Nodes reject keys that are ahead of their clock. The generator can then sync to the node's clock, so a client with a
- * skewed clock can still write.
- * Source: [RFC 9562] "UUID Version 7".
+ * A node rejects a key whose timestamp is in the future. A client with a skewed clock then calls `syncClock` to adopt
+ * the node's time. Source: [RFC 9562] "UUID Version 7".
  */
 import type { WallMs } from './instant.ts';
 
@@ -43,7 +42,7 @@ export function parseKeyTimestamp(key: string): WallMs | null {
 export class IdempotencyKeyGenerator {
   readonly #clock: WallClock;
   readonly #random: HexSource;
-  /** Offset in milliseconds from the local clock. */
+  /** The node's time minus the local time. */
   #clockOffsetMs = 0;
 
   constructor({ clock, random }: { readonly clock: WallClock; readonly random: HexSource }) {
@@ -55,7 +54,7 @@ export class IdempotencyKeyGenerator {
     return createIdempotencyKey((this.#clock.wallNow() + this.#clockOffsetMs) as WallMs, this.#random);
   }
 
-  /** Syncs future keys to a response's Date header. Returns false if the header is missing or invalid. */
+  /** Adjusts the timestamps of future keys to a response's Date header. Returns false if it is missing or invalid. */
   syncClock(date: string | undefined): boolean {
     const nodeNow = Date.parse(date ?? '');
     if (Number.isNaN(nodeNow)) return false;

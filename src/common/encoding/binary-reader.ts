@@ -98,6 +98,7 @@ export class BinaryReader {
     }
   }
 
+  /** Reads a Paxos ballot: layout epoch, hybrid logical clock (`hlc`) and proposer ID. */
   ballot(): Ballot {
     const epoch = this.epoch();
     const hlc = this.u64();
@@ -111,7 +112,7 @@ export class BinaryReader {
     return epoch;
   }
 
-  /** Reads a list. `minItemBytes` (at least 1) bounds the count by the remaining input before allocating. */
+  /** Reads a list. Before allocating, checks that the remaining input has `minItemBytes` (at least 1) for each item. */
   list<T>(maxCount: number, minItemBytes: number, readItem: (reader: BinaryReader) => T): T[] {
     const count = this.u32();
     if (count > maxCount || count * minItemBytes > this.remaining)

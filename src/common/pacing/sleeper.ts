@@ -6,7 +6,7 @@ import type { Clock, Timer } from '../ports/clock.ts';
 
 export class Sleeper {
   readonly clock: Clock;
-  readonly #waiting = new Map<Timer, () => void>();
+  readonly #pendingTimers = new Map<Timer, () => void>();
   #isStopped = false;
 
   constructor(clock: Clock) {
@@ -22,10 +22,10 @@ export class Sleeper {
     if (this.#isStopped) return Promise.resolve();
     return new Promise((resolve) => {
       const timer = this.clock.after(delayMs, () => {
-        this.#waiting.delete(timer);
+        this.#pendingTimers.delete(timer);
         resolve();
       });
-      this.#waiting.set(timer, resolve);
+      this.#pendingTimers.set(timer, resolve);
     });
   }
 
@@ -33,14 +33,14 @@ export class Sleeper {
   withTimeout<T>(promise: Promise<T>, delayMs: number): Promise<T | null> {
     return new Promise((resolve, reject) => {
       const timer = this.clock.after(this.#isStopped ? 0 : delayMs, () => {
-        this.#waiting.delete(timer);
+        this.#pendingTimers.delete(timer);
         resolve(null);
       });
       const clearTimer = (): void => {
         timer.cancel();
-        this.#waiting.delete(timer);
+        this.#pendingTimers.delete(timer);
       };
-      this.#waiting.set(timer, () => {
+      this.#pendingTimers.set(timer, () => {
         resolve(null);
       });
       promise.then(
@@ -58,9 +58,9 @@ export class Sleeper {
 
   stop(): void {
     this.#isStopped = true;
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    for (const [timer, resolve] of waiting) {
+    const pendingTimers = [...this.#pendingTimers];
+    this.#pendingTimers.clear();
+    for (const [timer, resolve] of pendingTimers) {
       timer.cancel();
       resolve();
     }

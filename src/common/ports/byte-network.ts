@@ -1,6 +1,6 @@
 /**
- * Interface for authenticated byte streams. TLS is handled by the implementation. The simulator substitutes it at
- * the byte level, so framing, pooling, timeouts and backpressure are all exercised.
+ * Interface for authenticated byte streams. The implementation handles TLS. The simulator replaces only this layer, so
+ * simulations exercise the real framing, pooling, timeouts and backpressure.
  */
 import type { DhtError } from '../domain/error-catalog.ts';
 import type { NodeAddress } from '../domain/node-address.ts';
@@ -15,9 +15,9 @@ export interface ByteStreamHandlers {
 }
 
 export interface ByteStream {
-  /** For logging only. Not trusted. */
+  /** The remote address, which is untrusted and used only for logging. */
   readonly remote: string;
-  /** Call once, synchronously after receiving the stream. No handler runs before that. */
+  /** Registers the handlers. Call this once, synchronously after receiving the stream. */
   start(handlers: ByteStreamHandlers): void;
   /**
    * Queues the chunks in order, as one vectored write where possible. The stream owns the buffers until they are
@@ -28,7 +28,7 @@ export interface ByteStream {
   write(chunks: readonly Uint8Array[]): boolean;
   /** Returns the bytes not yet handed to the operating system. */
   queuedBytes(): number;
-  /** Suspends onBytes until `resume`, which applies backpressure to the sender. */
+  /** Suspends onBytes until `resume` is called. Pausing applies backpressure to the sender. */
   pause(): void;
   resume(): void;
   /** Flushes what is queued, then closes. */
@@ -45,15 +45,15 @@ export interface Listener {
 
 /** An inbound connection that failed authentication. */
 export interface RejectedConnection {
-  /** For logging only. */
+  /** The remote address, used only for logging. */
   readonly remote: string;
   readonly error: DhtError;
 }
 
 export interface ByteNetwork {
   /**
-   * Opens a connection. Rejects with DHT_ERR_PEER_UNAUTHENTICATED if the secrets differ, and otherwise with the
-   * platform's error.
+   * Opens a connection. Rejects with DHT_ERR_PEER_UNAUTHENTICATED if the peer has a different cluster secret, and with
+   * the underlying socket error for any other failure.
    */
   dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream>;
   /** Accepts streams on `host` and `port`, where 0 picks a free port. `onRejected` reports failed handshakes. */

@@ -3,7 +3,7 @@ import type { Meter } from './meter.ts';
 
 export interface MetricsServer {
   readonly meter: Meter;
-  /** Port 0 picks a free port. Rejects with the platform's error. */
+  /** Starts the server. Port 0 picks a free port. Rejects with the socket error if binding fails. */
   listen(address: { readonly host: string; readonly port: number }): Promise<ListeningMetricsServer>;
 }
 

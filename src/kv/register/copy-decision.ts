@@ -1,22 +1,24 @@
 /**
  * Decides whether a replica may copy a record that another replica has accepted. A copy acts as a Paxos ACCEPT, so it
  * must honor promises. If a copy is unsafe, the replica runs a write-back: a full Paxos round that re-proposes the
- * key's current value. The caller fetches the body first and checks that both nodes are in the same epoch.
+ * key's current value. The caller fetches the body first and checks that both nodes are in the same layout epoch.
  *
- * Repair (`decideRepair`): a delayed copy may arrive after the key's tombstone was purged. A key without a value
- * therefore rejects copies at or below the watermark, which is the highest ballot of a purged tombstone.
+ * Repair (`decideRepair`): a delayed copy may arrive after the key's tombstone was purged. A replica that has no value
+ * for the key therefore rejects copies at or below the watermark, which is the highest ballot of a purged tombstone.
  *
- * Catch-up during a rebalance (`decideCatchUp`) ignores the watermark, because the record comes from a quorum that
- * still holds it. It must also transfer that quorum's promises, because a higher promise may belong to a round that
- * supersedes the record.
+ * Catch-up (`decideCatchUp`) streams data to a new replica during a rebalance. It ignores the watermark, because the
+ * record was just read from a quorum. Catch-up must also transfer that quorum's promises, because a higher promise may
+ * belong to a round that supersedes the record.
  *
  * Example: node D replaces B in the replica set {A, B, C}. Only A has accepted X, at ballot 1. B and C have promised
  * ballot 2, and only C has accepted Y at that ballot. Neither value is chosen. If D read A and B and simply copied X, a
  * read from A and D would return X, yet a later round that includes C would choose Y.
  *
- * A plain copy is therefore safe in two cases: no member of the quorum promised a ballot above the record's, or the
- * record was written in the current epoch and so involved both replica sets. Source: protocol R10, R11, R12; [Reconfig]
- * on state transfer.
+ * A plain copy is therefore safe in two cases: no member of the quorum promised a ballot above the record's ballot, or
+ * the record was written in the current epoch, in which writes need both the old and the new replica set.
+ *
+ * The `rules` flags are always true in production; tests disable them to show that each check is needed. Source:
+ * protocol R10, R11, R12; [Reconfig] on state transfer.
  */
 import { compareBallots, isZeroBallot, maxBallot, type Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -36,7 +38,7 @@ export function decideCopy(state: AcceptorState, ballot: Ballot, rules: Rules): 
 export type RepairDecision =
   { readonly kind: 'copy' | 'already-higher' | 'skip' } | { readonly kind: 'write-back'; readonly above: Ballot };
 
-/** Decides on an offered record in a stable layout (anti-entropy, hinted handoff and other repair). */
+/** Decides how to handle a record received through anti-entropy, hinted handoff or another repair. */
 export function decideRepair(
   state: AcceptorState,
   ballot: Ballot,
@@ -55,7 +57,7 @@ export function decideRepair(
 export type CatchUpDecision = RepairDecision | { readonly kind: 'promise'; readonly ballot: Ballot };
 
 /**
- * Decides on a key during catch-up in the transitional layout of `epoch`.
+ * Decides how to catch up on one key during the rebalance with the given epoch.
  *
  * @param remote - The highest promised and highest accepted ballots among a majority of the old replica set.
  */

@@ -52,7 +52,7 @@ export class RepairMetrics {
     });
     this.#objectsRepaired = meter.counter({
       name: 'dht_anti_entropy_repaired_objects_total',
-      help: 'Registers repaired by anti-entropy.',
+      help: 'Keys repaired by anti-entropy.',
     });
     this.#runSeconds = meter.histogram({
       name: 'dht_anti_entropy_run_duration_seconds',

@@ -8,6 +8,7 @@ import type { Rules } from '../../common/domain/rules.ts';
 import { majoritySize, getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
+/** Token ranges that have the same replica sets. */
 interface RangeGroup {
   readonly sets: ReplicaSets;
   rangeCount: number;

@@ -18,7 +18,7 @@ export function isInRange(address: string, range: string): boolean {
 }
 
 export function createRangeMatcher(ranges: readonly IpRange[]): (ip: IpAddress) => boolean {
-  // A single BlockList would match IPv4 addresses against IPv6 ranges such as ::/0.
+  // Use one BlockList per family, because a shared list would match IPv4 addresses against IPv6 ranges such as ::/0.
   const lists = { ipv4: new BlockList(), ipv6: new BlockList() };
   for (const { address, prefixLength, family } of ranges) lists[family].addSubnet(address, prefixLength, family);
   return ({ address, family }) => lists[family].check(address, family);
@@ -34,8 +34,8 @@ export function parseRange(range: string): IpRange | null {
 }
 
 /**
- * Returns null for an invalid address. An IPv4-mapped address (::ffff:10.0.0.1) counts as IPv4. Unlike node:net, this
- * accepts leading zeros and a redundant "::", because stored policies may contain them.
+ * Parses an IP address, or returns null if it is invalid. An IPv4-mapped address (::ffff:10.0.0.1) counts as IPv4.
+ * Unlike node:net, this parser accepts leading zeros and a redundant "::", because stored policies may contain them.
  */
 export function parseIp(text: string): IpAddress | null {
   const ipv4 = /^(?:::ffff:)?(\d{1,3}(?:\.\d{1,3}){3})$/i.exec(text)?.[1]?.replace(/\b0+\B/g, '');

@@ -51,24 +51,25 @@ export function buildCore(
   const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, capacity } = deps;
   const { tuning } = options;
   const member = new RingMember(deps, options, names);
-  const shared = { clock, meter, rules, caller, store, views: member.driver };
-  const transfers = new Transfers(shared, tuning);
+  const sharedDeps = { clock, meter, rules, caller, store, views: member.driver };
+  const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(
-    { ...shared, random: random.fork('coordinator'), operations, transfers, repair: () => repair },
+    { ...sharedDeps, random: random.fork('coordinator'), operations, transfers, repair: () => repair },
     tuning,
   );
   const { coordinator } = replication;
   const onCaughtUp: RepairDeps['onCaughtUp'] = (epoch, rangeEnds) => {
+    // A 'caught' event reports the token ranges that this node has finished streaming during a rebalance.
     member.driver.dispatch({ kind: 'caught', epoch, rangeEnds });
   };
   const repair: Repair = new Repair(
-    { ...shared, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },
+    { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },
     tuning,
   );
   const router = new RequestRouter({ member, replication, repair, capacity });
   const halt = (): void => {
     transfers.sleeper.stop();
-    for (const part of [repair, member, replication]) part.stop();
+    for (const component of [repair, member, replication]) component.stop();
   };
   return { member, transfers, replication, repair, router, halt };
 }

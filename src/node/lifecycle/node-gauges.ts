@@ -31,7 +31,7 @@ interface LabeledGauge<T extends string> {
   readonly value: (snapshot: NodeGaugeSnapshot, labelValue: T) => number;
 }
 
-const RING: readonly Gauge[] = [
+const RING_GAUGES: readonly Gauge[] = [
   {
     name: 'dht_ring_epoch',
     help: "Epoch of this node's latest durable layout.",
@@ -59,13 +59,13 @@ const RING: readonly Gauge[] = [
   },
   {
     name: 'dht_rebalance_pending_objects',
-    help: 'Registers on this node awaiting catch-up or acknowledgment by their new replicas.',
+    help: 'Keys on this node that a rebalance has yet to stream, or that their new replicas have yet to acknowledge.',
     // `moves` is the API's field name for rebalance progress.
     value: ({ ring }) => ring.moves.keysLeft,
   },
 ];
 
-const STORE: readonly Gauge[] = [
+const STORE_GAUGES: readonly Gauge[] = [
   {
     name: 'dht_storage_objects',
     help: 'Live objects in the local store.',
@@ -73,12 +73,12 @@ const STORE: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_registers',
-    help: 'Registers in the local index: objects, tombstones, and promises without a value.',
+    help: 'Keys in the local index: objects, tombstones, and keys that have only a Paxos promise.',
     value: ({ totals }) => totals.registers,
   },
   {
     name: 'dht_storage_tombstones',
-    help: 'Tombstones in the local store. Each is purged once all replicas have it and it is a day old.',
+    help: 'Tombstones in the local store. A tombstone is purged after one day if all replicas have it.',
     value: ({ totals }) => totals.tombstones,
   },
   {
@@ -98,9 +98,7 @@ const STORE: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_index_max_bytes',
-    help:
-      'Memory limit of the key index. Client writes to new keys are rejected from 80%, and repair writes from ' +
-      '100%.',
+    help: 'Memory limit of the key index. New keys are rejected above 80% for client writes, and at 100% for repair.',
     value: ({ space }) => space.indexBytesMax,
   },
   {
@@ -110,7 +108,7 @@ const STORE: readonly Gauge[] = [
   },
 ];
 
-const VOLUME: readonly Gauge[] = [
+const VOLUME_GAUGES: readonly Gauge[] = [
   {
     name: 'dht_storage_disk_capacity_bytes',
     help: 'Size of the data volume.',
@@ -133,7 +131,7 @@ const VOLUME: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_disk_used_bytes',
-    help: 'Disk space used by the log, checkpoints, large bodies and ballast, excluding uploads in progress.',
+    help: 'Disk space used by the log, checkpoints, large objects and the reserve file, excluding uploads in progress.',
     value: ({ diskUsedBytes }) => diskUsedBytes,
   },
   {
@@ -148,7 +146,7 @@ const VOLUME: readonly Gauge[] = [
   },
 ];
 
-const STATE: LabeledGauge<NodeState> = {
+const STATE_GAUGE: LabeledGauge<NodeState> = {
   name: 'dht_node_state',
   help: '1 for the current state of this node, 0 for all other states.',
   label: 'state',
@@ -156,7 +154,7 @@ const STATE: LabeledGauge<NodeState> = {
   value: ({ node }, state) => (node.state === state ? 1 : 0),
 };
 
-const MEMBERS: LabeledGauge<RingView['members'][number]['liveness']> = {
+const MEMBERS_GAUGE: LabeledGauge<RingView['members'][number]['liveness']> = {
   name: 'dht_ring_members',
   help: 'Cluster members by liveness, as seen by this node.',
   label: 'state',
@@ -164,7 +162,7 @@ const MEMBERS: LabeledGauge<RingView['members'][number]['liveness']> = {
   value: ({ ring }, liveness) => ring.members.filter((member) => member.liveness === liveness).length,
 };
 
-const RANGES: LabeledGauge<'healthy' | 'degraded' | 'unavailable'> = {
+const RANGES_GAUGE: LabeledGauge<'healthy' | 'degraded' | 'unavailable'> = {
   name: 'dht_ring_ranges',
   help: 'Token ranges by availability, as seen by this node.',
   label: 'status',
@@ -173,7 +171,7 @@ const RANGES: LabeledGauge<'healthy' | 'degraded' | 'unavailable'> = {
   value: ({ ring }, status) => ring.arcs[status],
 };
 
-const QUORUM: LabeledGauge<'read' | 'write'> = {
+const QUORUM_GAUGE: LabeledGauge<'read' | 'write'> = {
   name: 'dht_replication_quorum',
   help: 'Number of replicas in a quorum. Reads and writes both need a majority.',
   label: 'op',
@@ -184,11 +182,11 @@ const QUORUM: LabeledGauge<'read' | 'write'> = {
 /** @param getSnapshot - Returns null until the node is assembled. */
 export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeGaugeSnapshot | null): void {
   const refreshers = [
-    ...[...RING, ...STORE, ...VOLUME].map((gauge) => registerGauge(meter, gauge)),
-    registerLabeledGauge(meter, STATE),
-    registerLabeledGauge(meter, MEMBERS),
-    registerLabeledGauge(meter, RANGES),
-    registerLabeledGauge(meter, QUORUM),
+    ...[...RING_GAUGES, ...STORE_GAUGES, ...VOLUME_GAUGES].map((gauge) => registerGauge(meter, gauge)),
+    registerLabeledGauge(meter, STATE_GAUGE),
+    registerLabeledGauge(meter, MEMBERS_GAUGE),
+    registerLabeledGauge(meter, RANGES_GAUGE),
+    registerLabeledGauge(meter, QUORUM_GAUGE),
   ];
   meter.onScrape(() => {
     const snapshot = getSnapshot();

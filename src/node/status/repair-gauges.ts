@@ -15,7 +15,7 @@ export function registerRepairGauges(meter: Meter, view: () => RepairView | null
   });
   const pending = meter.gauge({
     name: 'dht_resync_pending',
-    help: 'Registers and bodies waiting to be replicated to this node.',
+    help: 'Records and object bodies waiting to be replicated to this node.',
   });
   const pendingAge = meter.gauge({
     name: 'dht_resync_oldest_seconds',

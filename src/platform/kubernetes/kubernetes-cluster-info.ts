@@ -1,8 +1,9 @@
 /**
- * Implements the ClusterInfo port with the Kubernetes API: reads of one StatefulSet and one Secret, a conditional
- * update of the Secret, and a list of volume claims before a re-bootstrap. There is no watch or cache: the replica
- * count is needed only at SIGTERM and once a minute for orphan detection, a stale value is worse than none, and watches
- * can fail silently.
+ * Implements the ClusterInfo port with the Kubernetes API. It reads the StatefulSet, reads and conditionally updates
+ * the Secret that stores the cluster's identity, and lists volume claims before a new cluster is bootstrapped.
+ *
+ * There is no watch or cache, because a stale replica count is dangerous and watches can fail silently. The count is
+ * needed only at SIGTERM, and once a minute to detect members that were scaled away.
  *
  * Every call completes within `callTimeoutMs` (the client library has no timeout). No method throws; failures are
  * returned as "unknown". The library is large (60 MB on disk), so it is imported lazily.
@@ -33,8 +34,8 @@ export interface KubernetesClusterInfoOptions {
 }
 
 /** The resources that have a last-sync metric. PersistentVolumeClaims are read too rarely to need one. */
-const RESOURCES = ['statefulsets', 'secrets'] as const;
-type Resource = (typeof RESOURCES)[number] | 'persistentvolumeclaims';
+const SYNC_METRIC_RESOURCES = ['statefulsets', 'secrets'] as const;
+type Resource = (typeof SYNC_METRIC_RESOURCES)[number] | 'persistentvolumeclaims';
 type Verb = 'get' | 'list' | 'update';
 
 /** Name of the chart's volume claim template. */
@@ -45,8 +46,8 @@ type ApiResult<T> =
   | { readonly kind: 'http-error'; readonly code: number; readonly detail: string }
   | { readonly kind: 'no-response'; readonly detail: string };
 
-const CODES = ['200', '401', '403', '404', '409', '500', 'timeout', 'error'];
-const CALLS: readonly (readonly [Resource, Verb])[] = [
+const CODE_LABELS = ['200', '401', '403', '404', '409', '500', 'timeout', 'error'];
+const API_CALLS: readonly (readonly [Resource, Verb])[] = [
   ['statefulsets', 'get'],
   ['secrets', 'get'],
   ['secrets', 'update'],
@@ -77,7 +78,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
       name: 'dht_kubernetes_requests_total',
       help: 'Kubernetes API requests. The code label is "timeout" or "error" if there was no response.',
       labelNames: ['resource', 'verb', 'code'],
-      initial: CALLS.flatMap(([resource, verb]) => CODES.map((code) => ({ resource, verb, code }))),
+      initial: API_CALLS.flatMap(([resource, verb]) => CODE_LABELS.map((code) => ({ resource, verb, code }))),
     });
     this.#lastSync = deps.meter.gauge({
       name: 'dht_kubernetes_last_sync_timestamp_seconds',
@@ -85,7 +86,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
         'Unix time of the last successful read or update of the resource through the Kubernetes API; 0 if none ' +
         'yet.',
       labelNames: ['resource'],
-      initial: RESOURCES.map((resource) => ({ resource })),
+      initial: SYNC_METRIC_RESOURCES.map((resource) => ({ resource })),
     });
   }
 
@@ -125,9 +126,9 @@ export class KubernetesClusterInfo implements ClusterInfo {
 
   async retainedClaims(): Promise<RetainedClaims> {
     const { namespace, statefulSet } = this.#options;
-    const setResult = await this.#readStatefulSet();
-    if (setResult.kind !== 'ok') return { kind: 'unknown', detail: setResult.detail };
-    const { uid, creationTimestamp: createdAt } = setResult.body.metadata ?? {};
+    const statefulSetResult = await this.#readStatefulSet();
+    if (statefulSetResult.kind !== 'ok') return { kind: 'unknown', detail: statefulSetResult.detail };
+    const { uid, creationTimestamp: createdAt } = statefulSetResult.body.metadata ?? {};
     if (uid === undefined || createdAt === undefined)
       return { kind: 'unknown', detail: 'the StatefulSet has no uid or creationTimestamp' };
     // Match by name, as the StatefulSet controller does: claims created by hand or restored may have no labels.
@@ -135,10 +136,10 @@ export class KubernetesClusterInfo implements ClusterInfo {
       this.#core.listNamespacedPersistentVolumeClaim({ namespace }),
     );
     if (claims.kind !== 'ok') return { kind: 'unknown', detail: claims.detail };
-    // Include the chart's template even if this StatefulSet has none: persistence may have been enabled before.
+    // Include the chart's template even if this StatefulSet has none, because an earlier release may have used it.
     const templates = [
       DATA_CLAIM_TEMPLATE,
-      ...(setResult.body.spec?.volumeClaimTemplates ?? []).map((t) => t.metadata?.name),
+      ...(statefulSetResult.body.spec?.volumeClaimTemplates ?? []).map((t) => t.metadata?.name),
     ];
     const names = claims.body.items
       .filter(({ metadata }) => metadata?.creationTimestamp === undefined || metadata.creationTimestamp < createdAt)
@@ -214,7 +215,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
           : result.detail.startsWith('no response')
             ? 'timeout'
             : 'error';
-    this.#requests.add(1, { resource, verb, code: CODES.includes(code) ? code : '500' });
+    this.#requests.add(1, { resource, verb, code: CODE_LABELS.includes(code) ? code : '500' });
     const isSynced = result.kind === 'ok' || (result.kind === 'http-error' && result.code === NOT_FOUND);
     if (isSynced && resource !== 'persistentvolumeclaims')
       this.#lastSync.set(this.#clock.wallNow() / 1000, { resource });

@@ -5,9 +5,9 @@
  * The read is consistent if the file's timestamps are unchanged, or if a second read returns the same bytes (as for an
  * append-only log). Timestamps are not trusted for a file modified within the last clock tick.
  *
- * Timestamps also miss some mmap writes, because they are updated only when a page first becomes dirty. Small files are
- * therefore always read twice, while still cached. Large files are synced first, so that any further write dirties a
- * page. Only mmap writes to large files on an in-memory file system remain undetected.
+ * An mmap write updates the timestamps only when it dirties a clean page. Small files are therefore always read twice.
+ * Large files are synced first, which makes all pages clean. Only mmap writes to large files on an in-memory file
+ * system remain undetected.
  *
  * Some files report the wrong size (/proc, FUSE), so the size is trusted only if the file really ends there.
  */
@@ -17,11 +17,11 @@ import { crc32 } from 'node:zlib';
 import { FileChangedError, type OpenFile } from '../../common/ports/local-files.ts';
 import { FILE_CHUNK_BYTES, readFileChunk } from './open-file.ts';
 
-/** More than two ticks of any kernel clock. */
+/** Upper bound on the granularity of file timestamps: more than two ticks of any kernel clock. */
 const TICK_MS = 25;
 /** Used instead of TICK_MS on file systems whose timestamps have a resolution of one or two seconds. */
 const COARSE_TICK_MS = 2050;
-/** Up to this size a second read is cheap. */
+/** Files up to this size are always read twice. */
 const MAX_REREAD_BYTES = 64 * 1024 * 1024;
 
 type Stat = Awaited<ReturnType<typeof statBigInt>>;
@@ -65,7 +65,8 @@ class ConsistentFile implements OpenFile {
   async begin(): Promise<void> {
     this.#nextChunk = await this.#read();
     if (this.#offset < FILE_CHUNK_BYTES) this.size = this.#offset;
-    else if (await endsAt(this.#handle, Number(this.#initialStats.size))) this.size = Number(this.#initialStats.size);
+    else if (await isEndOfFile(this.#handle, Number(this.#initialStats.size)))
+      this.size = Number(this.#initialStats.size);
     if (this.#nextChunk === null) await this.#verifyUnchanged();
   }
 
@@ -97,7 +98,7 @@ class ConsistentFile implements OpenFile {
   async #verifyUnchanged(): Promise<void> {
     const { size, mtimeNs, ctimeNs } = await statBigInt(this.#handle);
     const { size: sizeBefore, mtimeNs: mtimeBefore, ctimeNs: ctimeBefore } = this.#initialStats;
-    // A file whose size is misreported is generated on each read and cannot be memory-mapped.
+    // Skip the reread if the size was misreported: such a file is generated on each read and cannot be memory-mapped.
     const mustReread = this.#offset <= MAX_REREAD_BYTES && BigInt(this.#offset) === sizeBefore;
     const isUnmodified =
       !mustReread &&
@@ -129,7 +130,7 @@ function areTimestampsReliable({ mtimeNs }: Stat): boolean {
   return Math.abs(Date.now() - Number(mtimeNs / 1_000_000n)) >= tickMs;
 }
 
-async function endsAt(handle: FileHandle, size: number): Promise<boolean> {
+async function isEndOfFile(handle: FileHandle, size: number): Promise<boolean> {
   try {
     return size > 0 && (await readFileChunk(handle, size - 1, 2)).length === 1;
   } catch {

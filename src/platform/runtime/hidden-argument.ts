@@ -6,6 +6,6 @@ export function hideArgument(flag: string): void {
   const maskedArgs = process.argv.map((argument, i) =>
     process.argv[i - 1] === flag ? '***' : argument.replace(new RegExp(`^${flag}=.*`, 's'), `${flag}=***`),
   );
-  // Change the title only if necessary, because tools use it to find the process.
+  // Change the title only if necessary, because tools such as pgrep find the process by its title.
   if (maskedArgs.some((argument, i) => argument !== process.argv[i])) process.title = maskedArgs.join(' ');
 }

@@ -21,12 +21,12 @@ import { openConsistentFile } from './consistent-file.ts';
 export class NodeLocalFiles implements LocalFiles {
   readonly #savedFiles = new SavedFiles();
 
-  async read(file: string, bytesMax: number): Promise<Buffer> {
+  async read(file: string, maxBytes: number): Promise<Buffer> {
     const stat = await fs.stat(file);
     if (stat.isDirectory()) throw createFileError('EISDIR', `${file} is a directory`);
     // The reported size may be wrong and the file may be endless, so bound the read itself.
-    const bytes = stat.isFIFO() ? await readPipe(file, bytesMax + 1) : await readStart(file, bytesMax + 1);
-    if (bytes.length > bytesMax) throw createFileError('EFBIG', `${file} is larger than ${bytesMax} bytes`);
+    const bytes = stat.isFIFO() ? await readPipe(file, maxBytes + 1) : await readFirstBytes(file, maxBytes + 1);
+    if (bytes.length > maxBytes) throw createFileError('EFBIG', `${file} is larger than ${maxBytes} bytes`);
     return bytes;
   }
 
@@ -79,7 +79,7 @@ export class NodeLocalFiles implements LocalFiles {
   }
 }
 
-async function readStart(file: string, length: number): Promise<Buffer> {
+async function readFirstBytes(file: string, length: number): Promise<Buffer> {
   const handle = await fs.open(file, 'r');
   try {
     return await readFileChunk(handle, null, length);
@@ -88,7 +88,7 @@ async function readStart(file: string, length: number): Promise<Buffer> {
   }
 }
 
-/** Resolves a path under `root`. Every component is checked on each call, because any may be a symlink that escapes. */
+/** Resolves a path under `root`. Checks every component, because any of them may be a symlink that leaves `root`. */
 async function resolveUnderRoot(
   root: string,
   segments: readonly string[],
@@ -121,7 +121,7 @@ async function resolveUnderRoot(
   return file;
 }
 
-/** Mimics a system error, so that callers report it as a file error rather than an internal one. */
+/** Mimics a system error, so that callers report a file error instead of an internal error. */
 function createFileError(code: string, message: string): Error {
   return Object.assign(new Error(message), { code });
 }

@@ -4,9 +4,9 @@
  * certificates.
  *
  * Only the two SHA-256 cipher suites support such a PSK. A server could ignore the PSK and present a certificate, so no
- * CA is trusted and any peer that presents a certificate is rejected. Without a secret the transport is plain TCP
- * (`--insecure-transport`, or a loopback cluster that has no secret). Source: protocol#encryption; [RFC8446]
- * "Pre-Shared Key Extension".
+ * CA is trusted and any peer that presents a certificate is rejected. Without a secret, the transport is plain TCP.
+ *
+ * Source: protocol#encryption; [RFC8446] "Pre-Shared Key Extension".
  */
 import * as net from 'node:net';
 import * as tls from 'node:tls';
@@ -119,7 +119,8 @@ export class NodeNetwork implements ByteNetwork {
       port: boundPort,
       close: () =>
         new Promise((resolve) => {
-          // The port is released immediately; the 'close' event would wait for all connections to end.
+          // Do not wait for the 'close' event, which fires only after all connections end. The port is free
+          // immediately.
           server.close();
           setImmediate(resolve);
         }),
@@ -151,14 +152,14 @@ export class NodeNetwork implements ByteNetwork {
           remote: `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`,
           error: createAuthError(error),
         });
-      // Node reports a handshake timeout but leaves the socket open.
+      // Node.js reports a handshake timeout but leaves the socket open.
       socket.destroy();
     });
     return server;
   }
 }
 
-/** Whether the handshake used the PSK. TLS reports that as a resumed session without certificates. */
+/** Whether the handshake used the PSK. Node.js reports a PSK handshake as a resumed session without certificates. */
 function isPskAuthenticated(socket: tls.TLSSocket): boolean {
   return socket.authorized && socket.isSessionReused() && Object.keys(socket.getPeerCertificate()).length === 0;
 }

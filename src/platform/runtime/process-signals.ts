@@ -4,8 +4,8 @@
  * SIGTERM, SIGINT and SIGQUIT start a graceful shutdown. Receiving the same signal twice forces an exit. Receiving two
  * different signals does not, because after Ctrl-C a child process gets both SIGINT and its parent's SIGTERM.
  *
- * A node ignores SIGHUP. A CLI command stops on SIGHUP only if it writes to a terminal. Node.js resets signal
- * dispositions at startup, so redirected output is the only way to detect `nohup`.
+ * SIGHUP never stops a storage node. It stops a CLI command only if the command writes to a terminal. Redirected output
+ * is taken to mean `nohup`, which cannot be detected directly because Node.js resets signal dispositions at startup.
  *
  * SIGUSR1 and SIGUSR2 are ignored. By default Node.js would start its debugger or exit.
  */

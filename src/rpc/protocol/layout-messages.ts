@@ -1,4 +1,4 @@
-/** Messages of the Paxos instance that agrees on each new cluster layout, and of forced recovery. */
+/** Messages for Paxos consensus on the cluster layout (members and token ranges), and for forced recovery. */
 import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -21,7 +21,7 @@ export interface LayoutFetchRequest {
 }
 
 /**
- * The receiver's current layout. Replies to `layout-fetch`, `layout-announce`, and Paxos requests from another epoch.
+ * Carries a node's current layout. Sent in reply to a fetch, an announcement, or a Paxos request from another epoch.
  */
 export interface LayoutReply {
   readonly kind: 'layout-reply';
@@ -33,7 +33,7 @@ export interface LayoutAnnounceRequest {
   readonly layout: Layout;
 }
 
-/** Paxos phase 1 for epoch `layout.epoch + 1`. The voter first adopts the enclosed layout (L1). */
+/** Paxos phase 1 for epoch `layout.epoch + 1`. The acceptor first adopts the enclosed layout (protocol rule L1). */
 export interface LayoutPrepareRequest {
   readonly kind: 'layout-prepare';
   readonly layout: Layout;
@@ -56,7 +56,8 @@ export interface LayoutAcceptRequest {
 
 /**
  * Phase 1 of a forced recovery, which an operator starts after a quorum is lost. The surviving nodes agree on a
- * proposer, a base layout and the list of lost nodes. A node that promises temporarily stops voting on new layouts.
+ * proposer, a base layout and the list of lost nodes. After replying with a promise, a node temporarily stops voting on
+ * new layouts.
  */
 export interface RecoverPrepareRequest {
   readonly kind: 'recover-prepare';
@@ -93,7 +94,7 @@ export interface LayoutAcceptReply {
   readonly promised: Ballot;
 }
 
-const SMALL_HEAD = { headBytesMax: 1024, bodyBytesMax: MAX_FRAME_BODY_BYTES } as const;
+const DEFAULT_SIZE_LIMITS = { headBytesMax: 1024, bodyBytesMax: MAX_FRAME_BODY_BYTES } as const;
 const PREPARE_STATES: readonly LayoutPrepareReply['state'][] = ['promised', 'rejected'];
 const ADOPT_STATES: readonly RecoverAdoptReply['state'][] = ['adopted', 'rejected'];
 const ACCEPT_STATES: readonly LayoutAcceptReply['state'][] = ['accepted', 'rejected'];
@@ -105,7 +106,7 @@ export const LAYOUT_MESSAGES = {
     channel: 'control',
     minVersion: 3,
     replies: { 'layout-reply': true },
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x30,
     bodyBytesMax: 0,
     write: () => NO_BODY,
@@ -113,48 +114,48 @@ export const LAYOUT_MESSAGES = {
   }),
   'layout-reply': reply<LayoutReply>({
     minVersion: 3,
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x31,
-    write: (_w, m) => (m.layout === null ? NO_BODY : encodeLayouts(m.layout)),
-    read: (_r, body) => ({ kind: 'layout-reply', layout: readOptionalLayout(body) }),
+    write: (_writer, message) => (message.layout === null ? NO_BODY : encodeLayouts(message.layout)),
+    read: (_reader, body) => ({ kind: 'layout-reply', layout: readOptionalLayout(body) }),
   }),
   'layout-announce': request<LayoutAnnounceRequest, LayoutReply>({
     channel: 'control',
     minVersion: 3,
     replies: { 'layout-reply': true },
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x32,
-    write: (_w, m) => encodeLayouts(m.layout),
-    read: (_r, body) => ({ kind: 'layout-announce', layout: decodeLayout(body) }),
+    write: (_writer, message) => encodeLayouts(message.layout),
+    read: (_reader, body) => ({ kind: 'layout-announce', layout: decodeLayout(body) }),
   }),
   'layout-prepare': request<LayoutPrepareRequest, LayoutPrepareReply | LayoutReply>({
     channel: 'control',
     minVersion: 3,
     replies: { 'layout-prepare-reply': true, 'layout-reply': true },
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x33,
-    write: (w, m) => {
-      w.ballot(m.ballot);
-      return encodeLayouts(m.layout);
+    write: (writer, message) => {
+      writer.ballot(message.ballot);
+      return encodeLayouts(message.layout);
     },
-    read: (r, body) => ({ kind: 'layout-prepare', layout: decodeLayout(body), ballot: r.ballot() }),
+    read: (reader, body) => ({ kind: 'layout-prepare', layout: decodeLayout(body), ballot: reader.ballot() }),
   }),
   'layout-prepare-reply': reply<LayoutPrepareReply>({
     minVersion: 3,
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x34,
-    write: (w, m) => {
-      writeEnum(w, PREPARE_STATES, m.state);
-      w.ballot(m.promised);
-      w.bool(m.accepted !== null);
-      if (m.accepted === null) return NO_BODY;
-      w.ballot(m.accepted.ballot);
-      return encodeLayouts(m.accepted.value);
+    write: (writer, message) => {
+      writeEnum(writer, PREPARE_STATES, message.state);
+      writer.ballot(message.promised);
+      writer.bool(message.accepted !== null);
+      if (message.accepted === null) return NO_BODY;
+      writer.ballot(message.accepted.ballot);
+      return encodeLayouts(message.accepted.value);
     },
-    read: (r, body) => {
-      const state = readEnum(r, PREPARE_STATES);
-      const promised = r.ballot();
-      const accepted = r.bool() ? { ballot: r.ballot(), value: decodeLayout(body) } : null;
+    read: (reader, body) => {
+      const state = readEnum(reader, PREPARE_STATES);
+      const promised = reader.ballot();
+      const accepted = reader.bool() ? { ballot: reader.ballot(), value: decodeLayout(body) } : null;
       return { kind: 'layout-prepare-reply', state, promised, accepted };
     },
   }),
@@ -162,15 +163,20 @@ export const LAYOUT_MESSAGES = {
     channel: 'control',
     minVersion: 3,
     replies: { 'layout-accept-reply': true, 'layout-reply': true },
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x35,
-    write: (w, m) => {
-      w.ballot(m.ballot);
-      return encodeLayouts(m.layout, m.value);
+    write: (writer, message) => {
+      writer.ballot(message.ballot);
+      return encodeLayouts(message.layout, message.value);
     },
-    read: (r, body) => {
+    read: (reader, body) => {
       const layouts = new BinaryReader(body);
-      return { kind: 'layout-accept', layout: readLayout(layouts), ballot: r.ballot(), value: readLayout(layouts) };
+      return {
+        kind: 'layout-accept',
+        layout: readLayout(layouts),
+        ballot: reader.ballot(),
+        value: readLayout(layouts),
+      };
     },
   }),
   'recover-prepare': request<RecoverPrepareRequest, RecoverPrepareReply | LayoutReply>({
@@ -180,70 +186,74 @@ export const LAYOUT_MESSAGES = {
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: MAX_FRAME_BODY_BYTES,
     type: 0x90,
-    write: (w, m) => {
-      w.ballot(m.ballot);
-      w.list(m.lost, writeNodeId);
-      return encodeLayouts(m.layout);
+    write: (writer, message) => {
+      writer.ballot(message.ballot);
+      writer.list(message.lost, writeNodeId);
+      return encodeLayouts(message.layout);
     },
-    read: (r, body) => ({
+    read: (reader, body) => ({
       kind: 'recover-prepare',
       layout: decodeLayout(body),
-      ballot: r.ballot(),
-      lost: r.list(MAX_MEMBERS, 16, readNodeId),
+      ballot: reader.ballot(),
+      lost: reader.list(MAX_MEMBERS, 16, readNodeId),
     }),
   }),
   'recover-prepare-reply': reply<RecoverPrepareReply>({
     minVersion: 3,
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x91,
     bodyBytesMax: 0,
-    write: (w, m) => {
-      writeEnum(w, PREPARE_STATES, m.state);
-      w.bool(m.hasPendingVote);
-      w.text(m.detail);
+    write: (writer, message) => {
+      writeEnum(writer, PREPARE_STATES, message.state);
+      writer.bool(message.hasPendingVote);
+      writer.text(message.detail);
       return NO_BODY;
     },
-    read: (r) => ({
+    read: (reader) => ({
       kind: 'recover-prepare-reply',
-      state: readEnum(r, PREPARE_STATES),
-      hasPendingVote: r.bool(),
-      detail: r.text(),
+      state: readEnum(reader, PREPARE_STATES),
+      hasPendingVote: reader.bool(),
+      detail: reader.text(),
     }),
   }),
   'recover-adopt': request<RecoverAdoptRequest, RecoverAdoptReply>({
     channel: 'control',
     minVersion: 3,
     replies: { 'recover-adopt-reply': true },
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x92,
-    write: (w, m) => {
-      w.ballot(m.ballot);
-      return encodeLayouts(m.layout);
+    write: (writer, message) => {
+      writer.ballot(message.ballot);
+      return encodeLayouts(message.layout);
     },
-    read: (r, body) => ({ kind: 'recover-adopt', layout: decodeLayout(body), ballot: r.ballot() }),
+    read: (reader, body) => ({ kind: 'recover-adopt', layout: decodeLayout(body), ballot: reader.ballot() }),
   }),
   'recover-adopt-reply': reply<RecoverAdoptReply>({
     minVersion: 3,
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x93,
     bodyBytesMax: 0,
-    write: (w, m) => {
-      writeEnum(w, ADOPT_STATES, m.state);
-      w.text(m.detail);
+    write: (writer, message) => {
+      writeEnum(writer, ADOPT_STATES, message.state);
+      writer.text(message.detail);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'recover-adopt-reply', state: readEnum(r, ADOPT_STATES), detail: r.text() }),
+    read: (reader) => ({ kind: 'recover-adopt-reply', state: readEnum(reader, ADOPT_STATES), detail: reader.text() }),
   }),
   'layout-accept-reply': reply<LayoutAcceptReply>({
     minVersion: 3,
-    ...SMALL_HEAD,
+    ...DEFAULT_SIZE_LIMITS,
     type: 0x36,
     bodyBytesMax: 0,
-    write: (w, m) => {
-      writeEnum(w, ACCEPT_STATES, m.state);
-      w.ballot(m.promised);
+    write: (writer, message) => {
+      writeEnum(writer, ACCEPT_STATES, message.state);
+      writer.ballot(message.promised);
       return NO_BODY;
     },
-    read: (r) => ({ kind: 'layout-accept-reply', state: readEnum(r, ACCEPT_STATES), promised: r.ballot() }),
+    read: (reader) => ({
+      kind: 'layout-accept-reply',
+      state: readEnum(reader, ACCEPT_STATES),
+      promised: reader.ballot(),
+    }),
   }),
 };

@@ -60,7 +60,8 @@ export interface CheckpointReaderDeps {
 }
 
 /**
- * Loads a checkpoint. Unreadable sectors are reported as `corrupt`; other disk errors propagate.
+ * Loads a checkpoint. The outcome is `read` on success, `newer` for an unsupported format version, or `corrupt`, which
+ * includes unreadable sectors. Other disk errors propagate.
  *
  * @param state - Must be empty, and must be discarded unless the outcome is `read`.
  */
@@ -118,7 +119,7 @@ async function readBlocks(
     return { kind: 'corrupt', offset: 0, detail: 'the checkpoint belongs to another store' };
   const segments: SegmentExtent[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
-  for (let blocks = 0; ; blocks++) {
+  for (let blockCount = 0; ; blockCount++) {
     const toCorruption = (detail: string): CheckpointOutcome => ({ kind: 'corrupt', offset, detail });
     const header = parseBlockHeader(await source.view(offset, BLOCK_HEADER_BYTES));
     if (header === null) return toCorruption('the checkpoint is truncated');
@@ -128,9 +129,9 @@ async function readBlocks(
     try {
       const reader = new BinaryReader(block, BLOCK_HEADER_BYTES);
       if (header.kind === 'end') {
-        const isComplete = reader.u32() === blocks && segments.length > 0 && offset + blockBytes === source.size;
-        const registers = reader.u64();
-        if (!isComplete || (target !== null && registers !== target.state.index.registers))
+        const isComplete = reader.u32() === blockCount && segments.length > 0 && offset + blockBytes === source.size;
+        const keyCount = reader.u64();
+        if (!isComplete || (target !== null && keyCount !== target.state.index.registers))
           return toCorruption('blocks are missing');
         return { kind: 'read', position, sequence, bytes: source.size, segments };
       }
@@ -161,9 +162,9 @@ function readItem(
       return;
     }
     case 'watermarks': {
-      const runs: [number, Ballot][] = [];
-      while (reader.remaining > 0) runs.push([reader.u16(), reader.ballot()]);
-      state.watermarks.load(runs);
+      const watermarkRuns: [number, Ballot][] = [];
+      while (reader.remaining > 0) watermarkRuns.push([reader.u16(), reader.ballot()]);
+      state.watermarks.load(watermarkRuns);
       return;
     }
     case 'node-ids': {
@@ -198,7 +199,9 @@ function readItem(
   }
 }
 
-/** Loads one hash bucket of the key index. Compact entries precede `fullAt`, and full-size entries follow it. */
+/**
+ * Loads one hash bucket of the key index. `fullAt` is the offset where compact entries end and full-size ones begin.
+ */
 function loadBucket({ index }: StoreState, bucket: number, bytes: Buffer, fullAt: number): void {
   if (fullAt < 0 || fullAt % COMPACT.bytes !== 0 || (bytes.length - fullAt) % FULL.bytes !== 0)
     throw new DecodeError('malformed bucket entries');

@@ -1,6 +1,7 @@
 /**
- * Page directory of an entry table: the entry count and page numbers of each hash bucket. The count and first page are
- * adjacent array elements, so lookups follow few pointers and a small bucket needs no heap object.
+ * Page directory of the key index's hash table. It stores the entry count and page numbers of each hash bucket. The
+ * count and first page number are adjacent array elements, so lookups follow few pointers and a small bucket needs no
+ * heap object.
  */
 import { must } from '../../common/domain/assert.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';

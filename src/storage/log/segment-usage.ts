@@ -1,7 +1,7 @@
 /**
- * Counts the live bytes in each log segment: accepted records and object bodies, including uncommitted (staged) bodies.
+ * Counts the live bytes in each log segment: Paxos-accepted records and object bodies, including uncommitted bodies.
  * The counts are computed at startup and at each checkpoint, when the whole index is scanned anyway. The write path
- * therefore maintains no counters, whose drift could cause a live segment to be deleted.
+ * maintains no counters, because a counter that drifted could cause a live segment to be deleted.
  *
  * Once a closed segment is unreferenced, it stays unreferenced, because a later change can reference only new log
  * positions or bodies that are already counted.
@@ -15,9 +15,9 @@ export class SegmentUsage {
   readonly #segments: LogSegments;
   readonly #liveBytes = new Map<number, number>();
   /** Caches the last lookup, because adjacent index entries are often adjacent in the log. */
-  #last: Segment | null = null;
-  #dangling: number | null = null;
-  #total = 0;
+  #lastSegment: Segment | null = null;
+  #firstDanglingPosition: number | null = null;
+  #totalLiveBytes = 0;
 
   constructor(segments: LogSegments) {
     this.#segments = segments;
@@ -25,14 +25,14 @@ export class SegmentUsage {
 
   /** Adds the records and bodies referenced by the entries of one index bucket. */
   addEntries(entries: BucketEntries): void {
-    visitLogPositions(entries, (recordAt, recordBytes, bodyAt, bodyBytes) => {
-      this.#add(recordAt, recordBytes);
-      if (bodyAt !== 0) this.addBody(bodyAt, bodyBytes);
+    visitLogPositions(entries, (recordPosition, recordBytes, bodyPosition, bodyBytes) => {
+      this.#add(recordPosition, recordBytes);
+      if (bodyPosition !== 0) this.addBody(bodyPosition, bodyBytes);
     });
   }
 
-  addBody(at: number, bytes: number): void {
-    if (at !== BODY_IN_FILE) this.#add(at, BODY_PREFIX_BYTES + bytes);
+  addBody(position: number, bytes: number): void {
+    if (position !== BODY_IN_FILE) this.#add(position, BODY_PREFIX_BYTES + bytes);
   }
 
   liveBytes(segment: number): number {
@@ -41,32 +41,32 @@ export class SegmentUsage {
 
   /** Live bytes across all segments. */
   get total(): number {
-    return this.#total;
+    return this.#totalLiveBytes;
   }
 
   /** The first referenced position that is not in any segment, or null if there is none. */
   get dangling(): number | null {
-    return this.#dangling;
+    return this.#firstDanglingPosition;
   }
 
-  #add(at: number, bytes: number): void {
-    let segment = this.#last;
-    if (segment === null || at < segment.position || (segment.end !== null && at >= segment.end)) {
-      segment = this.#segments.find(at);
+  #add(position: number, bytes: number): void {
+    let segment = this.#lastSegment;
+    if (segment === null || position < segment.position || (segment.end !== null && position >= segment.end)) {
+      segment = this.#segments.find(position);
       if (segment === null) {
-        this.#dangling ??= at;
+        this.#firstDanglingPosition ??= position;
         return;
       }
-      this.#last = segment;
+      this.#lastSegment = segment;
     }
     this.#liveBytes.set(segment.number, this.liveBytes(segment.number) + bytes);
-    this.#total += bytes;
+    this.#totalLiveBytes += bytes;
   }
 }
 
 /**
- * Returns the unreferenced segments that end before `position`. A segment that ends exactly there is excluded, because
- * replay from `position` starts in it.
+ * Returns the unreferenced segments that end before `position`. A segment that ends exactly at `position` is excluded,
+ * because log replay starts by opening that segment.
  */
 export function findUnreferencedSegments(
   segments: LogSegments,

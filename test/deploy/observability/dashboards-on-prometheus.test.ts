@@ -1,7 +1,7 @@
 /**
- * Runs every dashboard query against a real Prometheus that scrapes a three-node cluster under load, while one node
- * joins, is killed and restarts. Every query must succeed and return data, except for the panels listed below. Skipped
- * if `prometheus` is not on the PATH.
+ * Runs every dashboard query against a real Prometheus that scrapes a three-node cluster under load. During the run,
+ * one node joins, is killed and restarts. Every query must succeed and return data, except in KUBERNETES_ONLY_PANELS.
+ * Skipped if `prometheus` is not on the PATH.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
@@ -59,7 +59,7 @@ async function sendOtherRequests(url: string): Promise<void> {
 
 if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is not on the PATH');
 
-(HAS_PROMETHEUS ? describe : describe.skip)('on a real Prometheus', () => {
+(HAS_PROMETHEUS ? describe : describe.skip)('dashboard queries against a real Prometheus', () => {
   let cluster: RealRing;
   let prometheus: PrometheusServer;
   let canary: ChildProcess;
@@ -68,8 +68,8 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
   beforeAll(async () => {
     cluster = await RealRing.create({ flags: ['--metrics-per-peer'] });
     const bootstrapNode = await cluster.startNew([]);
-    const second = await cluster.startNew([bootstrapNode]);
-    const third = await cluster.add();
+    const secondNode = await cluster.startNew([bootstrapNode]);
+    const thirdNode = await cluster.add();
     const address = (node: RealNode): string => `127.0.0.1:${node.adminPort}`;
     const [canaryPort = 0] = await reservePorts(1);
     canary = spawn(
@@ -80,7 +80,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
         '--url',
         bootstrapNode.url,
         '--url',
-        second.url,
+        secondNode.url,
         '--port',
         String(canaryPort),
         '--objects',
@@ -97,27 +97,27 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
     startMs = Date.now();
     const load = new Load(bootstrapNode.url, 'load');
     await sleepSeconds(3);
-    cluster.start(third, ['--join', bootstrapNode.name]);
-    await cluster.waitUntilReady(third, 60_000);
+    cluster.start(thirdNode, ['--join', bootstrapNode.name]);
+    await cluster.waitUntilReady(thirdNode, 60_000);
     await until(
       async () => (await bootstrapNode.ring()).phase === 'stable' && (await bootstrapNode.ring()).members.length === 3,
       60_000,
       'the third node has joined',
     );
-    await sendOtherRequests(second.url);
+    await sendOtherRequests(secondNode.url);
     await sleepSeconds(3);
     const reportsDownMember = (node: RealNode): Promise<boolean> =>
       node.ring().then((view) => view.members.some((member) => member.liveness === 'down'));
-    third.kill('SIGKILL');
-    await third.exited;
+    thirdNode.kill('SIGKILL');
+    await thirdNode.exited;
     await until(
-      async () => (await reportsDownMember(bootstrapNode)) && reportsDownMember(second),
+      async () => (await reportsDownMember(bootstrapNode)) && reportsDownMember(secondNode),
       60_000,
       'both surviving nodes mark the third as down',
     );
     await sleepSeconds(2);
-    cluster.start(third, ['--join', bootstrapNode.name]);
-    await cluster.waitUntilReady(third, 60_000);
+    cluster.start(thirdNode, ['--join', bootstrapNode.name]);
+    await cluster.waitUntilReady(thirdNode, 60_000);
     await sleepSeconds(5);
     expect((await load.stop()).operations).toBeGreaterThan(0);
     // Wait for a scrape after the last operation.
@@ -135,21 +135,22 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       listQueryPanels(dashboard).map((panel) => [dashboard.uid, panel.title, panel] as const),
     ),
   )('%s: %s', async (_uid, title, { targets }) => {
-    const empty: string[] = [];
+    const emptyQueries: string[] = [];
     for (const { expr } of targets) {
       const series = await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000);
       // Selecting all jobs must not include unrelated targets.
       expect(
         series.filter(({ metric }) => metric['job'] === OTHER_JOB || metric['instance'] === prometheus.address),
       ).toEqual([]);
-      if (!series.some(({ values }) => values.some(([, value]) => Number.isFinite(Number(value))))) empty.push(expr);
+      if (!series.some(({ values }) => values.some(([, value]) => Number.isFinite(Number(value)))))
+        emptyQueries.push(expr);
     }
-    if (KUBERNETES_ONLY_PANELS.has(title)) expect(empty.length).toBe(targets.length);
-    else expect(empty).toEqual([]);
+    if (KUBERNETES_ONLY_PANELS.has(title)) expect(emptyQueries.length).toBe(targets.length);
+    else expect(emptyQueries).toEqual([]);
   });
 
   test.each(readDashboards().map((dashboard) => [dashboard.uid, dashboard] as const))(
-    '%s: the variables find the job and all instances',
+    '%s: the template variables list the job and all instances',
     async (_uid, { templating, annotations }) => {
       const queryVariable = (name: string): Promise<readonly string[]> => {
         const [, selector = '', label = ''] =

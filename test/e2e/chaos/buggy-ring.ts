@@ -22,20 +22,20 @@ export const INJECTED_BUGS = [
 ] as const;
 export type InjectedBug = (typeof INJECTED_BUGS)[number];
 
-const NODES = 3;
+const NODE_COUNT = 3;
 /** The bug triggers on every nth eligible call. */
 const BUG_PERIOD = 3;
 const LEAKED_FILE_COUNT = 1_000;
 
 export class BuggyRing implements ChaosRing {
   readonly capabilities = new Set<never>();
-  readonly replicas = NODES;
+  readonly replicas = NODE_COUNT;
   readonly unexpectedExits: readonly string[];
   readonly nodes: readonly ChaosNode[];
   readonly #bug: InjectedBug | null;
   readonly token = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   readonly #gateway: S3Gateway;
-  #calls = 0;
+  #eligibleCallCount = 0;
   #openFiles = 10;
 
   private constructor(bug: InjectedBug | null, gateway: S3Gateway) {
@@ -43,7 +43,7 @@ export class BuggyRing implements ChaosRing {
     this.#bug = bug;
     this.unexpectedExits = bug === 'crashed-node' ? ['node 1 exited with code 70'] : [];
     this.#injectBug();
-    this.nodes = Array.from({ length: NODES }, (_, ordinal) => this.#createNode(ordinal));
+    this.nodes = Array.from({ length: NODE_COUNT }, (_, ordinal) => this.#createNode(ordinal));
   }
 
   static async start(bug: InjectedBug | null): Promise<BuggyRing> {
@@ -95,27 +95,29 @@ export class BuggyRing implements ChaosRing {
   }
 
   #createNode(ordinal: number): ChaosNode {
-    const ring: BuggyRing = this;
+    const cluster: BuggyRing = this;
     return {
       ordinal,
       isReady: true,
       name: `node ${ordinal}`,
       get url() {
-        return ring.serviceUrl;
+        return cluster.serviceUrl;
       },
-      objectUrl: (key) => `${ring.serviceUrl}/v1/objects/${key}`,
+      objectUrl: (key) => `${cluster.serviceUrl}/v1/objects/${key}`,
       metric: () => Promise.resolve(0),
       view: () =>
-        Promise.resolve({ clusterId: ring.#bug === 'split-brain' && ordinal === 2 ? 'second' : 'first' } as NodeView),
+        Promise.resolve({
+          clusterId: cluster.#bug === 'split-brain' && ordinal === 2 ? 'second' : 'first',
+        } as NodeView),
       ring: () => Promise.resolve({ members: [] as RingView['members'] } as RingView),
-      explain: (key) => Promise.resolve(ring.#explain(key)),
+      explain: (key) => Promise.resolve(cluster.#explain(key)),
     };
   }
 
   #explain(key: string): ExplainView {
     const record = this.#gateway.registers.registers.get(key)?.record;
     const body = record?.kind === 'object' ? record.body : null;
-    const preferenceList = Array.from({ length: NODES }, (_, ordinal) => {
+    const preferenceList = Array.from({ length: NODE_COUNT }, (_, ordinal) => {
       const isMissing = body === null || (this.#bug === 'missing-replica' && ordinal === 2);
       return {
         node: `node ${ordinal}`,
@@ -149,38 +151,39 @@ export class BuggyRing implements ChaosRing {
   }
 
   #shouldTrigger(bug: InjectedBug): boolean {
-    return this.#bug === bug && ++this.#calls % BUG_PERIOD === 0;
+    return this.#bug === bug && ++this.#eligibleCallCount % BUG_PERIOD === 0;
   }
 
   #injectBug(): void {
     const service = this.#gateway.registers;
     const stored = service.registers;
     const [put, get, remove] = [service.put.bind(service), service.get.bind(service), service.delete.bind(service)];
-    const previous: typeof stored = new Map();
+    const previousEntries: typeof stored = new Map();
     const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)\//.test(name);
-    const undo = (name: string): void => {
-      const previousEntry = previous.get(name);
+    const revertWrite = (name: string): void => {
+      const previousEntry = previousEntries.get(name);
       if (previousEntry === undefined) stored.delete(name);
       else stored.set(name, previousEntry);
     };
     const savePrevious = (name: string): void => {
       const current = stored.get(name);
-      if (current !== undefined) previous.set(name, current);
+      if (current !== undefined) previousEntries.set(name, current);
     };
     service.put = async (request) => {
       const { name } = request;
       savePrevious(name);
       const outcome = await put(request);
       if (outcome.kind !== 'stored') return outcome;
-      if (isWorkloadKey(name) && this.#shouldTrigger('lost-write')) undo(name);
-      if (name.startsWith(VERSION_PREFIX) && this.#shouldTrigger('lost-noncurrent-version')) undo(name);
+      if (isWorkloadKey(name) && this.#shouldTrigger('lost-write')) revertWrite(name);
+      if (name.startsWith(VERSION_PREFIX) && this.#shouldTrigger('lost-noncurrent-version')) revertWrite(name);
       return outcome;
     };
     service.delete = async (request) => {
       const { name } = request;
       savePrevious(name);
       const outcome = await remove(request);
-      if (this.#bug === 'resurrected-delete' && (isWorkloadKey(name) || name.startsWith(VERSION_PREFIX))) undo(name);
+      if (this.#bug === 'resurrected-delete' && (isWorkloadKey(name) || name.startsWith(VERSION_PREFIX)))
+        revertWrite(name);
       return outcome;
     };
     service.get = async (request) => {
@@ -189,7 +192,7 @@ export class BuggyRing implements ChaosRing {
         return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'injected' };
       const outcome = await get(request);
       if (outcome.kind !== 'found' || outcome.body === null || !isWorkloadKey(name)) return outcome;
-      const previousEntry = previous.get(name);
+      const previousEntry = previousEntries.get(name);
       if (previousEntry?.record.kind === 'object' && this.#shouldTrigger('stale-read'))
         return { ...outcome, record: previousEntry.record, body: previousEntry.body };
       if (!this.#shouldTrigger('corrupt-byte')) return outcome;

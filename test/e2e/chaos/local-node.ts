@@ -1,9 +1,10 @@
 /**
- * Entry point of a local chaos node. Patches the process before loading the server, so that production code needs no
- * test settings.
+ * Entry point of a node in local chaos tests. Patches the process before loading the server, so that production code
+ * needs no test settings.
  *
  * CHAOS_API is the URL of the mock Kubernetes API. CHAOS_CONTROL names a file with the clock offset and the event-loop
- * load. CHAOS_SOURCE is the source address for peer connections. HISTORIES_BUG injects a bug.
+ * load. CHAOS_SOURCE is the source address for peer connections. HISTORIES_BUG names a bug to inject, to verify that
+ * the consistency checker detects it.
  */
 import { readFileSync } from 'node:fs';
 import { Socket, type TcpSocketConnectOpts } from 'node:net';
@@ -17,23 +18,23 @@ export interface Control {
 
 const POLL_INTERVAL_MS = 100;
 const {
-  CHAOS_API: api = '',
+  CHAOS_API: apiUrl = '',
   CHAOS_CONTROL: controlFile = '',
   CHAOS_ENTRY_POINT: entryPoint = '',
-  CHAOS_SOURCE: source = '',
+  CHAOS_SOURCE: sourceAddress = '',
   HISTORIES_BUG: bug = '',
 } = process.env;
 
 KubeConfig.prototype.loadFromCluster = function loadFromChaos(this: KubeConfig): void {
-  this.loadFromClusterAndUser({ name: 'chaos', server: api, skipTLSVerify: true }, { name: 'node' });
+  this.loadFromClusterAndUser({ name: 'chaos', server: apiUrl, skipTLSVerify: true }, { name: 'node' });
 };
 
-if (source !== '') {
+if (sourceAddress !== '') {
   const connect = Socket.prototype.connect as (this: Socket, ...args: unknown[]) => Socket;
   Socket.prototype.connect = function connectFromSource(this: Socket, ...args: unknown[]): Socket {
-    const first: unknown = Array.isArray(args[0]) ? (args[0] as unknown[])[0] : args[0];
-    if (typeof first === 'object' && first !== null && 'host' in first && first.host === '127.0.0.1')
-      (first as TcpSocketConnectOpts).localAddress = source;
+    const options: unknown = Array.isArray(args[0]) ? (args[0] as unknown[])[0] : args[0];
+    if (typeof options === 'object' && options !== null && 'host' in options && options.host === '127.0.0.1')
+      (options as TcpSocketConnectOpts).localAddress = sourceAddress;
     return connect.apply(this, args);
   };
 }
@@ -47,12 +48,12 @@ const reloadControl = (): void => {
   }
 };
 reloadControl();
-const driverPid = process.ppid;
-const wallNow = Date.now;
-Date.now = () => wallNow() + control.clockShiftMs;
+const runnerPid = process.ppid;
+const realDateNow = Date.now;
+Date.now = () => realDateNow() + control.clockShiftMs;
 setInterval(() => {
-  // Exit if the driver died, to avoid leaving an orphan process.
-  if (process.ppid !== driverPid) process.kill(process.pid, 'SIGKILL');
+  // Exit if the test runner died, to avoid leaving an orphan process.
+  if (process.ppid !== runnerPid) process.kill(process.pid, 'SIGKILL');
   reloadControl();
   const deadline = performance.now() + control.busyFraction * POLL_INTERVAL_MS;
   while (performance.now() < deadline);

@@ -24,7 +24,7 @@ import {
 } from '../../unit/storage/store-fixture.ts';
 import { testClock, testRandom, testSimDisk, tick } from '../../unit/storage/test-disk.ts';
 
-const KEYS = 8;
+const KEY_COUNT = 8;
 const CHUNK_BYTES = 300;
 const TICK_MS = 20;
 const OPTIONS: Partial<LocalStoreOptions> = {
@@ -59,9 +59,12 @@ export interface CrashRunOutcome {
   readonly usedOlderCheckpoint: boolean;
 }
 
+/** The Paxos state of one key. */
 interface Register {
   readonly promised: number;
-  /** 0 if nothing is accepted, the ballot for a tombstone, and `1000 * ballot + body number` for an object. */
+  /**
+   * Encodes the accepted value: 0 for none, the ballot for a tombstone, `1000 * ballot + body number` for an object.
+   */
   readonly accepted: number;
   readonly isTombstone: boolean;
 }
@@ -69,7 +72,7 @@ interface Register {
 /** Expected state of the store. Immutable: each change produces a new model. */
 interface Model {
   readonly registers: ReadonlyMap<number, Register>;
-  /** Maps each staged body number to its key number. */
+  /** Maps the number of each staged (written but uncommitted) body to its key number. */
   readonly staged: ReadonlyMap<number, number>;
   readonly watermark: number;
   readonly epoch: number;
@@ -77,21 +80,22 @@ interface Model {
 
 const EMPTY_MODEL: Model = { registers: new Map(), staged: new Map(), watermark: 0, epoch: 0 };
 
-/** `k` is a key number. `n` is the step number, which also serves as the ballot and the body ID. */
+/**
+ * One workload step. `k` is a key number. `n` is the step number, which also serves as the ballot and the body ID. A
+ * `remove` step deletes a key's state without leaving a tombstone.
+ */
 type Change =
   | { readonly kind: 'promise' | 'stage' | 'stage-large' | 'delete'; readonly k: number; readonly n: number }
   /** Accepts a record that references a staged body. */
   | { readonly kind: 'accept'; readonly k: number; readonly n: number; readonly body: number }
-  | { readonly kind: 'release'; readonly k: number; readonly accepted: number }
+  | { readonly kind: 'remove'; readonly k: number; readonly accepted: number }
   | { readonly kind: 'watermark' | 'layout'; readonly n: number };
 
 const makeKey = (k: number): ObjectKey => keyAt(k * 2 ** 45 + 1000, k);
 const isLarge = (n: number): boolean => n % 4 === 3;
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 const FULL_RING = tokenRange(0, 0);
-/**
- * The token range whose keys the store drops when the workload changes the cluster layout. It covers the last two keys.
- */
+/** The token range that the store drops on a cluster layout change. It covers the last two keys. */
 const DISCARDED_RANGE = tokenRange(6 * 2 ** 45, 2 ** 48 - 1);
 const isDiscarded = (k: number): boolean => k >= 6;
 
@@ -103,9 +107,9 @@ function makeBody(n: number): Buffer {
 
 const makeLayout = (epoch: number): Layout => makeSingleNodeLayout(epoch, null);
 
-function nextChange(model: Model, random: Random, n: number): Change {
-  const k = random.below(KEYS);
-  const staged = [...model.staged].filter(([, owner]) => owner < KEYS);
+function generateChange(model: Model, random: Random, n: number): Change {
+  const k = random.below(KEY_COUNT);
+  const staged = [...model.staged].filter(([, keyNumber]) => keyNumber < KEY_COUNT);
   const [body, owner] = staged[random.below(Math.max(1, staged.length))] ?? [0, 0];
   const register = model.registers.get(k);
   switch (random.below(12)) {
@@ -114,7 +118,7 @@ function nextChange(model: Model, random: Random, n: number): Change {
     case 1:
       return { kind: 'delete', k, n };
     case 2:
-      return register === undefined ? { kind: 'watermark', n } : { kind: 'release', k, accepted: register.accepted };
+      return register === undefined ? { kind: 'watermark', n } : { kind: 'remove', k, accepted: register.accepted };
     case 3:
       return random.below(3) === 0 ? { kind: 'layout', n } : { kind: 'watermark', n };
     default:
@@ -151,7 +155,7 @@ function applyToModel(model: Model, change: Change): Model {
           isTombstone: false,
         }),
       };
-    case 'release':
+    case 'remove':
       registers.delete(change.k);
       return { ...model, registers };
     case 'watermark':
@@ -161,7 +165,7 @@ function applyToModel(model: Model, change: Change): Model {
         if (!isDiscarded(k)) continue;
         registers.delete(k);
         // The store keeps the dropped key's body as a cache. The model records it under an otherwise unused key number.
-        if (accepted !== 0 && !isTombstone) staged.set(accepted % 1000, KEYS + k);
+        if (accepted !== 0 && !isTombstone) staged.set(accepted % 1000, KEY_COUNT + k);
       }
       return { ...model, registers, staged, epoch: change.n };
   }
@@ -197,7 +201,7 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
         body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', sha256: sha256(bytes) },
       });
     }
-    case 'release': {
+    case 'remove': {
       const accepted = change.accepted < 1000 ? change.accepted : Math.floor(change.accepted / 1000);
       return store.release([{ key: makeKey(change.k), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) }]);
     }
@@ -212,22 +216,22 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
 async function findDifference(store: LocalStore, model: Model): Promise<string | null> {
   if ((store.layout()?.epoch ?? 0) !== model.epoch)
     return `epoch ${store.layout()?.epoch ?? 0}, expected ${model.epoch}`;
-  // This hash bucket is outside DISCARDED_RANGE, so layout changes do not clear its tombstone GC watermark.
-  // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
+  // The watermark is the highest ballot of a purged tombstone. This key is outside DISCARDED_RANGE, so layout changes
+  // do not clear its watermark. A ballot's `hlc` (hybrid logical clock) field holds the step number.
   if (store.watermark(keyAt(5)).hlc !== model.watermark)
     return `watermark ${store.watermark(keyAt(5)).hlc}, expected ${model.watermark}`;
   const actual = store.scan(FULL_RING, null, 1000).entries.map(({ key }) => key);
   const expected = [...model.registers.keys()].map(makeKey).sort();
   if (actual.toSorted().join() !== expected.join()) return `registers ${actual.join()}, expected ${expected.join()}`;
   for (const [k, register] of model.registers) {
-    const head = store.head(makeKey(k));
+    const entry = store.head(makeKey(k));
     const body = register.accepted >= 1000 && !register.isTombstone ? register.accepted % 1000 : null;
     const accepted = body === null ? register.accepted : Math.floor(register.accepted / 1000);
-    if (head?.promised.hlc !== register.promised || head.accepted.hlc !== accepted) {
-      return `key ${k}: ${head?.promised.hlc}, ${head?.accepted.hlc}, expected ${register.promised}, ${accepted}`;
+    if (entry?.promised.hlc !== register.promised || entry.accepted.hlc !== accepted) {
+      return `key ${k}: ${entry?.promised.hlc}, ${entry?.accepted.hlc}, expected ${register.promised}, ${accepted}`;
     }
     if (accepted === 0) continue;
-    const loaded = await store.load(makeKey(k), head);
+    const loaded = await store.load(makeKey(k), entry);
     if (loaded?.name !== `key ${k}` || loaded.record.version.hlc !== accepted) return `record of key ${k}`;
     if (body !== null && !(await hasBody(store, k, body))) return `body ${body} of key ${k}`;
   }
@@ -242,7 +246,7 @@ async function hasBody(store: LocalStore, k: number, n: number): Promise<boolean
   return (await store.readBody(makeKey(k), bodyId(n), 0, 1e6))?.bytes.equals(expected) === true;
 }
 
-/** One process lifetime, from startup to a crash or clean shutdown. Its results are ignored once it has ended. */
+/** One process lifetime, from startup to a crash or clean shutdown. Results that arrive after the crash are ignored. */
 interface Lifetime {
   hasEnded: boolean;
 }
@@ -251,11 +255,11 @@ export class CrashRun {
   readonly #seed: string;
   readonly #options: CrashRunOptions;
   readonly #disk: SimDisk;
-  #operations = 0;
+  #operationCount = 0;
   readonly #counts = new Map<SimDiskOperation, number>();
   #isFirstLifetime = true;
   #crashAt: number;
-  #current: Lifetime = { hasEnded: false };
+  #currentLifetime: Lifetime = { hasEnded: false };
   #previousModel: Model = EMPTY_MODEL;
   /** The model including the change in flight. */
   #model: Model = EMPTY_MODEL;
@@ -274,7 +278,7 @@ export class CrashRun {
     };
     this.#crashAt = this.#options.crashAt;
     this.#disk = testSimDisk(seed, (operation, count) => {
-      this.#operations = count;
+      this.#operationCount = count;
       this.#counts.set(operation, (this.#counts.get(operation) ?? 0) + 1);
       if (count !== this.#crashAt) return;
       this.#crash();
@@ -283,18 +287,18 @@ export class CrashRun {
 
   async run(): Promise<CrashRunOutcome> {
     let failure = await this.#runLifetime((store, lifetime) => this.#runWorkload(store, lifetime));
-    const operations = this.#operations;
+    const operations = this.#operationCount;
     const counts = new Map(this.#counts);
     this.#disk.clearFaults();
     this.#isFirstLifetime = false;
     const usedOlderCheckpoint = await this.#corruptCheckpoint();
     if (failure === null && (this.#crashAt !== Infinity || this.#options.fault !== null)) {
       // Crash again at a varying point during recovery, then recover fully.
-      this.#crashAt = this.#operations + 1 + ((operations * 7) % 25);
+      this.#crashAt = this.#operationCount + 1 + ((operations * 7) % 25);
       failure =
-        (await this.#runLifetime((store, lifetime) => this.#check(store, lifetime))) ??
+        (await this.#runLifetime((store, lifetime) => this.#verifyRecovery(store, lifetime))) ??
         (await this.#runLifetime(async (store, lifetime) => {
-          const violation = await this.#check(store, lifetime);
+          const violation = await this.#verifyRecovery(store, lifetime);
           return violation ?? this.#runWorkload(store, lifetime, 5);
         }));
     }
@@ -311,16 +315,16 @@ export class CrashRun {
     if (newestCheckpoint === 'intact' || newest === undefined || checkpoints.length === 1) return false;
     if (newestCheckpoint === 'corrupt') this.#disk.flipBit(newest, 80, 1);
     else {
-      const port = this.#disk.boot();
-      await port.remove(newest);
-      await port.syncDirectory(newest.slice(0, newest.lastIndexOf('/')));
+      const disk = this.#disk.boot();
+      await disk.remove(newest);
+      await disk.syncDirectory(newest.slice(0, newest.lastIndexOf('/')));
     }
     return true;
   }
 
   async #runLifetime(work: (store: LocalStore, lifetime: Lifetime) => Promise<string | null>): Promise<string | null> {
     const lifetime: Lifetime = { hasEnded: false };
-    this.#current = lifetime;
+    this.#currentLifetime = lifetime;
     let outcome: string | null = null;
     let isFinished = false;
     // Keep advancing the clock, because a log that is out of space retries on a timer.
@@ -356,10 +360,10 @@ export class CrashRun {
   }
 
   async #runWorkload(store: LocalStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
-    const random = testRandom(`${this.#seed} workload ${this.#operations}`);
+    const random = testRandom(`${this.#seed} workload ${this.#operationCount}`);
     const first = this.#model === EMPTY_MODEL ? 1 : 500;
     for (let n = first; n < first + steps; n++) {
-      const change = nextChange(this.#model, random, n);
+      const change = generateChange(this.#model, random, n);
       this.#previousModel = this.#model;
       this.#model = applyToModel(this.#model, change);
       this.#isChangeComplete = false;
@@ -385,9 +389,10 @@ export class CrashRun {
   }
 
   /**
-   * Checks that the recovered state matches the model with or without the interrupted change, and adopts that model.
+   * Checks that the recovered state matches the model either before or after the interrupted change. The run continues
+   * from whichever model matched.
    */
-  async #check(store: LocalStore, lifetime: Lifetime): Promise<string | null> {
+  async #verifyRecovery(store: LocalStore, lifetime: Lifetime): Promise<string | null> {
     const currentDifference = await findDifference(store, this.#model);
     if (currentDifference === null) return this.#adoptModel(this.#model, lifetime);
     if (this.#isChangeComplete) return currentDifference;
@@ -406,7 +411,7 @@ export class CrashRun {
   }
 
   #crash(): void {
-    this.#current.hasEnded = true;
+    this.#currentLifetime.hasEnded = true;
     this.#disk.crash();
   }
 }

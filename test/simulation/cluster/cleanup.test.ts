@@ -21,7 +21,7 @@ interface Fixture {
   readonly name: string;
 }
 
-/** Makes only the leaving node accept a put, and crashes it before it can retry. */
+/** Starts a put that only the leaving node accepts, then crashes that node before it can retry. */
 async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fixture): Promise<void> {
   void scenario.put(leavingNode, name, 'accepted by one');
   await scenario.sleep(ACCEPT_IN_FLIGHT_MS);
@@ -35,10 +35,10 @@ async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fix
   );
 }
 
-/** Keeps the leaving node down during the rebalance so that catch-up cannot read its record. */
+/** Keeps the leaving node down during the rebalance, so that the new replicas cannot stream its record. */
 async function leaveWithoutCatchUp({ scenario, leavingNode, others: [other] }: Fixture): Promise<void> {
-  const head = must(scenario.program(leavingNode).store.head(objectKey('the name', KEY_BITS)), 'the record');
-  expect(head.kind).toBe('object');
+  const indexEntry = must(scenario.program(leavingNode).store.head(objectKey('the name', KEY_BITS)), 'the record');
+  expect(indexEntry.kind).toBe('object');
   for (const node of scenario.cluster.nodes()) if (node !== leavingNode) scenario.heal(leavingNode, node);
   await scenario.until(
     () => leavingNode.program()?.service.view().state === 'serving',
@@ -102,7 +102,7 @@ describe('a leaving node that is the only replica to have accepted a write', () 
     });
   });
 
-  test('exits when the new replicas never held the key, which stays absent', async () => {
+  test('exits if no new replica has the key, and the key remains absent', async () => {
     await runScenario(async (fixture) => {
       const {
         scenario,

@@ -1,10 +1,12 @@
 /**
- * Passively reassembles frames from network traffic, for message charts and the `repeat` fault. Bytes are copied, so
- * connections are unaffected.
+ * Reassembles RPC frames from simulated network traffic, for sequence diagrams and for the fault that replays old
+ * requests. Bytes are copied, so connections are unaffected.
  */
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/protocol/frame.ts';
 
-/** Header offsets of the head and body lengths. */
+/**
+ * A frame is a fixed-size header, a head (message fields) and a body. The header stores both lengths at these offsets.
+ */
 const HEAD_LENGTH_OFFSET = 28;
 const BODY_LENGTH_OFFSET = 32;
 const MAX_RECORDED_FRAMES = 32;
@@ -31,7 +33,7 @@ export class FrameSplitter {
   }
 }
 
-/** The HELLO and a bounded number of recent requests from one outbound connection. */
+/** Records the HELLO handshake frame and a bounded number of recent requests from one outbound connection. */
 export class Recording {
   readonly from: string;
   readonly to: string;
@@ -56,8 +58,8 @@ export class Recording {
   }
 
   /**
-   * Returns the HELLO and the requests, or an empty list if there are no requests. Returns copies, because receivers
-   * mutate frames.
+   * Returns the HELLO frame and the requests, or an empty list if there are no requests. The frames are copies, because
+   * receivers mutate them.
    */
   frames(): readonly Buffer[] {
     return this.#hello === null || this.#frames.length === 0

@@ -1,8 +1,8 @@
 /**
- * The disk of one simulated machine, which outlives its processes. `boot` returns a Disk port for a new process.
- * `crash` simulates a power failure: unsynced writes are lost or torn (see SimFile), and each unsynced directory change
- * is independently kept or lost. A dead process's calls never settle, and its lock is released. `kill` ends only the
- * process, so its writes stay readable but unsynced.
+ * The disk of one simulated machine. It outlives the machine's processes, and `boot` returns a `Disk` for each new
+ * process. `crash` simulates a power failure: unsynced writes are lost or torn (see SimFile), and each unsynced
+ * directory change is independently kept or lost. `kill` ends only the process, so its writes stay readable but
+ * unsynced. In both cases, the process's pending calls never complete and its lock is released.
  *
  * Each operation takes effect atomically after its configured latency. With zero latency no timer is used. Source:
  * [ALICE] "Persistence properties"; protocol#tests.
@@ -31,7 +31,9 @@ export type SimDiskOperation =
 export interface SimDiskDeps {
   readonly clock: Clock;
   readonly random: Random;
-  /** Called at the start of each operation with the running count, to inject faults at exact points. */
+  /**
+   * Called at the start of each operation with the number of operations so far. Used to inject faults at exact points.
+   */
   readonly onOperation?: (operation: SimDiskOperation, count: number) => void;
 }
 
@@ -72,12 +74,12 @@ export const SEGMENT_SUFFIX = '.seg';
 export class SimDisk {
   readonly #deps: SimDiskDeps;
   readonly #options: SimDiskOptions;
-  #watched: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null =
+  #watcher: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null =
     null;
   readonly #directories = new Set<string>();
-  #durable = new Map<string, SimFile>();
+  #durableEntries = new Map<string, SimFile>();
   #entries = new Map<string, SimFile>();
-  #unsynced: EntryChange[] = [];
+  #unsyncedChanges: EntryChange[] = [];
   #process: ProcessState = { isDead: true, timers: new Set(), locks: new Set() };
   #operationCount = 0;
   #capacityBytes: number;
@@ -99,7 +101,7 @@ export class SimDisk {
     this.#capacityBytes = options.capacityBytes;
   }
 
-  /** Returns the Disk port for a new process. Crashes the previous process if it is still running. */
+  /** Returns the `Disk` for a new process. Crashes the previous process if it is still running. */
   boot(): Disk {
     if (!this.#process.isDead) this.crash();
     this.#process = { isDead: false, timers: new Set(), locks: new Set() };
@@ -117,23 +119,23 @@ export class SimDisk {
   crash(): void {
     this.kill();
     const { random } = this.#deps;
-    for (const change of this.#unsynced) {
-      if (random.below(2) === 0) this.#applyTo(this.#durable, change);
+    for (const change of this.#unsyncedChanges) {
+      if (random.below(2) === 0) this.#applyTo(this.#durableEntries, change);
     }
-    this.#unsynced = [];
-    for (const file of new Set([...this.#durable.values(), ...this.#entries.values()])) file.crash(random);
-    this.#entries = new Map(this.#durable);
+    this.#unsyncedChanges = [];
+    for (const file of new Set([...this.#durableEntries.values(), ...this.#entries.values()])) file.crash(random);
+    this.#entries = new Map(this.#durableEntries);
   }
 
   /** Replaces the disk with an empty one. */
   wipe(): void {
     this.crash();
-    this.#durable.clear();
+    this.#durableEntries.clear();
     this.#entries.clear();
     this.#directories.clear();
   }
 
-  /** Fails one `operation` on a path containing `pathFilter` with `code`, after `skip` matching operations. */
+  /** Fails one `operation` on a path containing `pathFilter` with error `code`. The first `skip` matches succeed. */
   failNext(operation: SimDiskOperation, code: string, skip = 0, pathFilter = ''): void {
     this.#faults.push({ operation, code, skip, pathFilter });
   }
@@ -146,14 +148,14 @@ export class SimDisk {
   /** Cancels pending faults and restores the original capacity. */
   clearFaults(): void {
     this.#faults = [];
-    this.#watched = null;
+    this.#watcher = null;
     this.#capacityBytes = this.#options.capacityBytes;
   }
 
   /** Copies the durable contents, like a crash-consistent volume snapshot. */
   takeSnapshot(): DiskSnapshot {
     const directories = [...this.#directories];
-    const files = [...this.#durable].map(([path, file]): [string, Buffer] => [path, file.durableContent()]);
+    const files = [...this.#durableEntries].map(([path, file]): [string, Buffer] => [path, file.durableContent()]);
     return { directories, files };
   }
 
@@ -161,8 +163,8 @@ export class SimDisk {
   restore({ directories, files }: DiskSnapshot): void {
     this.wipe();
     for (const directory of directories) this.#directories.add(directory);
-    for (const [path, content] of files) this.#durable.set(path, SimFile.of(content));
-    this.#entries = new Map(this.#durable);
+    for (const [path, content] of files) this.#durableEntries.set(path, SimFile.of(content));
+    this.#entries = new Map(this.#durableEntries);
   }
 
   usedBytes(): number {
@@ -178,9 +180,9 @@ export class SimDisk {
 
   /** Calls `run` after the next matching operation on a path containing `pathFilter`. Replaces any earlier watch. */
   watchNext(
-    watched: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null,
+    watcher: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null,
   ): void {
-    this.#watched = watched;
+    this.#watcher = watcher;
   }
 
   setCapacity(capacityBytes: number): void {
@@ -239,7 +241,7 @@ export class SimDisk {
         if (fault !== null) {
           this.#faultCount++;
           onFault?.();
-          reject(diskError(fault, operation));
+          reject(createDiskError(fault, operation));
           return;
         }
         try {
@@ -249,7 +251,7 @@ export class SimDisk {
         }
         this.#notifyWatcher(operation, path);
       };
-      const delayMs = this.#delayMs(operation);
+      const delayMs = this.#sampleLatencyMs(operation);
       if (delayMs === 0) {
         finish();
         return;
@@ -278,37 +280,37 @@ export class SimDisk {
   open(path: string, mode: 'create' | 'read' | 'update'): SimFile {
     const existing = this.#entries.get(path);
     if (mode !== 'create') {
-      if (existing === undefined) throw diskError('ENOENT', path);
+      if (existing === undefined) throw createDiskError('ENOENT', path);
       return existing;
     }
-    if (existing !== undefined) throw diskError('EEXIST', path);
-    if (!this.#directories.has(dirname(path))) throw diskError('ENOENT', path);
-    if (this.totalInodes > 0 && this.#inodes() >= this.totalInodes) throw diskError('ENOSPC', path);
+    if (existing !== undefined) throw createDiskError('EEXIST', path);
+    if (!this.#directories.has(dirname(path))) throw createDiskError('ENOENT', path);
+    if (this.totalInodes > 0 && this.#countInodes() >= this.totalInodes) throw createDiskError('ENOSPC', path);
     const file = new SimFile();
-    this.#change([[path, file]]);
+    this.#changeEntries([[path, file]]);
     return file;
   }
 
   rename(from: string, to: string): void {
     const file = this.#entries.get(from);
-    if (file === undefined || !this.#directories.has(dirname(to))) throw diskError('ENOENT', from);
-    this.#change([
+    if (file === undefined || !this.#directories.has(dirname(to))) throw createDiskError('ENOENT', from);
+    this.#changeEntries([
       [from, null],
       [to, file],
     ]);
   }
 
   remove(path: string): void {
-    if (!this.#entries.has(path)) throw diskError('ENOENT', path);
-    this.#change([[path, null]]);
+    if (!this.#entries.has(path)) throw createDiskError('ENOENT', path);
+    this.#changeEntries([[path, null]]);
   }
 
   syncDirectory(path: string): void {
-    if (!this.#directories.has(path)) throw diskError('ENOENT', path);
-    this.#unsynced = this.#unsynced.filter((change) => {
+    if (!this.#directories.has(path)) throw createDiskError('ENOENT', path);
+    this.#unsyncedChanges = this.#unsyncedChanges.filter((change) => {
       change.unsyncedDirectories.delete(path);
       if (change.unsyncedDirectories.size > 0) return true;
-      this.#applyTo(this.#durable, change);
+      this.#applyTo(this.#durableEntries, change);
       return false;
     });
   }
@@ -319,7 +321,7 @@ export class SimDisk {
       totalBytes: this.#capacityBytes,
       freeBytes: Math.max(0, this.#capacityBytes - this.usedBytes()),
       totalInodes,
-      freeInodes: Math.max(0, totalInodes - this.#inodes()),
+      freeInodes: Math.max(0, totalInodes - this.#countInodes()),
     };
   }
 
@@ -327,13 +329,13 @@ export class SimDisk {
     const growthBytes = position + bytes.length - file.size;
     if (growthBytes > 0 && growthBytes > this.space().freeBytes) {
       this.#faultCount++;
-      throw diskError('ENOSPC', 'write');
+      throw createDiskError('ENOSPC', 'write');
     }
     file.write(position, bytes);
   }
 
   lock(process: ProcessState, directory: string): DiskLock {
-    if (!this.#directories.has(directory)) throw diskError('ENOENT', directory);
+    if (!this.#directories.has(directory)) throw createDiskError('ENOENT', directory);
     if (process.locks.has(directory))
       throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
     process.locks.add(directory);
@@ -345,14 +347,14 @@ export class SimDisk {
     };
   }
 
-  #inodes(): number {
+  #countInodes(): number {
     return this.#entries.size + this.#directories.size;
   }
 
-  #change(sets: EntryChange['sets']): void {
+  #changeEntries(sets: EntryChange['sets']): void {
     const change = { sets, unsyncedDirectories: new Set(sets.map(([path]) => dirname(path))) };
     this.#applyTo(this.#entries, change);
-    this.#unsynced.push(change);
+    this.#unsyncedChanges.push(change);
   }
 
   #applyTo(entries: Map<string, SimFile>, change: EntryChange): void {
@@ -363,10 +365,10 @@ export class SimDisk {
   }
 
   #notifyWatcher(operation: SimDiskOperation, path: string): void {
-    const watched = this.#watched;
-    if (watched === null || watched.operation !== operation || !path.includes(watched.pathFilter)) return;
-    this.#watched = null;
-    watched.run();
+    const watcher = this.#watcher;
+    if (watcher === null || watcher.operation !== operation || !path.includes(watcher.pathFilter)) return;
+    this.#watcher = null;
+    watcher.run();
   }
 
   #takeFault(operation: SimDiskOperation, path: string): string | null {
@@ -382,7 +384,7 @@ export class SimDisk {
     return fault.code;
   }
 
-  #delayMs(operation: SimDiskOperation): number {
+  #sampleLatencyMs(operation: SimDiskOperation): number {
     const isSync = operation === 'sync' || operation === 'sync-directory';
     const { minMs, maxMs } = isSync ? this.#options.syncLatency : this.#options.otherLatency;
     return maxMs === minMs ? minMs : minMs + this.#deps.random.float() * (maxMs - minMs);
@@ -395,11 +397,11 @@ function dirname(path: string): string {
   return path.slice(0, path.lastIndexOf('/'));
 }
 
-function diskError(code: string, detail: string): Error {
+function createDiskError(code: string, detail: string): Error {
   return systemError(code, `simulated disk, ${detail}`);
 }
 
-/** The Disk port of one process. */
+/** The `Disk` implementation for one process. */
 class DiskHandle implements Disk {
   readonly #disk: SimDisk;
   readonly #process: ProcessState;
@@ -479,7 +481,7 @@ class FileHandle implements DiskFile {
     await this.sync();
   }
 
-  /** Covers only the writes made before the call. */
+  /** Syncs only the writes that completed before this call. */
   sync(): Promise<void> {
     const changeCount = this.#file.changeCount;
     return this.#run(
@@ -509,7 +511,7 @@ class FileHandle implements DiskFile {
   }
 
   #run<T>(operation: SimDiskOperation, action: () => T, onFault?: () => void): Promise<T> {
-    if (this.#isClosed) return Promise.reject(diskError('EBADF', operation));
+    if (this.#isClosed) return Promise.reject(createDiskError('EBADF', operation));
     return this.#disk.run(this.#process, operation, this.#path, action, onFault);
   }
 }

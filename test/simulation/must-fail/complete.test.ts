@@ -1,4 +1,7 @@
-/** Checks that the table in README.md lists every rule flag, and that each listed test disables that flag. */
+/**
+ * Each protocol safety rule has a flag that disables it, and a test that shows the resulting failure. This file checks
+ * that the table in README.md lists every flag, and that each listed test disables its flag.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
@@ -27,7 +30,7 @@ const ROWS: readonly Row[] = readFileSync(path.join(import.meta.dirname, 'README
     };
   });
 
-const FILES = new Map(
+const TEST_SOURCES = new Map(
   ['must-fail', 'swarm'].flatMap((directory) =>
     readdirSync(path.join(ROOT, directory))
       .filter((name) => name.endsWith('.test.ts'))
@@ -38,7 +41,7 @@ const FILES = new Map(
   ),
 );
 
-/** Rules that the design prototypes tested, with random runs or a directed scenario. */
+/** IDs of the rules that were validated in design prototypes: L for layout consensus, R for replication. */
 const PROTOTYPED_RULES = [
   'L1',
   'L2',
@@ -65,6 +68,7 @@ const PROTOTYPED_RULES = [
 ];
 
 test('the table lists exactly the existing rule flags', () => {
+  // The four extra flags are defined by the tests instead of in `Rules`.
   const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'since', 'isEpochInBallot'];
   expect([...new Set(ROWS.map((row) => row.flag))].sort()).toEqual([...new Set(flags)].sort());
 });
@@ -74,9 +78,9 @@ test('the table lists every rule that the design prototypes tested', () => {
 });
 
 test.each(ROWS.flatMap(({ rule, flag, tests }) => tests.map((name): [string, string, string] => [flag, name, rule])))(
-  '%s is disabled in %s: %s',
+  'flag %s is disabled by test file %s (rule %s)',
   (flag, name) => {
-    const source = FILES.get(name) ?? '';
+    const source = TEST_SOURCES.get(name) ?? '';
     expect(source.includes(`'${flag}'`) || source.includes(`{ ${flag}: `) || source.includes(`${flag}: false`)).toBe(
       true,
     );

@@ -42,18 +42,18 @@ function startRequests(
 }
 
 test('starts every request immediately while there is no lag', () => {
-  const time = new LaggingClock();
-  const limiter = new ConcurrencyLimiter(time.clock);
+  const laggingClock = new LaggingClock();
+  const limiter = new ConcurrencyLimiter(laggingClock.clock);
   expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
-  time.runTimers(10, 5);
+  laggingClock.runTimers(10, 5);
   expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
 });
 
 test('under lag, queues requests until fewer than 128 are in flight, then dequeues round-robin', async () => {
-  const time = new LaggingClock();
-  const limiter = new ConcurrencyLimiter(time.clock);
+  const laggingClock = new LaggingClock();
+  const limiter = new ConcurrencyLimiter(laggingClock.clock);
   startRequests(limiter, 'a', 500);
-  time.runTimers(300, 10);
+  laggingClock.runTimers(300, 10);
   const startedClients: string[] = [];
   startRequests(limiter, 'a', 10, startedClients);
   startRequests(limiter, 'b', 2, startedClients);
@@ -65,20 +65,20 @@ test('under lag, queues requests until fewer than 128 are in flight, then dequeu
   expect(startedClients).toEqual(['a', 'b', 'a', 'b', 'a']);
 });
 
-test('raises the limit with each sample once the lag ends, and stops sampling when idle', async () => {
-  const time = new LaggingClock();
-  const limiter = new ConcurrencyLimiter(time.clock);
+test('raises the limit gradually after event-loop lag ends, and stops measuring lag when idle', async () => {
+  const laggingClock = new LaggingClock();
+  const limiter = new ConcurrencyLimiter(laggingClock.clock);
   startRequests(limiter, 'a', 500);
-  time.runTimers(300, 10);
+  laggingClock.runTimers(300, 10);
   const startedClients = startRequests(limiter, 'a', 100);
-  time.runTimers(0, 48);
+  laggingClock.runTimers(0, 48);
   await Promise.resolve();
   expect(startedClients).toHaveLength(12);
-  time.runTimers(0, 20);
+  laggingClock.runTimers(0, 20);
   await Promise.resolve();
   expect(startedClients).toHaveLength(100);
   for (let i = 0; i < 600; i++) limiter.end();
-  time.runTimers(0);
-  expect(time.timerCount).toBe(0);
+  laggingClock.runTimers(0);
+  expect(laggingClock.timerCount).toBe(0);
   expect(startRequests(limiter, 'a', 500)).toHaveLength(500);
 });

@@ -23,7 +23,7 @@ let requests = 0;
 beforeEach(async () => {
   directory = mkdtempSync(path.join(tmpdir(), 'dht-pod-watch-'));
   requests = 0;
-  // Drop the first stream, as happens to a stream that is idle for five minutes.
+  // Abort the first log stream, as Kubernetes does after a stream has been idle for five minutes.
   server = createServer((_request, response) => {
     requests += 1;
     response.write('first line\nunhandled rejection\n');

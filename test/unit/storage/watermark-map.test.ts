@@ -12,7 +12,7 @@ const arbitrarySpan = fc
   .map(([a, b]) => ({ first: Math.min(a, b), last: Math.max(a, b) }));
 const arbitraryChange = fc.record({ span: arbitrarySpan, watermark: fc.option(fc.integer({ min: 1, max: 4 })) });
 
-test('WatermarkMap matches a per-bucket model', () => {
+test('WatermarkMap matches a reference model that stores one tombstone GC watermark per hash bucket', () => {
   fc.assert(
     fc.property(fc.array(arbitraryChange, { maxLength: 15 }), arbitrarySpan, (changes, query) => {
       const watermarks = new WatermarkMap();
@@ -34,10 +34,10 @@ test('WatermarkMap matches a per-bucket model', () => {
         }
       }
       for (const bucket of sampledBuckets) expect(watermarks.get(bucket)).toEqual(model.get(bucket) ?? ZERO_BALLOT);
-      const inside = sampledBuckets
+      const queriedWatermarks = sampledBuckets
         .filter((bucket) => bucket >= query.first && bucket <= query.last)
         .map((bucket) => model.get(bucket) ?? ZERO_BALLOT);
-      expect(watermarks.getMax(query)).toEqual(inside.sort(compareBallots).at(-1) ?? ZERO_BALLOT);
+      expect(watermarks.getMax(query)).toEqual(queriedWatermarks.sort(compareBallots).at(-1) ?? ZERO_BALLOT);
     }),
   );
 });

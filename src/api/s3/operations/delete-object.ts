@@ -13,13 +13,13 @@ import type { S3Request } from '../s3-request.ts';
 
 export async function deleteObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const versionId = parseVersionId(request);
-  const deleted = await deleteObjectOrVersion(request, authz, bucket, {
+  const result = await deleteObjectOrVersion(request, authz, bucket, {
     versionId,
     condition: parseDeleteCondition(request.header),
   });
   const headers: string[] = [];
-  if (deleted.isMarker) headers.push('x-amz-delete-marker', 'true');
-  request.respond(204, [...headers, ...buildVersionHeader(deleted.versionId)]);
+  if (result.isMarker) headers.push('x-amz-delete-marker', 'true');
+  request.respond(204, [...headers, ...buildVersionHeader(result.versionId)]);
 }
 
 export interface DeleteResult {
@@ -43,10 +43,10 @@ export async function deleteObjectOrVersion(
     const { marker = null } = outcome;
     return { versionId: marker, isMarker: marker !== null };
   }
-  const isBypassed = request.parseFlag('x-amz-bypass-governance-retention');
-  if (isBypassed) await request.authorize('s3:BypassGovernanceRetention', bucket, authz.key, versionId);
+  const bypassesGovernance = request.parseFlag('x-amz-bypass-governance-retention');
+  if (bypassesGovernance) await request.authorize('s3:BypassGovernanceRetention', bucket, authz.key, versionId);
   const now = exchange.wallNow();
-  const mayDelete = (record: FoundObject['record']): boolean => !isLocked(record, now, isBypassed);
+  const mayDelete = (record: FoundObject['record']): boolean => !isLocked(record, now, bypassesGovernance);
   const outcome = await store.objects.deleteVersion(authz, versionId, mayDelete, condition);
   if (outcome.kind === 'precondition-failed') throw toS3WriteError(outcome);
   if (outcome.kind === 'locked')

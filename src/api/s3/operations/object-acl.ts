@@ -16,12 +16,12 @@ export async function putObjectAcl(request: S3Request, authz: Authorization, buc
   const { record } = await findVersion(request, authz);
   const owner = getObjectOwner(record, bucket);
   const acl = await parseAclRequest(request, body, { owner, acl: getAcl(record) }, bucket.owner);
-  // The settings may have changed while the body arrived.
+  // Reload the bucket, because its access settings may have changed while the request body was being read.
   checkObjectAcl(request, await request.store.buckets.get(bucket.name), acl);
   await updateAttributes(request, authz, bucket, (current) => {
     if (getObjectOwner(current, bucket) !== owner)
       throw new S3Error('OperationAborted', 'The object was replaced during the request.');
-    // An ACL stored before ACLs were disabled applies again when they are re-enabled.
+    // If ACLs are disabled, keep the stored ACL unchanged. It applies again when ACLs are re-enabled.
     return bucket.access.hasAcls ? { acl: JSON.stringify(acl) } : {};
   });
 }

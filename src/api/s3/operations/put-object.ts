@@ -16,13 +16,13 @@ import { UploadBody } from '../upload-body.ts';
 export const MAX_PUT_BYTES = 5 * 2 ** 30;
 
 export async function putObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const { condition, isMatchWanted } = parseWriteCondition(request);
+  const { condition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
   const headers = await parseObjectHeaders(request, authz, bucket);
   const cipher = await createObjectCipher(request, authz, bucket);
   const body = UploadBody.forObject(request, MAX_PUT_BYTES);
   const outcome = await storeBody(request, authz, body, { ...headers, condition, cipher });
   if (outcome === null) return;
-  if (outcome.kind !== 'stored') throw body.error ?? toS3WriteError(outcome, isMatchWanted);
+  if (outcome.kind !== 'stored') throw body.error ?? toS3WriteError(outcome, isIfMatch);
   request.respond(200, [
     ...buildStoredBodyHeaders(body),
     ...buildVersionHeader(outcome.versionId),
@@ -41,7 +41,7 @@ export function buildStoredBodyHeaders(body: UploadBody): string[] {
 
 type PutOptions = Parameters<S3Request['store']['objects']['put']>[1];
 
-/** Stores the request body. Returns null, having stored nothing, if the client disconnected. */
+/** Stores the request body. If the client disconnects, stores nothing and returns null. */
 async function storeBody(
   request: S3Request,
   authz: Authorization,

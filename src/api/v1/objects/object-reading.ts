@@ -1,7 +1,9 @@
 /**
- * GET and HEAD of an object. Preconditions are evaluated first, then the range. Inline bodies are sent in one write,
- * and large ones are streamed. The first chunk is read before the headers are sent, so an unreadable object yields a
- * 503. A later failure closes the connection, so a truncated body never appears complete.
+ * GET and HEAD of an object. Preconditions are evaluated first, then the range. Small bodies are sent in one write, and
+ * large bodies are streamed. The first chunk is read before the headers are sent, so an unreadable object yields a 503.
+ * A later failure closes the connection, so a truncated body never appears complete.
+ *
+ * `consistency=one` reads from a single replica and may return stale data.
  */
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';

@@ -10,12 +10,12 @@ import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { BodyReader } from '../../../common/domain/object-operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 
-/** Small enough for a client at 2 KiB/s to read before the stall timeout expires. */
+/** Default write size. A client that reads 2 KiB/s drains one write before the stall timeout expires. */
 const WRITE_BYTES = 64 * 1024;
-/** Used if the previous write drained quickly. Larger writes cause fewer wakeups on both sides. */
+/** Write size if the previous write drained quickly. Larger writes cause fewer wakeups on both sides. */
 const FAST_WRITE_BYTES = 256 * 1024;
 const FAST_DRAIN_MS = 50;
-/** The kernel buffers the first few MiB, so until then even a slow client appears fast. */
+/** Writes stay small until this much has been sent, because kernel buffering makes even a slow client appear fast. */
 const FAST_THRESHOLD_BYTES = 4 * 1024 * 1024;
 
 export class ResponseBody {
@@ -53,25 +53,26 @@ export class ResponseBody {
   }
 
   /**
-   * Sends `first` and all following chunks, and ends the response after `byteCount` bytes. Propagates reader errors.
+   * Sends `firstChunk` and all following chunks, and ends the response after `byteCount` bytes. Propagates reader
+   * errors.
    *
-   * @returns False, after closing the connection, if the client disconnected or the reader's length differed.
+   * @returns False if the client disconnected or the body was not `byteCount` long. The connection is then closed.
    */
-  async send(first: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
+  async send(firstChunk: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
     let bytesLeft = byteCount;
     let sentBytes = 0;
     let writeBytes = WRITE_BYTES;
-    for (let chunk = first; chunk !== null && !this.#isDisconnected; chunk = await this.next()) {
+    for (let chunk = firstChunk; chunk !== null && !this.#isDisconnected; chunk = await this.next()) {
       bytesLeft -= chunk.length;
       if (bytesLeft < 0) break;
       const { length } = chunk;
-      const free = this.#freeOnce(chunk);
-      for (let at = 0; at < length && !this.#isDisconnected;) {
-        const part = chunk.subarray(at, at + writeBytes);
-        at += part.length;
+      const free = this.#createFreeCallback(chunk);
+      for (let offset = 0; offset < length && !this.#isDisconnected;) {
+        const part = chunk.subarray(offset, offset + writeBytes);
+        offset += part.length;
         onBytes(part.length);
         const startedAt = this.#clock.monotonicNow();
-        if (!this.#res.write(part, at === length ? free : undefined)) await this.#waitForDrain();
+        if (!this.#res.write(part, offset === length ? free : undefined)) await this.#waitForDrain();
         sentBytes += part.length;
         const isFast =
           sentBytes >= FAST_THRESHOLD_BYTES && elapsedMs(startedAt, this.#clock.monotonicNow()) < FAST_DRAIN_MS;
@@ -91,7 +92,7 @@ export class ResponseBody {
   }
 
   /** Returns a write callback that frees the chunk on its first call without an error. */
-  #freeOnce(chunk: Buffer) {
+  #createFreeCallback(chunk: Buffer) {
     let isFreed = false;
     return (error?: Error | null): void => {
       if (isFreed || (error !== undefined && error !== null)) return;

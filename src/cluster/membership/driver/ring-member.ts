@@ -1,6 +1,9 @@
 /**
- * Entry point of the membership subsystem. Wires together the state machine, its driver, peer position tracking, boot
- * confirmation and metrics, and routes membership requests.
+ * Entry point of the membership subsystem. Assembles the state machine, its driver and its metrics, and routes
+ * membership requests.
+ *
+ * Nodes also record each other's boot count (`boot`) and write-ahead log offset (`position`). After a restart,
+ * `BootConfirmation` compares the local log with those records to detect lost writes.
  */
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
@@ -36,6 +39,7 @@ export interface RingMemberDeps {
 }
 
 export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'weight' | 'ring'> {
+  /** How long a member may be down before it is removed automatically. Null disables removal. */
   readonly outAfterMs: number | null;
   readonly metricsPerPeer: boolean;
   readonly tuning: {
@@ -52,7 +56,7 @@ export type RingMemberRequest = MembershipRequest | RequestOf<'position-check'>;
 
 export class RingMember {
   readonly #store: NodeStateStore;
-  readonly #positions: PeerPositions;
+  readonly #peerLogPositions: PeerPositions;
   readonly membership: Membership;
   readonly driver: MembershipDriver;
   readonly confirmation: BootConfirmation;
@@ -60,13 +64,14 @@ export class RingMember {
   constructor(deps: RingMemberDeps, options: RingMemberOptions, names: Pick<PeerIdentity, 'name' | 'advertise'>) {
     const { clock, store, rules } = deps;
     this.#store = store;
-    this.#positions = new PeerPositions(
+    this.#peerLogPositions = new PeerPositions(
       { clock, state: store },
       { saveIntervalMs: options.tuning.peerPositionSaveIntervalMs },
     );
     this.membership = this.#buildMembership(deps, options, names);
     this.driver = this.#buildDriver(deps, options);
     this.confirmation = this.#buildConfirmation(deps, options);
+    // `amnesiaCheck` is the lost-write check described above. Only tests disable it.
     if (!rules.amnesiaCheck) this.driver.confirm();
   }
 
@@ -75,7 +80,7 @@ export class RingMember {
     { zone, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
-    const detector = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
+    const detectorMetrics = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
       awareness: this.membership.awareness,
       gossipQueueLength: this.membership.gossipQueueLength,
       suspicions: this.membership.suspicions,
@@ -85,7 +90,7 @@ export class RingMember {
       {
         random: random.fork('membership'),
         now: clock.monotonicNow(),
-        metrics: { ...detector, recordJoinAttempt: events.onJoinAttempted },
+        metrics: { ...detectorMetrics, recordJoinAttempt: events.onJoinAttempted },
         durable: {
           layout: store.layout(),
           slot: store.slot(),
@@ -119,7 +124,7 @@ export class RingMember {
         position: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
         recordPeerPosition: (peer, boot, position) => {
-          this.#positions.record(peer, { boot, position });
+          this.#peerLogPositions.record(peer, { boot, position });
         },
         authorizeBootstrap: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
         events,
@@ -157,7 +162,7 @@ export class RingMember {
   }
 
   /**
-   * Returns the write-ahead log position to report to peers. After a restart, it does not advance until a majority has
+   * Returns the log position to report to peers. After a restart, the position does not advance until a majority has
    * confirmed that no log entries were lost.
    */
   position(): number {
@@ -166,13 +171,13 @@ export class RingMember {
 
   /** Records the layout epoch and log position that a peer reported in a frame or handshake. */
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
-    this.#positions.record(peer.nodeId, reported);
+    this.#peerLogPositions.record(peer.nodeId, reported);
     this.driver.onPeerSeen(peer, epoch);
   }
 
   handle(from: PeerIdentity, request: RingMemberRequest, epoch: Epoch): PeerReply | Promise<PeerReply> {
     return request.kind === 'position-check'
-      ? this.#positions.check(request)
+      ? this.#peerLogPositions.check(request)
       : this.driver.handle(from, request, epoch);
   }
 

@@ -327,7 +327,7 @@ export class S3Workload {
     const versioning = this.#versioning.get(target.bucket) ?? 'off';
     const existing = this.#pickTag(target, random);
     const condition: S3Condition =
-      existing !== null && chance(random, 0.3) ? { kind: 'tag', tag: existing } : { kind: 'none' };
+      existing !== null && chance(random, 0.3) ? { kind: 'if-match', tag: existing } : { kind: 'none' };
     const entryId = this.#invoke(client, target, { kind: 'delete', tag, versioning, condition });
     const attempt = await this.#attempt(random, async ({ objects, buckets }) => {
       if ((await buckets.find(target.bucket)) === null) return null;
@@ -360,7 +360,7 @@ export class S3Workload {
   async #putTagging(client: string, target: Key, random: SimRandom): Promise<void> {
     const tag = chance(random, 0.5) ? this.#pickVersion(target, random) : null;
     const label = `label ${this.#newTag()}`;
-    const entryId = this.#invoke(client, target, { kind: 'label', tag, label });
+    const entryId = this.#invoke(client, target, { kind: 'put-tagging', tag, label });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.updateAttributes(authorize(target), this.#getVersionId(tag), () => ({
         tags: encodeTags([['label', label]]),
@@ -415,7 +415,7 @@ export class S3Workload {
   #drawCondition(target: Key, random: SimRandom): S3Condition {
     if (chance(random, 0.6)) return { kind: 'none' };
     const tag = this.#pickTag(target, random);
-    return tag === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'tag', tag };
+    return tag === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'if-match', tag };
   }
 
   /** Picks the tag of a recent acknowledged write to the key, or null if there is none. */
@@ -540,7 +540,7 @@ function getLabel(record: LiveRecord): string | null {
 }
 
 function toWriteCondition(condition: S3Condition): WriteCondition {
-  if (condition.kind !== 'tag') return condition;
+  if (condition.kind !== 'if-match') return condition;
   const { tag } = condition;
   return {
     kind: 'judged',

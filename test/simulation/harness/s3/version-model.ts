@@ -1,6 +1,6 @@
 /**
- * Sequential model of one S3 key: its versions, newest first, and whether its bucket exists. A `tag` is the unique ID
- * of the write that created a version, and a `label` is an S3 object tag.
+ * Sequential model of one S3 key, for the linearizability checker. It tracks the key's versions, newest first, and
+ * whether the bucket exists. Each version is identified by the unique ID of the write that created it.
  */
 import type { SequentialModel } from '../checkers/linearizability.ts';
 
@@ -9,15 +9,15 @@ export type Versioning = 'off' | 'enabled' | 'suspended';
 export interface ModelVersion {
   readonly tag: string;
   readonly isMarker: boolean;
-  /** Its version ID is "null". */
+  /** Whether the S3 version ID is "null". */
   readonly isNull: boolean;
   readonly label: string | null;
-  /** The write was acknowledged to its client. */
+  /** Whether the client received a success response for the write. */
   readonly isAcknowledged: boolean;
 }
 
 export type S3Condition =
-  { readonly kind: 'none' } | { readonly kind: 'absent' } | { readonly kind: 'tag'; readonly tag: string };
+  { readonly kind: 'none' } | { readonly kind: 'absent' } | { readonly kind: 'if-match'; readonly tag: string };
 
 export type S3Op =
   | {
@@ -26,7 +26,7 @@ export type S3Op =
       readonly versioning: Versioning;
       readonly condition: S3Condition;
     }
-  /** `tag` identifies the delete marker created in a versioned bucket. */
+  /** `writeId` identifies the delete marker created in a versioned bucket. */
   | {
       readonly kind: 'delete';
       readonly tag: string;
@@ -34,16 +34,16 @@ export type S3Op =
       readonly condition: S3Condition;
     }
   | { readonly kind: 'delete-version'; readonly tag: string }
-  /** Updates a version's tagging. A null `tag` selects the current version. */
-  | { readonly kind: 'label'; readonly tag: string | null; readonly label: string }
-  /** A null `tag` selects the current version. */
+  /** Sets the object tag of a version. A null `writeId` selects the current version. */
+  | { readonly kind: 'put-tagging'; readonly tag: string | null; readonly label: string }
+  /** A null `writeId` selects the current version. */
   | { readonly kind: 'get'; readonly tag: string | null }
   /** Inspects the full state while no client is active. */
   | { readonly kind: 'inspect' }
   | { readonly kind: 'create-bucket' }
   | { readonly kind: 'delete-bucket' };
 
-/** `tag` is null for a delete marker whose client received no response. */
+/** `writeId` is null for a delete marker whose client received no response. */
 export type ObservedVersion = Pick<ModelVersion, 'isMarker' | 'label'> & { readonly tag: string | null };
 
 export type S3Result =
@@ -57,25 +57,25 @@ export interface KeyState {
   readonly versions: readonly ModelVersion[];
 }
 
-/** Pseudo-tag that selects the null version. */
+/** A reserved write ID that selects the null version. */
 export const NULL_TAG = 'null';
 
-function matchesTag(version: ModelVersion, tag: string): boolean {
-  return tag === NULL_TAG ? version.isNull : version.tag === tag;
+function matchesWriteId(version: ModelVersion, writeId: string): boolean {
+  return writeId === NULL_TAG ? version.isNull : version.tag === writeId;
 }
 
-/** Finds a version by tag, or the current one if `tag` is null. Returns null if it is missing or a delete marker. */
-function findVersion({ versions }: KeyState, tag: string | null): ModelVersion | null {
-  const version = tag === null ? versions[0] : versions.find((other) => matchesTag(other, tag));
+/** Finds a version, or the current version if `writeId` is null. Returns null if it is missing or a delete marker. */
+function findVersion({ versions }: KeyState, writeId: string | null): ModelVersion | null {
+  const version = writeId === null ? versions[0] : versions.find((other) => matchesWriteId(other, writeId));
   return version === undefined || version.isMarker ? null : version;
 }
 
-function isMet(condition: S3Condition, current: ModelVersion | null): boolean {
+function isConditionMet(condition: S3Condition, current: ModelVersion | null): boolean {
   if (condition.kind === 'none') return true;
   return condition.kind === 'absent' ? current === null : current?.tag === condition.tag;
 }
 
-/** Adds a version. Unless versioning is enabled, it replaces the null version. */
+/** Adds a version. Unless versioning is enabled, the new version replaces the null version. */
 function addVersion(
   state: KeyState,
   versioning: Versioning,
@@ -86,19 +86,19 @@ function addVersion(
   return { ...state, versions: [{ ...version, isNull, label: null }, ...others] };
 }
 
-function write(
+function applyWrite(
   state: KeyState,
   op: Extract<S3Op, { kind: 'put' | 'delete' }>,
   result: S3Result | null,
 ): KeyState | null {
   const current = findVersion(state, null);
-  if (!isMet(op.condition, current)) return result === null || result.kind === 'rejected' ? state : null;
+  if (!isConditionMet(op.condition, current)) return result === null || result.kind === 'rejected' ? state : null;
   if (result !== null && result.kind !== 'done') return null;
-  const { tag, versioning } = op;
+  const { tag: writeId, versioning } = op;
   const isAcknowledged = result !== null;
-  if (op.kind === 'put') return addVersion(state, versioning, { tag, isMarker: false, isAcknowledged });
+  if (op.kind === 'put') return addVersion(state, versioning, { tag: writeId, isMarker: false, isAcknowledged });
   if (versioning === 'off') return { ...state, versions: [] };
-  return addVersion(state, versioning, { tag, isMarker: true, isAcknowledged });
+  return addVersion(state, versioning, { tag: writeId, isMarker: true, isAcknowledged });
 }
 
 function matchesObservation(
@@ -125,15 +125,17 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
     switch (op.kind) {
       case 'put':
       case 'delete':
-        return write(state, op, result);
+        return applyWrite(state, op, result);
       case 'delete-version':
-        return { ...state, versions: versions.filter((version) => !matchesTag(version, op.tag)) };
-      case 'label': {
+        return { ...state, versions: versions.filter((version) => !matchesWriteId(version, op.tag)) };
+      case 'put-tagging': {
         const target = findVersion(state, op.tag);
         if (target === null) return result?.kind === 'done' ? null : state;
         if (result?.kind === 'rejected') return null;
-        const labeled = versions.map((version) => (version === target ? { ...version, label: op.label } : version));
-        return { ...state, versions: labeled };
+        const taggedVersions = versions.map((version) =>
+          version === target ? { ...version, label: op.label } : version,
+        );
+        return { ...state, versions: taggedVersions };
       }
       case 'get': {
         const target = findVersion(state, op.tag);
@@ -143,7 +145,7 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
       case 'inspect':
         return result?.kind === 'observed' && !matchesObservation(state, result) ? null : state;
       case 'create-bucket':
-        // A rejection is always valid, because objects that are awaiting rollback can cause one.
+        // A rejection is always valid, because objects left by failed writes can temporarily block bucket creation.
         if (result?.kind === 'rejected') return state;
         return state.hasBucket && result !== null ? null : { ...state, hasBucket: true };
       case 'delete-bucket':
@@ -156,8 +158,8 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
     (hasBucket ? '' : 'no bucket ') +
     versions
       .map(
-        ({ tag, isMarker, isNull, label, isAcknowledged }) =>
-          `${tag}${isMarker ? 'm' : ''}${isNull ? 'n' : ''}${isAcknowledged ? 'a' : ''}${label ?? ''}`,
+        ({ tag: writeId, isMarker, isNull, label: objectTag, isAcknowledged }) =>
+          `${writeId}${isMarker ? 'm' : ''}${isNull ? 'n' : ''}${isAcknowledged ? 'a' : ''}${objectTag ?? ''}`,
       )
       .join(),
 };

@@ -56,7 +56,7 @@ function serveObject(
   };
 }
 
-const LARGE = Buffer.from(Array.from({ length: 3 * 1024 * 1024 }, (_, i) => i % 251));
+const LARGE_BODY = Buffer.from(Array.from({ length: 3 * 1024 * 1024 }, (_, i) => i % 251));
 const NOT_FOUND = jsonResponse(404, { code: 'DHT_ERR_NOT_FOUND', title: 'Object not found', retryable: false });
 
 describe('dht put', () => {
@@ -72,7 +72,7 @@ describe('dht put', () => {
     expect(adapters.requests[0]?.headers['content-type']).toBe(contentType);
   });
 
-  test('-r uploads a directory with its name as the prefix', async () => {
+  test('-r uploads a directory and uses the directory name as the key prefix', async () => {
     for (const path of ['x/dir/a', 'x/dir/sub/b', 'x/dir/sub/ü']) adapters.inputFiles.set(path, Buffer.from(path));
     adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'x/dir')).toBe(EXIT.OK);
@@ -91,7 +91,7 @@ describe('dht put', () => {
     expect(adapters.requests.map(getObjectKey)).toEqual(['other/a', 'b']);
   });
 
-  test('uploads the remaining files and fails if one is skipped', async () => {
+  test('uploads the remaining files but exits with an error if a file is skipped', async () => {
     adapters.inputFiles.set('dir/a', Buffer.from('1'));
     adapters.inputFiles.set('dir/p', Buffer.from('pipe'));
     adapters.handler = acceptUpload;
@@ -188,14 +188,14 @@ describe('dht put', () => {
   });
 
   test('rereads the file on retry', async () => {
-    adapters.inputFiles.set('a', LARGE);
+    adapters.inputFiles.set('a', LARGE_BODY);
     let count = 0;
     adapters.handler = (request) =>
       count++ === 0
         ? jsonResponse(503, { code: 'DHT_ERR_OVERLOADED', retryable: true, outcome: 'not-applied' })
         : acceptUpload(request);
     expect(await run('put', 'a')).toBe(EXIT.OK);
-    expect(adapters.requests.map(({ body }) => body?.length)).toEqual([LARGE.length, LARGE.length]);
+    expect(adapters.requests.map(({ body }) => body?.length)).toEqual([LARGE_BODY.length, LARGE_BODY.length]);
   });
 
   test('reports a checksum mismatch', async () => {
@@ -237,7 +237,7 @@ describe('dht put', () => {
   test('warns once about a slow response and keeps waiting', async () => {
     for (const name of ['a', 'b']) adapters.inputFiles.set(name, Buffer.from(name));
     const { upload } = adapters.http;
-    const slow: typeof upload = async (request) => {
+    const slowUpload: typeof upload = async (request) => {
       for (let ticks = 0; ticks < 3; ticks++)
         await new Promise((resolve) => {
           setImmediate(resolve);
@@ -245,7 +245,7 @@ describe('dht put', () => {
       return await upload(request);
     };
     adapters.handler = acceptUpload;
-    const deps = adapters.createDeps({ ...adapters.http, upload: slow });
+    const deps = adapters.createDeps({ ...adapters.http, upload: slowUpload });
     expect(
       await runCommandLine(['put', 'a', 'b'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
     ).toBe(EXIT.OK);
@@ -268,7 +268,7 @@ describe('dht rm', () => {
     expect(adapters.stdout).toBe('{"name":"b","removed":false}\n');
   });
 
-  test('continues after a failed delete and names the key', async () => {
+  test('continues after a failed delete and reports the failed key', async () => {
     adapters.handler = (request) => (getObjectKey(request) === 'b' ? INTERNAL_ERROR : DELETED);
     expect(await run('rm', 'a', 'b', 'c')).toBe(EXIT.ERROR);
     expect(adapters.stdout).toBe('a  removed\nc  removed\n');
@@ -311,9 +311,9 @@ describe('dht get', () => {
   test('resumes an interrupted download with a range request', async () => {
     let count = 0;
     adapters.handler = (request) =>
-      serveObject(LARGE, '"1-a"', count++ < 2 ? { failAfterBytes: 1_000_000 } : {})(request);
+      serveObject(LARGE_BODY, '"1-a"', count++ < 2 ? { failAfterBytes: 1_000_000 } : {})(request);
     expect(await run('get', 'a')).toBe(EXIT.OK);
-    expect(adapters.outputFiles.get('a')?.equals(LARGE)).toBe(true);
+    expect(adapters.outputFiles.get('a')?.equals(LARGE_BODY)).toBe(true);
     expect(adapters.requests.map(({ headers }) => headers['range'])).toEqual([
       undefined,
       'bytes=1000000-',
@@ -325,7 +325,7 @@ describe('dht get', () => {
   test('fails after three attempts without progress and keeps a large partial file', async () => {
     let count = 0;
     adapters.handler = (request) =>
-      serveObject(LARGE, '"1-a"', { failAfterBytes: count++ === 0 ? 2_000_000 : 0 })(request);
+      serveObject(LARGE_BODY, '"1-a"', { failAfterBytes: count++ === 0 ? 2_000_000 : 0 })(request);
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
     expect(adapters.requests).toHaveLength(4);
     expect(adapters.outputFiles.size).toBe(0);
@@ -333,17 +333,17 @@ describe('dht get', () => {
   });
 
   test('resumes a partial file left by an earlier command', async () => {
-    adapters.partialFiles.set('a 1-a', LARGE.subarray(0, 2_000_000));
-    adapters.handler = serveObject(LARGE, '"1-a"');
+    adapters.partialFiles.set('a 1-a', LARGE_BODY.subarray(0, 2_000_000));
+    adapters.handler = serveObject(LARGE_BODY, '"1-a"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.requests.map(({ headers }) => headers['range'])).toEqual(['bytes=2000000-']);
-    expect(adapters.outputFiles.get('a')?.equals(LARGE)).toBe(true);
+    expect(adapters.outputFiles.get('a')?.equals(LARGE_BODY)).toBe(true);
     expect(adapters.partialFiles.size).toBe(0);
   });
 
   test('restarts if the object was overwritten', async () => {
-    adapters.partialFiles.set('a 1-a', LARGE.subarray(0, 2_000_000));
-    const other = Buffer.from(LARGE).reverse();
+    adapters.partialFiles.set('a 1-a', LARGE_BODY.subarray(0, 2_000_000));
+    const other = Buffer.from(LARGE_BODY).reverse();
     adapters.handler = serveObject(other, '"2-b"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
     expect(adapters.outputFiles.get('a')?.equals(other)).toBe(true);
@@ -352,24 +352,25 @@ describe('dht get', () => {
 
   test.each([
     ['is corrupt', Buffer.alloc(2_000_000)],
-    ['is longer than the object', Buffer.concat([LARGE, LARGE])],
+    ['is longer than the object', Buffer.concat([LARGE_BODY, LARGE_BODY])],
   ])('restarts if the partial file %s', async (_scenario, partial) => {
     adapters.partialFiles.set('a 1-a', partial);
-    adapters.handler = serveObject(LARGE, '"1-a"');
+    adapters.handler = serveObject(LARGE_BODY, '"1-a"');
     expect(await run('get', 'a')).toBe(EXIT.OK);
-    expect(adapters.outputFiles.get('a')?.equals(LARGE)).toBe(true);
+    expect(adapters.outputFiles.get('a')?.equals(LARGE_BODY)).toBe(true);
     expect(adapters.requests).toHaveLength(2);
   });
 
   test('discards the partial file on a checksum mismatch', async () => {
-    adapters.handler = serveObject(LARGE, '"1-a"', { digestSource: Buffer.from('other') });
+    adapters.handler = serveObject(LARGE_BODY, '"1-a"', { digestSource: Buffer.from('other') });
     expect(await run('get', 'a')).toBe(EXIT.ERROR);
     expect([adapters.outputFiles.size, adapters.partialFiles.size, adapters.requests.length]).toEqual([0, 0, 1]);
   });
 
   test('discards a small partial file', async () => {
     let count = 0;
-    adapters.handler = (request) => serveObject(LARGE, '"1-a"', { failAfterBytes: count++ === 0 ? 1000 : 0 })(request);
+    adapters.handler = (request) =>
+      serveObject(LARGE_BODY, '"1-a"', { failAfterBytes: count++ === 0 ? 1000 : 0 })(request);
     expect(await run('get', 'a')).toBe(EXIT.UNAVAILABLE);
     expect(adapters.partialFiles.size).toBe(0);
   });
@@ -392,7 +393,7 @@ describe('dht get', () => {
     expect(adapters.outputFiles.get('a')?.toString()).toBe('x');
   });
 
-  test('-o - resumes the same version but never mixes two versions', async () => {
+  test('-o - resumes a download to stdout only if the object is unchanged', async () => {
     let count = 0;
     const text = Buffer.from('0123456789');
     adapters.handler = (request) => serveObject(text, '"1-a"', count++ === 0 ? { failAfterBytes: 4 } : {})(request);
@@ -407,9 +408,9 @@ describe('dht get', () => {
 
   test('-o PIPE writes the object to the pipe and the summary to stdout', async () => {
     adapters.streams.set('pipe', Buffer.alloc(0));
-    adapters.handler = serveObject(LARGE, '"1"');
+    adapters.handler = serveObject(LARGE_BODY, '"1"');
     expect(await run('get', 'a', '-o', 'pipe')).toBe(EXIT.OK);
-    expect([adapters.streams.get('pipe')?.equals(LARGE), adapters.stdout]).toEqual([true, 'pipe  3.0 MiB\n']);
+    expect([adapters.streams.get('pipe')?.equals(LARGE_BODY), adapters.stdout]).toEqual([true, 'pipe  3.0 MiB\n']);
   });
 
   test('rejects an unrequested 206 response', async () => {
@@ -445,14 +446,14 @@ describe('dht get', () => {
 
   test('shows a progress bar on a terminal', async () => {
     adapters.isInteractive = true;
-    adapters.handler = serveObject(LARGE, '"1"');
+    adapters.handler = serveObject(LARGE_BODY, '"1"');
     await run('get', 'a');
     expect(adapters.stderr).toMatch(/\[===-+\] 8%/);
   });
 });
 
 describe('dht ls', () => {
-  const first = {
+  const firstPage = {
     objects: [
       { name: 'a\x1b', size: 1536, etag: '"1"', modified: '2024-05-06T07:08:09.123Z' },
       { name: 'c', size: 5, etag: '"2"', modified: '2024-05-06T07:08:09.000Z' },
@@ -460,10 +461,10 @@ describe('dht ls', () => {
     commonPrefixes: ['b/'],
     cursor: 'C=',
   };
-  const second = { objects: [], commonPrefixes: ['d/'] };
+  const secondPage = { objects: [], commonPrefixes: ['d/'] };
 
   test('prints objects and prefixes of all pages in order', async () => {
-    adapters.responses = [jsonResponse(200, first), jsonResponse(200, second)];
+    adapters.responses = [jsonResponse(200, firstPage), jsonResponse(200, secondPage)];
     expect(await run('ls', 'ä', '--delimiter', '/')).toBe(EXIT.OK);
     expect(adapters.stdout).toBe(
       '   1.5 KiB  2024-05-06T07:08:09Z  a\\u{1b}\n' +
@@ -478,12 +479,12 @@ describe('dht ls', () => {
   });
 
   test('--json prints one array, even if it is empty', async () => {
-    adapters.responses = [jsonResponse(200, first), jsonResponse(200, second)];
+    adapters.responses = [jsonResponse(200, firstPage), jsonResponse(200, secondPage)];
     await run('ls', '--json');
     expect(JSON.parse(adapters.stdout)).toEqual([
-      first.objects[0],
+      firstPage.objects[0],
       { prefix: 'b/' },
-      first.objects[1],
+      firstPage.objects[1],
       { prefix: 'd/' },
     ]);
     adapters.stdout = '';
@@ -492,8 +493,8 @@ describe('dht ls', () => {
     expect(adapters.stdout).toBe('[]\n');
   });
 
-  test('closes the array when a later page fails', async () => {
-    adapters.responses = [jsonResponse(200, first), NOT_FOUND];
+  test('--json prints a complete array even if a later page fails', async () => {
+    adapters.responses = [jsonResponse(200, firstPage), NOT_FOUND];
     expect(await run('ls', '--json')).toBe(EXIT.ABSENT);
     expect(adapters.stdout).toMatch(/^\[[^]*\]\n\{"error":/);
   });

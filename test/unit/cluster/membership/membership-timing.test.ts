@@ -6,9 +6,9 @@ import { MembershipRing } from '../../../simulation/harness/membership/membershi
 const ringConfig = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
 const options = { ring: ringConfig, latencyMs: [0.2, 3], writeMs: [0.5, 5], catchUpMs: [5, 60] } as const;
 const names = Array.from({ length: 10 }, (_, i) => `localhost:${7400 + i}`);
-const first = names[0] as string;
+const firstNodeName = names[0] as string;
 
-function join(...seeds: string[]): MembershipEvent {
+function createJoinEvent(...seeds: string[]): MembershipEvent {
   return { kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null };
 }
 
@@ -18,7 +18,7 @@ function growCluster(seed: number, members: readonly string[]): { cluster: Membe
   let slowestMs = 0;
   members.forEach((name, i) => {
     const startedMs = cluster.nowMs;
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join(members[cluster.random.below(i)] as string));
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent(members[cluster.random.below(i)] as string));
     const joinedNames = members.slice(0, i + 1);
     const isDone = (): boolean => cluster.checkNeighbors(joinedNames).length === 0 && cluster.node(name).outcome.joined;
     if (!cluster.run(startedMs + 10_000, isDone))
@@ -81,7 +81,7 @@ describe('convergence in an idle cluster', () => {
     cluster.crash(victim);
     cluster.run(cluster.nowMs + 10_000);
     const startedMs = cluster.nowMs;
-    cluster.start(victim, join(first));
+    cluster.start(victim, createJoinEvent(firstNodeName));
     expect(cluster.run(startedMs + 2000, () => cluster.checkNeighbors(members).length === 0)).toBe(true);
   });
 

@@ -9,12 +9,12 @@ import {
 } from '../../../../src/common/domain/space-level.ts';
 
 const GIB = 2 ** 30;
-const levelAt = (usedFraction: number, previous: SpaceLevel, totalBytes = 100 * GIB): SpaceLevel =>
+const getLevel = (usedFraction: number, previous: SpaceLevel, totalBytes = 100 * GIB): SpaceLevel =>
   computeSpaceLevel('bytes', { total: totalBytes, free: (1 - usedFraction) * totalBytes }, previous);
 
 describe('disk space level', () => {
   test('rises at 85%, 92% and 97% usage', () => {
-    expect([0.849, 0.851, 0.919, 0.921, 0.969, 0.971, 1].map((used) => levelAt(used, 'ample'))).toEqual([
+    expect([0.849, 0.851, 0.919, 0.921, 0.969, 0.971, 1].map((used) => getLevel(used, 'ample'))).toEqual([
       'ample',
       'low',
       'low',
@@ -25,34 +25,34 @@ describe('disk space level', () => {
     ]);
   });
 
-  test('falls only when free space exceeds the threshold by one seventh (hysteresis)', () => {
-    expect(levelAt(0.965, 'read-only')).toBe('full');
-    expect(levelAt(0.968, 'read-only')).toBe('read-only');
-    expect(levelAt(0.915, 'full')).toBe('full');
-    expect(levelAt(0.905, 'full')).toBe('low');
-    expect(levelAt(0.84, 'low')).toBe('low');
-    expect(levelAt(0.82, 'low')).toBe('ample');
+  test("falls only when free space is at least 8/7 of the level's threshold (hysteresis)", () => {
+    expect(getLevel(0.965, 'read-only')).toBe('full');
+    expect(getLevel(0.968, 'read-only')).toBe('read-only');
+    expect(getLevel(0.915, 'full')).toBe('full');
+    expect(getLevel(0.905, 'full')).toBe('low');
+    expect(getLevel(0.84, 'low')).toBe('low');
+    expect(getLevel(0.82, 'low')).toBe('ample');
   });
 
   test('can fall several levels at once', () => {
-    expect(levelAt(0.1, 'read-only')).toBe('ample');
+    expect(getLevel(0.1, 'read-only')).toBe('ample');
   });
 
   test('stays `ample` at 98% usage if a large volume still has hundreds of gigabytes free', () => {
-    expect(levelAt(0.98, 'ample', 100_000 * GIB)).toBe('ample');
+    expect(getLevel(0.98, 'ample', 100_000 * GIB)).toBe('ample');
     expect(computeSpaceLevel('bytes', { total: 100_000 * GIB, free: 39 * GIB }, 'ample')).toBe('read-only');
   });
 
   test('reflects inode usage if inodes are scarcer than bytes', () => {
-    const inodeLevel = (free: number, total: number): SpaceLevel =>
+    const getInodeLevel = (free: number, total: number): SpaceLevel =>
       computeSpaceLevel('inodes', { total, free }, 'ample');
-    expect([200, 140, 70, 20].map((free) => inodeLevel(free, 1000))).toEqual(['ample', 'low', 'full', 'read-only']);
-    expect(inodeLevel(2_000_000, 10 ** 9)).toBe('ample');
-    expect(inodeLevel(0, 0)).toBe('ample');
+    expect([200, 140, 70, 20].map((free) => getInodeLevel(free, 1000))).toEqual(['ample', 'low', 'full', 'read-only']);
+    expect(getInodeLevel(2_000_000, 10 ** 9)).toBe('ample');
+    expect(getInodeLevel(0, 0)).toBe('ample');
     expect(maxSpaceLevel(['low', 'read-only', 'ample'])).toBe('read-only');
   });
 
-  test('accepts replication at every level except read-only', () => {
+  test('repair writes are accepted at every level except `read-only`', () => {
     expect(SPACE_LEVELS.filter(acceptsRepairs)).toEqual(['ample', 'low', 'full']);
   });
 

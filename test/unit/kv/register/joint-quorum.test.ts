@@ -9,12 +9,16 @@ import {
 } from '../../../../src/kv/register/joint-quorum.ts';
 import { nodeId } from '../../../support/register-replica.ts';
 
-const ids = (text: string): ReturnType<typeof nodeId>[] => [...text].map(nodeId);
-const sets = (old: string, next = old): ReplicaSets => ({ old: ids(old), new: ids(next), isMoving: old !== next });
+const toNodeIds = (text: string): ReturnType<typeof nodeId>[] => [...text].map(nodeId);
+const toReplicaSets = (old: string, next = old): ReplicaSets => ({
+  old: toNodeIds(old),
+  new: toNodeIds(next),
+  isMoving: old !== next,
+});
 
 function isQuorum(replicaSets: ReplicaSets, voters: string): boolean {
   const quorum = new JointQuorum(replicaSets);
-  for (const id of ids(voters)) quorum.add(id);
+  for (const id of toNodeIds(voters)) quorum.add(id);
   return quorum.isMet;
 }
 
@@ -36,7 +40,7 @@ describe('JointQuorum', () => {
     ['ad', false],
     ['abc', true],
   ])('with replicas a, b and c, votes from %s form a quorum: %p', (voters, isMet) => {
-    expect(isQuorum(sets('abc'), voters)).toBe(isMet);
+    expect(isQuorum(toReplicaSets('abc'), voters)).toBe(isMet);
   });
   test.each([
     ['ab', false],
@@ -46,39 +50,41 @@ describe('JointQuorum', () => {
     ['ace', true],
     ['bcd', true],
   ])('while replicas a, b, c are replaced by c, d, e, votes from %s form a quorum: %p', (voters, isMet) => {
-    expect(isQuorum(sets('abc', 'cde'), voters)).toBe(isMet);
+    expect(isQuorum(toReplicaSets('abc', 'cde'), voters)).toBe(isMet);
   });
-  test('intersects every quorum of the old set and every quorum of the new set', () => {
+  test('a joint quorum intersects every quorum of the old replica set and of the new replica set', () => {
     const all = 'abcde';
     const subsets = Array.from({ length: 32 }, (_, mask) => [...all].filter((_c, i) => (mask >> i) % 2 === 1).join(''));
-    for (const joint of subsets.filter((s) => isQuorum(sets('abc', 'cde'), s))) {
-      for (const stable of subsets.filter((s) => isQuorum(sets('abc'), s) || isQuorum(sets('cde'), s))) {
+    for (const joint of subsets.filter((s) => isQuorum(toReplicaSets('abc', 'cde'), s))) {
+      for (const stable of subsets.filter(
+        (s) => isQuorum(toReplicaSets('abc'), s) || isQuorum(toReplicaSets('cde'), s),
+      )) {
         expect([...joint].some((c) => stable.includes(c))).toBe(true);
       }
     }
   });
-  test('is impossible once too many nodes of either set have failed', () => {
-    const quorum = new JointQuorum(sets('abc', 'cde'));
+  test('a quorum is unreachable once too many nodes of either replica set have failed', () => {
+    const quorum = new JointQuorum(toReplicaSets('abc', 'cde'));
     quorum.fail(nodeId('d'));
     expect(quorum.isImpossible()).toBe(false);
     quorum.fail(nodeId('e'));
     expect(quorum.isImpossible()).toBe(true);
   });
-  test('counts a suspected node only if it has voted', () => {
-    const quorum = new JointQuorum(sets('abc'));
+  test('a node suspected to be down counts toward a possible quorum only if it has already voted', () => {
+    const quorum = new JointQuorum(toReplicaSets('abc'));
     quorum.fail(nodeId('a'));
-    expect(quorum.isImpossible(new Set(ids('c')))).toBe(true);
+    expect(quorum.isImpossible(new Set(toNodeIds('c')))).toBe(true);
     quorum.add(nodeId('c'));
-    expect(quorum.isImpossible(new Set(ids('c')))).toBe(false);
+    expect(quorum.isImpossible(new Set(toNodeIds('c')))).toBe(false);
   });
 });
 
 test('lists the old replicas first and without duplicates', () => {
-  expect(listAllReplicas(sets('abc', 'cda'))).toEqual(ids('abcd'));
+  expect(listAllReplicas(toReplicaSets('abc', 'cda'))).toEqual(toNodeIds('abcd'));
 });
 
-test('only the new set votes if joint quorums are disabled', () => {
-  const votingReplicas = getVotingSets(sets('abc', 'cde'), { ...ALL_RULES, jointQuorum: false });
+test('only the new replica set votes if joint quorums are disabled', () => {
+  const votingReplicas = getVotingSets(toReplicaSets('abc', 'cde'), { ...ALL_RULES, jointQuorum: false });
   expect(isQuorum(votingReplicas, 'de')).toBe(true);
-  expect(getVotingSets(sets('abc', 'cde'), ALL_RULES)).toEqual(sets('abc', 'cde'));
+  expect(getVotingSets(toReplicaSets('abc', 'cde'), ALL_RULES)).toEqual(toReplicaSets('abc', 'cde'));
 });

@@ -85,7 +85,7 @@ describe('statements', () => {
 
 describe('conditions', () => {
   const KEY = 'aws:SourceIp';
-  const holds = (operator: string, policyValue: unknown, requestValues: readonly string[]): boolean =>
+  const isConditionMet = (operator: string, policyValue: unknown, requestValues: readonly string[]): boolean =>
     evaluate(createPolicy(statement({ Condition: { [operator]: { [KEY]: policyValue } } })), {
       values: { [KEY]: requestValues },
     }) === 'allow';
@@ -128,7 +128,7 @@ describe('conditions', () => {
     ['Null', true, 'a', false],
     ['Null', false, 'a', true],
   ])('%s %j against %s: %s', (operator, policyValue, requestValue, expected) => {
-    expect(holds(operator, policyValue, [requestValue])).toBe(expected);
+    expect(isConditionMet(operator, policyValue, [requestValue])).toBe(expected);
   });
 
   test.each([
@@ -141,16 +141,16 @@ describe('conditions', () => {
     ['ForAnyValue:StringEqualsIfExists', true],
     ['ForAllValues:StringNotEquals', true],
   ])('%s with a missing key: %s', (operator, expected) => {
-    expect(holds(operator, 'a', [])).toBe(expected);
+    expect(isConditionMet(operator, 'a', [])).toBe(expected);
   });
 
   test('ForAllValues and ForAnyValue apply to multivalued keys', () => {
-    expect(holds('ForAllValues:StringEquals', ['a', 'b'], ['a', 'b'])).toBe(true);
-    expect(holds('ForAllValues:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
-    expect(holds('ForAnyValue:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(true);
-    expect(holds('ForAnyValue:StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(true);
-    expect(holds('ForAllValues:StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
-    expect(holds('StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
+    expect(isConditionMet('ForAllValues:StringEquals', ['a', 'b'], ['a', 'b'])).toBe(true);
+    expect(isConditionMet('ForAllValues:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
+    expect(isConditionMet('ForAnyValue:StringEquals', ['a', 'b'], ['a', 'c'])).toBe(true);
+    expect(isConditionMet('ForAnyValue:StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(true);
+    expect(isConditionMet('ForAllValues:StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
+    expect(isConditionMet('StringNotEquals', ['a', 'b'], ['a', 'c'])).toBe(false);
   });
 
   test('every condition of a statement must hold', () => {
@@ -165,7 +165,7 @@ describe('conditions', () => {
       expect(evaluate(policy, { values: { ...values, [name]: ['other'] } })).toBe('none');
   });
 
-  test('an unknown value makes the result unknown, unless another statement denies', () => {
+  test('an unknown condition value makes the result unknown, unless another statement denies the request', () => {
     const tagStatement = statement({ Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } });
     const request = { principal: ANONYMOUS, action: 's3:GetObject', bucket: 'photos', key: 'a' } as const;
     const evaluateUnknown = (...statements: readonly Elements[]): PolicyResult =>
@@ -220,8 +220,8 @@ describe('a stored policy that fails current validation', () => {
   ])('an unsupported condition matches in a Deny but not in an Allow: %j', (Condition) => {
     expect(evaluate(parseStored(statement(), statement({ Effect: 'Deny', Condition })))).toBe('deny');
     expect(evaluate(parseStored(statement({ Condition })))).toBe('none');
-    const narrow = { Effect: 'Deny', Action: 's3:PutObject', Condition };
-    expect(evaluate(parseStored(statement(), statement(narrow)))).toBe('allow');
+    const putOnlyDeny = { Effect: 'Deny', Action: 's3:PutObject', Condition };
+    expect(evaluate(parseStored(statement(), statement(putOnlyDeny)))).toBe('allow');
   });
 
   test('supported conditions are still evaluated', () => {
@@ -261,7 +261,7 @@ test.each<readonly [boolean, Elements]>([
   [false, { Principal: { AWS: 'anna' } }],
   [false, { Effect: 'Deny' }],
   [false, { Condition: { IpAddress: { 'aws:SourceIp': '10.0.0.0/8' } } }],
-  // A request that omits the header satisfies these.
+  // These are public because a request can satisfy the condition by omitting the header.
   [true, { Condition: { StringEqualsIfExists: { 'aws:Referer': 'example' } } }],
   [true, { Condition: { 'ForAllValues:StringEquals': { 'aws:Referer': 'example' } } }],
   [true, { Condition: { StringLike: { 'aws:Referer': '**' } } }],
@@ -339,7 +339,7 @@ describe('principals', () => {
     expect(evaluate(policy, { principal: ANNA })).toBe('none');
   });
 
-  test("a user who reuses a deleted user's name is subject to its Deny but not its Allow", () => {
+  test('a re-created user is subject to Deny statements for the deleted user, but not to Allow statements', () => {
     const Principal = { AWS: 'anna' };
     expect(evaluate(parseStored({ Principal }), { principal: RECREATED_ANNA })).toBe('none');
     expect(evaluate(parseStored({ Principal }, [['anna', 'anna~2']]), { principal: RECREATED_ANNA })).toBe('allow');
@@ -378,7 +378,7 @@ describe('policy variables', () => {
     expect(evaluate(createPolicy(statement({ Resource: `${BUCKET}/${key}` })), input)).toBe(expected);
   });
 
-  test('expand in condition values', () => {
+  test('variables are expanded in condition values', () => {
     const Condition = { StringNotLike: { 's3:prefix': '${aws:username}/*' } };
     const policy = createPolicy(statement({ Effect: 'Deny', Action: 's3:ListBucket', Resource: BUCKET, Condition }));
     const listing = { action: 's3:ListBucket', key: null, values: { 's3:prefix': ['anna/'] } } as const;
@@ -386,7 +386,7 @@ describe('policy variables', () => {
     expect(evaluate(policy, listing)).toBe('deny');
   });
 
-  test.each([undefined, '2008-10-17'])('are literal text in Version %s', (Version) => {
+  test.each([undefined, '2008-10-17'])('variables are literal text in policy Version %s', (Version) => {
     const text = JSON.stringify({ Version, Statement: statement({ Resource: `${BUCKET}/\${aws:username}` }) });
     const policy = parsePolicy(text, 'photos') as Policy;
     expect(evaluate(policy, { principal: ANNA, key: 'anna' })).toBe('none');
@@ -402,7 +402,7 @@ test.each(['s3:prefix', 's3:x-amz-acl', 's3:x-amz-server-side-encryption', 's3:R
   },
 );
 
-test('in a provisional evaluation, conditions with unknown values do not cause a denial', () => {
+test('a preliminary check, made before all condition values are known, does not deny on unknown values', () => {
   const Condition = { StringEquals: { 'aws:Referer': 'a' } };
   const request = { principal: ANNA, action: 's3:GetObject', bucket: 'photos', key: 'a', isProvisional: true } as const;
   const policy = createPolicy(statement({ Condition }), statement({ Effect: 'Deny', Condition }));
@@ -410,7 +410,7 @@ test('in a provisional evaluation, conditions with unknown values do not cause a
   expect(evaluatePolicy(policy, { ...request, conditionValues: () => ['a'] })).toBe('deny');
 });
 
-describe('the evaluation budget', () => {
+describe('the work limit for wildcard matching', () => {
   const key = 'a'.repeat(1024);
 
   test('is sufficient for 20 KB of prefix and suffix patterns', () => {
@@ -421,7 +421,7 @@ describe('the evaluation budget', () => {
   test.each<Elements>([
     { Resource: Array.from({ length: 35 }, () => `${BUCKET}/*${'a?'.repeat(250)}b*`) },
     { Condition: { StringLike: { 'aws:Referer': Array.from({ length: 2500 }, () => '*a?b*') } } },
-  ])('causes a denial when it is exhausted (%#)', (elements) => {
+  ])('denies the request when the limit is exceeded (%#)', (elements) => {
     const policy = createPolicy(statement({ Effect: 'Deny', ...elements }), statement());
     expect(evaluate(policy, { key, values: { 'aws:Referer': ['a'.repeat(16_384)] } })).toBe('deny');
     expect(evaluate(policy, { key: 'a', values: { 'aws:Referer': ['a'] } })).toBe('allow');

@@ -42,6 +42,7 @@ export interface PeerNode {
   readonly server: PeerServer;
   readonly meter: RecordingMeter;
   readonly log: RecordingLog;
+  /** Each `onPeerSeen` call: the peer, its layout epoch, and its boot count and log position. */
   readonly seen: {
     readonly peer: PeerIdentity;
     readonly epoch: number;
@@ -63,7 +64,7 @@ export interface PeerSimulation {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   sleep(ms: number): Promise<void>;
-  /** Starts a node that listens on `name` (`host:port`). */
+  /** Starts a node that listens on `name` (`host:port`). Its node ID is `idDigit` repeated 32 times. */
   node(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
 }
 
