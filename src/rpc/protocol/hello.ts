@@ -17,24 +17,14 @@ import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.t
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { readErrorCode } from './transfer-messages.ts';
 import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
-import {
-  NO_BODY,
-  readAddressText,
-  readBoot,
-  readClusterId,
-  readNodeId,
-  readEnum,
-  writeBoot,
-  writeClusterId,
-  writeEnum,
-} from './message-fields.ts';
+import * as field from './message-fields.ts';
 import type { BootPosition, Channel } from './message.ts';
 
 export const HELLO_TYPE = 1;
 export const REJECTION_TYPE = 2;
 export const HELLO_LIMITS: FrameLimits = { headBytesMax: 4096, bodyBytesMax: 0 };
 
-const CHANNELS: readonly Channel[] = ['control', 'data', 'body'];
+const channel = field.oneOf<Channel>(['control', 'data', 'body']);
 const MAX_DETAIL_CHARS = 500;
 const HEADER_SPACE = Buffer.alloc(FRAME_HEADER_BYTES);
 
@@ -64,13 +54,13 @@ export function encodeHello(hello: Hello): Buffer {
   writer.u16(hello.versionMin);
   writer.u16(hello.versionMax);
   writer.u32(hello.features);
-  writer.optional(hello.clusterId, writeClusterId);
+  writer.optional(hello.clusterId, field.clusterId.write);
   writer.hex(hello.identity.nodeId, 16);
   writer.text(hello.identity.name);
   writer.text(hello.identity.advertise);
   writer.u64(hello.identity.incarnation);
-  writeBoot(writer, hello.position);
-  writeEnum(writer, CHANNELS, hello.channel);
+  field.bootPosition.write(writer, hello.position);
+  channel.write(writer, hello.channel);
   return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, deadlineMs: 0 });
 }
 
@@ -84,7 +74,7 @@ export function encodeRejection(rejection: HelloRejection): Buffer {
 
 function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
   const frame = writer.finish();
-  writeFrameHeader(frame, NO_BODY, type, envelope);
+  writeFrameHeader(frame, field.NO_BODY, type, envelope);
   return frame;
 }
 
@@ -111,11 +101,11 @@ function readHello(reader: BinaryReader, epoch: Epoch): Hello {
   const versionMin = reader.u16();
   const versionMax = reader.u16();
   const features = reader.u32();
-  const clusterId = reader.optional(readClusterId);
+  const clusterId = reader.optional(field.clusterId.read);
   const identity = {
-    nodeId: readNodeId(reader),
-    name: readAddressText(reader),
-    advertise: readAddressText(reader),
+    nodeId: field.nodeId.read(reader),
+    name: field.address.read(reader),
+    advertise: field.address.read(reader),
     incarnation: reader.u64(),
   };
   return {
@@ -124,9 +114,9 @@ function readHello(reader: BinaryReader, epoch: Epoch): Hello {
     features,
     clusterId,
     identity,
-    position: readBoot(reader),
+    position: field.bootPosition.read(reader),
     epoch,
-    channel: readEnum(reader, CHANNELS),
+    channel: channel.read(reader),
   };
 }
 

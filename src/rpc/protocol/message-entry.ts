@@ -1,9 +1,11 @@
 /**
- * The definition of a message kind: its wire type, codec and protocol version, and for requests the channel and allowed
- * replies. All message types and lookup tables are derived from these entries.
+ * The definition of a message kind: its wire type, fields and protocol version, and for requests the channel and
+ * allowed replies. All message types, codecs and lookup tables are derived from these definitions.
  */
+import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { NO_BODY, type BodyCodec, type Codec, type Fields, type FieldValues } from './message-fields.ts';
 
 /**
  * The class of connection that carries a request. Separate connections keep membership messages from queuing behind
@@ -11,45 +13,87 @@ import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
  */
 export type Channel = 'control' | 'data' | 'body';
 
-export interface MessageEntry<M> {
+export interface MessageEntry<In, Out = In> {
   /** Frame type on the wire. Never reuse a number. */
   readonly type: number;
   /** The oldest supported protocol version that includes this message (domain/protocol-versions.ts). */
   readonly minVersion: number;
+  /** Defaults to `MAX_FRAME_HEAD_BYTES`. */
   readonly headBytesMax: number;
+  /** Defaults to `MAX_FRAME_BODY_BYTES` if a field is stored in the frame body, and to 0 otherwise. */
   readonly bodyBytesMax: number;
   /**
    * If set, the receiver frees the body buffer instead of waiting for garbage collection. A request's body is freed
    * after the reply is sent, unless the reply is an error (`fault`). A reply's body is freed after use.
    */
   readonly freesBody?: true;
-  /**
-   * Writes the message's fields to the frame header (`head`) and returns its bulk data, which becomes the frame body.
-   */
-  readonly write: (head: BinaryWriter, message: M) => Uint8Array;
+  /** Writes the message's fields to the frame header (`head`) and returns its bulk data as the frame body. */
+  readonly write: (head: BinaryWriter, message: In) => Uint8Array;
   /**
    * Decodes the message, which may retain `body`.
    *
    * @throws DecodeError if the input is malformed.
    */
-  readonly read: (head: BinaryReader, body: Buffer) => M;
+  readonly read: (head: BinaryReader, body: Buffer) => Out;
 }
 
-export interface RequestEntry<M, R extends { readonly kind: string }> extends MessageEntry<M> {
+export interface RequestOptions<Kind = string> {
   readonly channel: Channel;
   /** The allowed reply kinds. The error reply, `fault`, is always allowed. */
-  readonly replies: { readonly [K in R['kind']]: true };
+  readonly replies: readonly Kind[];
   /** Returns an ordering key. Requests with the same key share a connection and arrive in call order. */
-  readonly orderingKey?: (message: M) => string;
-  /** Phantom field that carries the reply type. Never set. */
-  readonly replyType?: R;
+  readonly orderingKey?: (message: never) => string;
 }
 
-/** Identity function that binds the request type `M` and the reply type `R` to an entry. */
-export function request<M, R extends { readonly kind: string }>(entry: RequestEntry<M, R>): RequestEntry<M, R> {
-  return entry;
+/** Specifies either `fields`, or a hand-written `write` and `read`. */
+interface MessageDefinition extends Partial<MessageEntry<never, unknown>>, Partial<RequestOptions> {
+  readonly type: number;
+  readonly minVersion: number;
+  /** In wire order. At most one field can be stored in the frame body. */
+  readonly fields?: Fields;
+  /** Checks constraints between decoded fields, and throws DecodeError if one is violated. */
+  readonly validate?: (message: never) => void;
 }
 
-export function reply<M>(entry: MessageEntry<M>): MessageEntry<M> {
-  return entry;
+type MessageOf<Kind, Definition> = Definition extends { read: (...args: never) => infer Message }
+  ? Message
+  : Definition extends { fields: infer F }
+    ? FieldValues<{ kind: { read: () => Kind } } & F>
+    : never;
+
+type Entries<T> = {
+  readonly [Kind in keyof T]: MessageEntry<MessageOf<Kind, T[Kind]>> &
+    Pick<T[Kind], keyof T[Kind] & keyof RequestOptions>;
+};
+
+/** Builds the entry of each message kind, and infers the message types from the fields. */
+export function defineMessages<const T extends Record<string, MessageDefinition>>(definitions: T): Entries<T> {
+  const entries = Object.entries(definitions).map(([kind, definition]) => [kind, buildEntry(kind, definition)]);
+  return Object.fromEntries(entries) as Entries<T>;
+}
+
+function buildEntry(
+  kind: string,
+  { fields = {}, validate, ...overrides }: MessageDefinition,
+): MessageEntry<never, unknown> {
+  const codecs = Object.entries(fields) as [string, Codec<unknown> | BodyCodec<unknown>][];
+  return {
+    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    bodyBytesMax: codecs.some(([, codec]) => codec.isBody) ? MAX_FRAME_BODY_BYTES : 0,
+    write: (head, message: Record<string, unknown>) => {
+      let body = NO_BODY;
+      for (const [name, codec] of codecs) {
+        if (codec.isBody) body = codec.write(head, message[name]);
+        else codec.write(head, message[name]);
+      }
+      return body;
+    },
+    read: (head, body) => {
+      const message: Record<string, unknown> = { kind };
+      for (const [name, codec] of codecs) message[name] = codec.read(head, body);
+      validate?.(message as never);
+      return message;
+    },
+    ...overrides,
+  };
 }

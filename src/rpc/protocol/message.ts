@@ -5,12 +5,12 @@
  * types are derived from the entry, and the compiler reports a missing case.
  */
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
-import { TRANSFER_MESSAGES, type FaultReply } from './transfer-messages.ts';
+import { TRANSFER_MESSAGES } from './transfer-messages.ts';
 import { TOMBSTONE_GC_MESSAGES } from './tombstone-gc-messages.ts';
 import { HISTORY_MESSAGES } from './history-messages.ts';
 import { LAYOUT_MESSAGES } from './layout-messages.ts';
 import { LIST_MESSAGES } from './list-messages.ts';
-import type { Channel, MessageEntry } from './message-entry.ts';
+import type { Channel, MessageEntry, RequestOptions } from './message-entry.ts';
 import { REGISTER_MESSAGES } from './register-messages.ts';
 import { REPAIR_MESSAGES } from './repair-messages.ts';
 import { MEMBERSHIP_MESSAGES } from './membership-messages.ts';
@@ -18,16 +18,11 @@ import { STAGE_MESSAGES } from './stage-messages.ts';
 
 export type * from './capacity-messages.ts';
 export type * from './transfer-messages.ts';
-export type * from './tombstone-gc-messages.ts';
-export type * from './history-messages.ts';
-export type * from './layout-messages.ts';
 export type * from './list-messages.ts';
 export type { Channel } from './message-entry.ts';
 export type { BootPosition, NodeRef } from './message-fields.ts';
 export type * from './register-messages.ts';
-export type * from './repair-messages.ts';
 export type * from './membership-messages.ts';
-export type * from './stage-messages.ts';
 
 export const MESSAGES = {
   ...MEMBERSHIP_MESSAGES,
@@ -47,9 +42,9 @@ type MessageByKind = { readonly [K in keyof Entries]: Entries[K] extends Message
 /** Maps each request kind to its reply types. */
 export type ReplyByRequest = {
   readonly [K in keyof Entries as Entries[K] extends { replies: unknown } ? K : never]: Entries[K] extends {
-    readonly replyType?: infer R;
+    readonly replies: readonly (infer R extends MessageKind)[];
   }
-    ? Exclude<R, undefined>
+    ? MessageByKind[R]
     : never;
 };
 
@@ -61,14 +56,59 @@ export type PeerRequest = RequestOf<RequestKind>;
 export type ReplyOf<K extends RequestKind> = ReplyByRequest[K] | FaultReply;
 export type PeerReply = ReplyOf<RequestKind>;
 
-/** The fields common to all request entries. */
-interface AnyRequest {
-  readonly channel: Channel;
-  readonly replies: Readonly<Record<string, true>>;
-  readonly orderingKey?: (message: never) => string;
-  readonly freesBody?: true;
-}
-const getRequestEntry = (kind: RequestKind): AnyRequest => MESSAGES[kind];
+export type CapacityReply = MessageByKind['capacity-reply'];
+export type HistoryRequest = MessageByKind['history'];
+export type HistoryReply = MessageByKind['history-reply'];
+export type LayoutPrepareRequest = MessageByKind['layout-prepare'];
+export type LayoutAcceptRequest = MessageByKind['layout-accept'];
+export type RecoverPrepareRequest = MessageByKind['recover-prepare'];
+export type RecoverAdoptRequest = MessageByKind['recover-adopt'];
+export type ListRequest = MessageByKind['list'];
+export type ListReply = MessageByKind['list-reply'];
+export type DescribeRequest = MessageByKind['describe'];
+export type DescribeReply = MessageByKind['describe-reply'];
+export type PingRequest = MessageByKind['ping'];
+export type ProbeRequest = MessageByKind['probe'];
+export type WhoAreYouReply = MessageByKind['who-are-you-reply'];
+export type FindSuccessorRequest = MessageByKind['find-successor'];
+export type JoinRequest = MessageByKind['join'];
+export type JoinReply = MessageByKind['join-reply'];
+export type LeaveRequest = MessageByKind['leave'];
+export type LeaveReply = MessageByKind['leave-reply'];
+export type CaughtUpRequest = MessageByKind['caught'];
+export type PositionCheckRequest = MessageByKind['position-check'];
+export type PositionCheckReply = MessageByKind['position-check-reply'];
+export type DigestsRequest = MessageByKind['digests'];
+export type DigestsReply = MessageByKind['digests-reply'];
+export type MissedRequest = MessageByKind['missed'];
+export type MissedReply = MessageByKind['missed-reply'];
+export type StageRequest = MessageByKind['stage'];
+export type StageReply = MessageByKind['stage-reply'];
+export type StageEndRequest = MessageByKind['stage-end'];
+export type StageEndReply = MessageByKind['stage-end-reply'];
+export type StageAbortRequest = MessageByKind['stage-abort'];
+export type StageAbortReply = MessageByKind['stage-abort-reply'];
+export type TombstonesRequest = MessageByKind['tombstones'];
+export type TombstonesReply = MessageByKind['tombstones-reply'];
+export type PurgeRequest = MessageByKind['erase'];
+export type PurgeReply = MessageByKind['erase-reply'];
+export type BodyFetchRequest = MessageByKind['body-fetch'];
+export type BodyFetchReply = MessageByKind['body-fetch-reply'];
+export type PageRequest = MessageByKind['page'];
+export type PageReply = MessageByKind['page-reply'];
+export type RecordsRequest = MessageByKind['records'];
+export type RecordsReply = MessageByKind['records-reply'];
+export type ReceiptsRequest = MessageByKind['receipts'];
+export type ReceiptsReply = MessageByKind['receipts-reply'];
+export type InspectRequest = MessageByKind['inspect'];
+export type InspectReply = MessageByKind['inspect-reply'];
+export type FaultReply = MessageByKind['fault'];
+export type BallotsRequest = MessageByKind['ballots'];
+export type BallotsReply = MessageByKind['ballots-reply'];
+export type StaleEpochReply = MessageByKind['stale-epoch'];
+
+const getRequestEntry = (kind: RequestKind): RequestOptions<MessageKind> & { readonly freesBody?: true } =>
+  MESSAGES[kind];
 
 export const MESSAGE_KINDS = Object.keys(MESSAGES) as readonly MessageKind[];
 export const REQUEST_KINDS = MESSAGE_KINDS.filter((kind) => 'replies' in MESSAGES[kind]) as readonly RequestKind[];
@@ -78,7 +118,7 @@ export const CONTROL_MESSAGE_KINDS: readonly MessageKind[] = [
   ...new Set(
     REQUEST_KINDS.filter((kind) => getChannel(kind) === 'control').flatMap((kind) => [
       kind,
-      ...(Object.keys(getRequestEntry(kind).replies) as MessageKind[]),
+      ...getRequestEntry(kind).replies,
     ]),
   ),
 ];
@@ -89,7 +129,7 @@ export function isRequest(message: PeerMessage): message is PeerRequest {
 
 /** Whether the message is a valid reply to a request of this kind. */
 export function isReplyTo(kind: RequestKind, message: PeerMessage): message is PeerReply {
-  return message.kind === 'fault' || Object.hasOwn(getRequestEntry(kind).replies, message.kind);
+  return message.kind === 'fault' || getRequestEntry(kind).replies.includes(message.kind);
 }
 
 export function getChannel(kind: RequestKind): Channel {

@@ -1,40 +1,14 @@
 /**
  * Messages of the per-key Paxos protocol: PREPARE, ACCEPT and READ. These are on the hot path of every put and get, so
- * the codecs avoid intermediate objects and do not copy the inline body.
+ * their codecs are hand-written. They avoid intermediate objects and do not copy the inline body.
  */
-import type { BodyId } from '../../common/domain/ids.ts';
-import {
-  MAX_FRAME_BODY_BYTES,
-  MAX_FRAME_HEAD_BYTES,
-  MAX_INLINE_BODY_BYTES,
-  MAX_MEMBERS,
-} from '../../common/domain/limits.ts';
-import { type BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
-import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
+import { MAX_INLINE_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { DecodeError } from '../../common/encoding/binary-reader.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
-import {
-  KEY_BYTES,
-  encodeLayouts,
-  NO_BODY,
-  readAccepted,
-  readBodyPresence,
-  readKey,
-  readName,
-  readNodeId,
-  readOptionalLayout,
-  readEnum,
-  writeAccepted,
-  writeBodyPresence,
-  writeKey,
-  writeNodeId,
-  writeEnum,
-} from './message-fields.ts';
-import { reply, request } from './message-entry.ts';
+import { defineMessages } from './message-entry.ts';
+import * as field from './message-fields.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
-import type { Epoch } from '../../common/domain/ids.ts';
-import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 
 /** Identifies a small body that is sent with PREPARE, so that the replica has stored it before the ACCEPT arrives. */
@@ -103,64 +77,32 @@ export interface ReadReply {
   readonly body: Buffer | null;
 }
 
-/** Requests the accepted ballots for a batch of keys. Most reads need the full record from only one replica. */
-export interface BallotsRequest {
-  readonly kind: 'ballots';
-  readonly epoch: Epoch;
-  readonly keys: readonly ObjectKey[];
-}
-
-export interface BallotsReply {
-  readonly kind: 'ballots-reply';
-  readonly epoch: Epoch;
-  /**
-   * One ballot per requested key. The zero ballot means that nothing was accepted. Null means that the caller must fall
-   * back to READ.
-   */
-  readonly accepted: readonly (Ballot | null)[];
-}
-
-/**
- * Reply to a register or transfer request from a different epoch (R3). Includes the replica's layout if it is newer.
- */
-export interface StaleEpochReply {
-  readonly kind: 'stale-epoch';
-  readonly epoch: Epoch;
-  readonly layout: Layout | null;
-}
-
 /** Maximum keys per `ballots` request, chosen so that the reply fits in a frame head. */
 export const MAX_BALLOT_KEYS = 1024;
-const writeOptionalBallot = (writer: BinaryWriter, ballot: Ballot | null): void => writer.optional(ballot, writeBallot);
-const writeBallot = (writer: BinaryWriter, ballot: Ballot): void => writer.ballot(ballot);
-const readOptionalBallot = (reader: BinaryReader): Ballot | null => reader.optional(readBallot);
-const readBallot = (reader: BinaryReader): Ballot => reader.ballot();
 
-const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as const;
-const WITH_INLINE_BODY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: MAX_INLINE_BODY_BYTES } as const;
-const PREPARE_STATES: readonly PrepareReply['state'][] = ['promised', 'rejected'];
-const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'rejected', 'body-missing', 'body-pulling'];
+const prepareState = field.oneOf(['promised', 'rejected']);
+const acceptState = field.oneOf(['accepted', 'rejected', 'body-missing', 'body-pulling']);
 
-export const REGISTER_MESSAGES = {
-  prepare: request<PrepareRequest, PrepareReply | StaleEpochReply>({
+export const REGISTER_MESSAGES = defineMessages({
+  prepare: {
+    type: 0x40,
     channel: 'data',
     minVersion: 3,
-    replies: { 'prepare-reply': true, 'stale-epoch': true },
-    ...WITH_INLINE_BODY,
-    type: 0x40,
-    write: (w, m) => {
+    replies: ['prepare-reply', 'stale-epoch'],
+    bodyBytesMax: MAX_INLINE_BODY_BYTES,
+    write: (w, m: PrepareRequest) => {
       w.u64(m.epoch);
       w.text(m.name);
       w.ballot(m.ballot);
       w.bool(m.staged !== null);
-      if (m.staged === null) return NO_BODY;
+      if (m.staged === null) return field.NO_BODY;
       w.hex(m.staged.bodyId, 16);
       w.hex(m.staged.sha256, 32);
-      return m.body ?? NO_BODY;
+      return m.body ?? field.NO_BODY;
     },
-    read: (r, body) => {
+    read: (r, body): PrepareRequest => {
       const epoch = r.u64();
-      const name = readName(r);
+      const name = field.name.read(r);
       const ballot = r.ballot();
       if (r.bool())
         return {
@@ -174,142 +116,126 @@ export const REGISTER_MESSAGES = {
       if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');
       return { kind: 'prepare', epoch, name, ballot, staged: null, body: null };
     },
-  }),
-  'prepare-reply': reply<PrepareReply>({
-    minVersion: 3,
-    ...HEAD_ONLY,
+  },
+  'prepare-reply': {
     type: 0x41,
-    write: (w, m) => {
+    minVersion: 3,
+    write: (w, m: PrepareReply) => {
       w.u64(m.epoch);
-      writeEnum(w, PREPARE_STATES, m.state);
+      prepareState.write(w, m.state);
       w.ballot(m.promised);
-      w.optional(m.accepted, writeAccepted);
+      w.optional(m.accepted, field.accepted.write);
       w.ballot(m.watermark);
       w.bool(m.isStaged);
-      return NO_BODY;
+      return field.NO_BODY;
     },
-    read: (r) => ({
+    read: (r): PrepareReply => ({
       kind: 'prepare-reply',
       epoch: r.u64(),
-      state: readEnum(r, PREPARE_STATES),
+      state: prepareState.read(r),
       promised: r.ballot(),
-      accepted: r.optional(readAccepted),
+      accepted: r.optional(field.accepted.read),
       watermark: r.ballot(),
       isStaged: r.bool(),
     }),
-  }),
-  accept: request<AcceptRequest, AcceptReply | StaleEpochReply>({
+  },
+  accept: {
+    type: 0x42,
     channel: 'data',
     minVersion: 3,
-    replies: { 'accept-reply': true, 'stale-epoch': true },
-    ...HEAD_ONLY,
-    type: 0x42,
-    write: (w, m) => {
+    replies: ['accept-reply', 'stale-epoch'],
+    write: (w, m: AcceptRequest) => {
       w.u64(m.epoch);
       w.text(m.name);
       w.ballot(m.ballot);
       writeRecord(w, m.record);
-      w.list(m.holders, writeNodeId);
-      return NO_BODY;
+      w.list(m.holders, field.nodeId.write);
+      return field.NO_BODY;
     },
-    read: (r) => ({
+    read: (r): AcceptRequest => ({
       kind: 'accept',
       epoch: r.u64(),
-      name: readName(r),
+      name: field.name.read(r),
       ballot: r.ballot(),
       record: readRecord(r),
-      holders: r.list(MAX_MEMBERS, 16, readNodeId),
+      holders: r.list(MAX_MEMBERS, 16, field.nodeId.read),
     }),
-  }),
-  'accept-reply': reply<AcceptReply>({
-    minVersion: 3,
-    ...HEAD_ONLY,
+  },
+  'accept-reply': {
     type: 0x43,
-    write: (w, m) => {
+    minVersion: 3,
+    write: (w, m: AcceptReply) => {
       w.u64(m.epoch);
-      writeEnum(w, ACCEPT_STATES, m.state);
+      acceptState.write(w, m.state);
       w.ballot(m.promised);
       if (m.state === 'body-pulling') w.u64(m.pulledBytes);
-      return NO_BODY;
+      return field.NO_BODY;
     },
-    read: (r) => {
+    read: (r): AcceptReply => {
       const epoch = r.u64();
-      const state = readEnum(r, ACCEPT_STATES);
+      const state = acceptState.read(r);
       const promised = r.ballot();
       return { kind: 'accept-reply', epoch, state, pulledBytes: state === 'body-pulling' ? r.u64() : 0, promised };
     },
-  }),
-  read: request<ReadRequest, ReadReply | StaleEpochReply>({
+  },
+  read: {
+    type: 0x44,
     channel: 'data',
     minVersion: 3,
-    replies: { 'read-reply': true, 'stale-epoch': true },
-    ...HEAD_ONLY,
-    type: 0x44,
-    write: (w, m) => {
+    replies: ['read-reply', 'stale-epoch'],
+    write: (w, m: ReadRequest) => {
       w.u64(m.epoch);
       w.text(m.name);
       w.bool(m.wantBody);
-      return NO_BODY;
+      return field.NO_BODY;
     },
-    read: (r) => ({ kind: 'read', epoch: r.u64(), name: readName(r), wantBody: r.bool() }),
-  }),
-  'read-reply': reply<ReadReply>({
-    minVersion: 3,
-    ...WITH_INLINE_BODY,
+    read: (r): ReadRequest => ({ kind: 'read', epoch: r.u64(), name: field.name.read(r), wantBody: r.bool() }),
+  },
+  'read-reply': {
     type: 0x45,
-    write: (w, m) => {
+    minVersion: 3,
+    bodyBytesMax: MAX_INLINE_BODY_BYTES,
+    write: (w, m: ReadReply) => {
       w.u64(m.epoch);
       w.ballot(m.promised);
-      w.optional(m.accepted, writeAccepted);
+      w.optional(m.accepted, field.accepted.write);
       w.ballot(m.watermark);
-      return writeBodyPresence(w, m.body);
+      return field.optionalBody.write(w, m.body);
     },
-    read: (r, body) => ({
+    read: (r, body): ReadReply => ({
       kind: 'read-reply',
       epoch: r.u64(),
       promised: r.ballot(),
-      accepted: r.optional(readAccepted),
+      accepted: r.optional(field.accepted.read),
       watermark: r.ballot(),
-      body: readBodyPresence(r, body),
+      body: field.optionalBody.read(r, body),
     }),
-  }),
-  ballots: request<BallotsRequest, BallotsReply | StaleEpochReply>({
-    channel: 'data',
-    minVersion: 6,
-    replies: { 'ballots-reply': true, 'stale-epoch': true },
-    ...HEAD_ONLY,
+  },
+  /** Requests the accepted ballots for a batch of keys. Most reads need the full record from only one replica. */
+  ballots: {
     type: 0x47,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.list(m.keys, writeKey);
-      return NO_BODY;
-    },
-    read: (r) => ({ kind: 'ballots', epoch: r.u64(), keys: r.list(MAX_BALLOT_KEYS, KEY_BYTES, readKey) }),
-  }),
-  'ballots-reply': reply<BallotsReply>({
     minVersion: 6,
-    ...HEAD_ONLY,
+    channel: 'data',
+    replies: ['ballots-reply', 'stale-epoch'],
+    fields: { epoch: field.u64, keys: field.list(field.key, MAX_BALLOT_KEYS, field.KEY_BYTES) },
+  },
+  'ballots-reply': {
     type: 0x48,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.list(m.accepted, writeOptionalBallot);
-      return NO_BODY;
+    minVersion: 6,
+    fields: {
+      epoch: field.u64,
+      /**
+       * One ballot per requested key. The zero ballot means that nothing was accepted. Null means that the caller must
+       * fall back to READ.
+       */
+      accepted: field.list(field.optional(field.ballot), MAX_BALLOT_KEYS, 1),
     },
-    read: (r) => ({
-      kind: 'ballots-reply',
-      epoch: r.u64(),
-      accepted: r.list(MAX_BALLOT_KEYS, 1, readOptionalBallot),
-    }),
-  }),
-  'stale-epoch': reply<StaleEpochReply>({
+  },
+  /** Reply to a register or transfer request from another epoch (R3). Includes the replica's layout if it is newer. */
+  'stale-epoch': {
+    type: 0x46,
     minVersion: 3,
     headBytesMax: 1024,
-    bodyBytesMax: MAX_FRAME_BODY_BYTES,
-    type: 0x46,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      return m.layout === null ? NO_BODY : encodeLayouts(m.layout);
-    },
-    read: (r, body) => ({ kind: 'stale-epoch', epoch: r.u64(), layout: readOptionalLayout(body) }),
-  }),
-};
+    fields: { epoch: field.u64, layout: field.optionalLayout },
+  },
+});
