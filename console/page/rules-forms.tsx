@@ -174,7 +174,7 @@ function RulesForm<T, Loaded extends LoadedRules<T>>({
   const setRules = (next: readonly T[]): void => setDraft({ ...draft, rules: next });
   const submit = async (): Promise<void> => {
     await save(draft);
-    // The save has succeeded even if this fails. The next one is then rejected as stale.
+    // The save has succeeded even if this reload fails. In that case the next save is rejected as stale.
     setDraft(await load().catch(() => draft));
   };
   return (

@@ -128,7 +128,7 @@ export function ActionForm({
   );
 }
 
-/** Labeled input. The hint is also the title, which browsers include in the message for a pattern mismatch. */
+/** Labeled input. `hint` also sets the title attribute, which browsers show when the value does not match `pattern`. */
 export function Field({
   label,
   hint = '',

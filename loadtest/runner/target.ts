@@ -5,7 +5,7 @@ import type { Environment } from '../lib/report.ts';
 export interface Target {
   readonly baseUrls: readonly string[];
   readonly adminUrls: readonly string[];
-  /** Default for TOKEN: `name:token`, or empty if authentication is disabled. */
+  /** Default for the TOKEN environment variable: `name:token`, or empty if authentication is disabled. */
   readonly token: string;
   readonly environment: Partial<Environment>;
   /** Null if the runner cannot inject faults. Each method returns a description for the log. */
@@ -36,15 +36,15 @@ export function describeMachine(): string {
   return `${os.availableParallelism()} cores, initial load average ${(os.loadavg()[0] ?? 0).toFixed(1)}`;
 }
 
-/** Reads the dht and Node versions from a node's metrics. */
+/** Reads the dht and Node.js versions from a node's metrics. */
 export async function fetchBuildInfo(adminUrl: string): Promise<Partial<Environment>> {
   const text = await fetch(`${adminUrl}/metrics`, { signal: AbortSignal.timeout(5_000) }).then(
     (response) => response.text(),
     () => '',
   );
   const labels = /^dht_build_info\{([^}]*)\}/m.exec(text)?.[1] ?? '';
-  const label = (name: string): string | undefined => new RegExp(`(?:^|,)${name}="([^"]*)"`).exec(labels)?.[1];
-  const version = label('version');
-  const nodeVersion = label('node_version');
+  const getLabel = (name: string): string | undefined => new RegExp(`(?:^|,)${name}="([^"]*)"`).exec(labels)?.[1];
+  const version = getLabel('version');
+  const nodeVersion = getLabel('node_version');
   return { ...(version !== undefined && { version }), ...(nodeVersion !== undefined && { nodeVersion }) };
 }

@@ -1,7 +1,7 @@
 /**
- * Finds the saturation point by raising the rate in steps until requests fail or slow down. Performance does not fail
- * the run; the report gives the highest step that met its thresholds. The start of each step is excluded so that queues
- * from the previous step can drain.
+ * Finds the saturation point by raising the request rate in steps until requests fail or slow down. Poor performance
+ * does not fail the run; the report gives the highest step that met its thresholds. The start of each step is not
+ * measured, so that queues from the previous step can drain.
  */
 import exec from 'k6/execution';
 import { reportRequests, type Threshold, type Thresholds } from '../lib/thresholds.ts';
@@ -12,21 +12,21 @@ import { afterWarmup, prepare, buildOptions, summarize, warmup, type SetupData }
 
 const { settings, keys } = loadScenario('ramp');
 const load = new MixedLoad(keys);
-const SETTLING_SHARE = 0.2;
+const UNMEASURED_STEP_FRACTION = 0.2;
 const ABORT_DELAY = '10s';
-const tag = (rate: number): string => String(rate).padStart(6, '0');
+const formatStepTag = (rate: number): string => String(rate).padStart(6, '0');
 
 const abortThresholds: Thresholds = Object.fromEntries<(string | Threshold)[]>(
   settings.rates.flatMap((rate): [string, (string | Threshold)[]][] => [
     [
-      `http_req_failed{step:${tag(rate)}}`,
+      `http_req_failed{step:${formatStepTag(rate)}}`,
       [{ threshold: `rate<=${settings.failedShareMax}`, abortOnFail: true, delayAbortEval: ABORT_DELAY }],
     ],
     [
-      `http_req_duration{step:${tag(rate)}}`,
+      `http_req_duration{step:${formatStepTag(rate)}}`,
       [{ threshold: `p(99)<=${settings.p99Max}`, abortOnFail: true, delayAbortEval: ABORT_DELAY }],
     ],
-    [`http_reqs{step:${tag(rate)}}`, ['count>=0']],
+    [`http_reqs{step:${formatStepTag(rate)}}`, ['count>=0']],
   ]),
 );
 
@@ -61,8 +61,8 @@ export async function request(): Promise<void> {
 export async function stepRequest(): Promise<void> {
   const seconds = (Date.now() - exec.scenario.startTime) / 1000;
   const rate = settings.rates[Math.min(settings.rates.length - 1, Math.floor(seconds / settings.stepSeconds))] ?? 0;
-  const isSettling = seconds % settings.stepSeconds < SETTLING_SHARE * settings.stepSeconds;
-  exec.vu.metrics.tags['step'] = isSettling ? 'settling' : tag(rate);
+  const isUnmeasured = seconds % settings.stepSeconds < UNMEASURED_STEP_FRACTION * settings.stepSeconds;
+  exec.vu.metrics.tags['step'] = isUnmeasured ? 'settling' : formatStepTag(rate);
   await load.request();
 }
 
@@ -72,8 +72,8 @@ export const handleSummary = (data: unknown): Record<string, string> =>
     isAbortOnly: (metric) => metric.includes('{step:'),
     steps: computeRampSteps(data as K6Summary, {
       rates: settings.rates,
-      tag,
-      seconds: (1 - SETTLING_SHARE) * settings.stepSeconds,
+      tag: formatStepTag,
+      seconds: (1 - UNMEASURED_STEP_FRACTION) * settings.stepSeconds,
       p99Max: settings.p99Max,
       failedShareMax: settings.failedShareMax,
     }),

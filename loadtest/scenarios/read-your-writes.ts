@@ -30,7 +30,7 @@ export const options = buildOptions(
 
 export const setup = (): SetupData => prepare(keys, 0);
 
-/** Each user reuses one key, so every iteration writes over the previous iteration's delete. */
+/** Each virtual user reuses one key, so every iteration recreates the object that the previous iteration deleted. */
 export async function journey(): Promise<void> {
   checker ??= new KeyChecker(keys.exclusive(exec.vu.idInTest, 0), expectedDigest, {
     isExclusive: true,

@@ -23,15 +23,15 @@ import { LocalStore } from '../../src/storage/local-store.ts';
 import { silentLog } from '../support/silent-log.ts';
 import type { Report } from './report.ts';
 
-const OBJECTS = Number(process.env['BENCH_OBJECTS'] ?? 1_000_000);
-const SIZE = 256;
-const BODY = randomBytes(SIZE);
+const OBJECT_COUNT = Number(process.env['BENCH_OBJECTS'] ?? 1_000_000);
+const OBJECT_BYTES = 256;
+const BODY = randomBytes(OBJECT_BYTES);
 const OVERWRITTEN_KEYS = 20_000;
 const OVERWRITTEN_SIZE = 1024;
 const WRITE_BATCH_SIZE = 500;
 /** Roughly the peak write rate of a three-node cluster, in which every node stores every write. */
 const CLUSTER_WRITES_PER_SECOND = 5_000;
-const OVERWRITES = 20;
+const OVERWRITES_PER_KEY = 20;
 /** Smaller than in production, so that this short benchmark triggers many checkpoints and compactions. */
 const SMALL_TUNING = { segmentBytes: 1024 * 1024, checkpointBytes: 4 * 1024 * 1024 };
 const NODE_ID = 'a'.repeat(32) as NodeId;
@@ -104,15 +104,15 @@ function makeRecord(n: number, size: number): LiveRecord {
   };
 }
 
-function put(store: LocalStore, k: number, n: number, body: Buffer): Promise<void> {
-  const name = `photos/2026/${k.toString().padStart(7, '0')}/original.x`;
-  void store.promise(makeKey(k), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
-  return store.accept(makeKey(k), name, makeBallot(n), makeRecord(n, body.length));
+function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Promise<void> {
+  const name = `photos/2026/${keyIndex.toString().padStart(7, '0')}/original.x`;
+  void store.promise(makeKey(keyIndex), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
+  return store.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
 }
 
 async function benchRestart(directory: string, report: Report): Promise<void> {
   const initialStore = await openStore(directory, { checkpointBytes: Infinity });
-  for (let n = 0; n < OBJECTS; n++) {
+  for (let n = 0; n < OBJECT_COUNT; n++) {
     const durable = put(initialStore, n, n, BODY);
     if (n % 1000 === 999) await durable;
   }
@@ -122,14 +122,14 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   const logReplayMs = await measureMs(async () => {
     await (await openStore(directory, { checkpointBytes: Infinity })).close();
   });
-  report({ label: `restart with ${OBJECTS} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
+  report({ label: `restart with ${OBJECT_COUNT} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
 
   // Closing the store writes a checkpoint.
   const checkpointStore = await openStore(directory, {});
   const closeMs = await measureMs(() => checkpointStore.close());
   const { checkpointBytes } = checkpointStore.maintenanceStats();
   report({ label: 'shutdown checkpoint, seconds', perSecond: closeMs / 1000 });
-  report({ label: 'checkpoint size, bytes per object', perSecond: checkpointBytes / OBJECTS });
+  report({ label: 'checkpoint size, bytes per object', perSecond: checkpointBytes / OBJECT_COUNT });
 
   globalThis.gc?.();
   const before = process.memoryUsage();
@@ -139,7 +139,7 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   });
   const after = process.memoryUsage();
   report({
-    label: `restart with ${OBJECTS} objects from a checkpoint, seconds`,
+    label: `restart with ${OBJECT_COUNT} objects from a checkpoint, seconds`,
     perSecond: checkpointLoadMs / 1000,
     budget: 5,
     ratioToBaseline: checkpointLoadMs / logReplayMs,
@@ -149,33 +149,33 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   const afterGc = process.memoryUsage();
   report({
     label: 'key and name index memory, bytes per object',
-    perSecond: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECTS,
+    perSecond: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECT_COUNT,
   });
   if (store === null) return;
-  await benchWhileWriting(store, report);
+  await benchCheckpointUnderLoad(store, report);
 }
 
 /** Writes until a background checkpoint completes, and reports its duration and the event loop delay. */
-async function benchWhileWriting(store: LocalStore, report: Report): Promise<void> {
-  const loop = monitorEventLoopDelay({ resolution: 1 });
+async function benchCheckpointUnderLoad(store: LocalStore, report: Report): Promise<void> {
+  const loopDelay = monitorEventLoopDelay({ resolution: 1 });
   const initialCheckpoints = store.maintenanceStats().checkpoints;
-  loop.enable();
-  let n = OBJECTS;
+  loopDelay.enable();
+  let n = OBJECT_COUNT;
   const end = performance.now() + 60_000;
   while (store.maintenanceStats().checkpoints === initialCheckpoints && performance.now() < end) {
-    const durable = put(store, n % OBJECTS, n, BODY);
+    const durable = put(store, n % OBJECT_COUNT, n, BODY);
     n++;
     if (n % 50 === 0) await durable;
   }
-  loop.disable();
+  loopDelay.disable();
   report({
     label: 'throttled checkpoint under write load, seconds',
     perSecond: store.maintenanceStats().checkpointMs / 1000,
   });
   report({
     label: 'max event loop delay during checkpoint, ms',
-    perSecond: loop.max / 1e6,
-    p99Ms: loop.percentile(99) / 1e6,
+    perSecond: loopDelay.max / 1e6,
+    p99Ms: loopDelay.percentile(99) / 1e6,
   });
   await store.close();
 }
@@ -190,7 +190,7 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
   const body = randomBytes(OVERWRITTEN_SIZE);
   const start = performance.now();
   let peakAmplification = 0;
-  for (let n = 0; n < OVERWRITES * OVERWRITTEN_KEYS; n++) {
+  for (let n = 0; n < OVERWRITES_PER_KEY * OVERWRITTEN_KEYS; n++) {
     const durable = put(store, random.below(OVERWRITTEN_KEYS), n, body);
     if (n % WRITE_BATCH_SIZE !== WRITE_BATCH_SIZE - 1) continue;
     await durable;
@@ -205,7 +205,7 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
   const { logBytes } = store.totals();
   const rateLabel = Number.isFinite(writesPerSecond) ? `${writesPerSecond} writes/s` : 'unthrottled';
   report({
-    label: `space amplification after ${OVERWRITES} overwrites per key, ${rateLabel}`,
+    label: `space amplification after ${OVERWRITES_PER_KEY} overwrites per key, ${rateLabel}`,
     perSecond: logBytes / liveBytes,
     budget: 2,
   });

@@ -18,9 +18,11 @@ export const putRequest = (i: number): Buffer =>
   ]);
 
 export const getRequest =
-  (written: number) =>
+  (writtenKeyCount: number) =>
   (i: number): Buffer =>
-    Buffer.from(`GET /v1/objects/bench/${i % Math.min(written, KEY_COUNT)} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
+    Buffer.from(
+      `GET /v1/objects/bench/${i % Math.min(writtenKeyCount, KEY_COUNT)} HTTP/1.1\r\nhost: localhost\r\n\r\n`,
+    );
 
 export interface RawServer {
   readonly target: LoadTarget;

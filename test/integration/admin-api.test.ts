@@ -28,8 +28,7 @@ describe('admin API', () => {
     expect(first.files).toEqual(['a', 'b']);
     const second = (await (await fixture.fetchAdmin(`/v1/node?files=true&limit=2&cursor=${first.cursor}`)).json()) as {
       files: string[];
-      // Chord's name for the objects that a node replicates for other owners; `files` are those it owns.
-      // `backUpFiles` is the API's field name for objects that a node replicates for other owners.
+      // In the API, `files` lists the node's primary replicas and `backUpFiles` its secondary replicas.
       backUpFiles: string[];
       cursor: null;
     };
@@ -45,7 +44,7 @@ describe('admin API', () => {
     expect(await readProblem(await fixture.fetchAdmin(route))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
   });
 
-  test('returns the ring, and decodes the lookup key exactly once', async () => {
+  test('returns the hash ring, and URL-decodes the lookup key exactly once', async () => {
     expect(await (await fixture.fetchAdmin('/v1/ring')).json()).toEqual(fixture.node.ring());
     expect(await (await fixture.fetchAdmin('/v1/ring/lookup?name=a%2525+b%2Fc')).json()).toMatchObject({
       name: 'a%25 b/c',
@@ -84,7 +83,7 @@ describe('admin API', () => {
     expect(fixture.node.joins).toEqual([]);
   });
 
-  test('previews a membership change with its command, and removes a member', async () => {
+  test('previews a membership change, including the command to run, and removes a member', async () => {
     expect(await (await fixture.fetchAdmin('/v1/ring/preview?add=b.example')).json()).toMatchObject({
       name: 'b.example:7400',
       command: 'start b.example',

@@ -1,6 +1,6 @@
 /**
  * Privilege escalation and denial-of-service attempts by anonymous clients, restricted users and holders of a signed
- * form.
+ * POST Object form.
  */
 import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
@@ -40,7 +40,7 @@ beforeAll(async () => {
 });
 afterAll(() => gateway.stop());
 
-const allow = (Action: string, bucket: string, extra: object = {}): object => ({
+const buildStatement = (Action: string, bucket: string, extra: object = {}): object => ({
   ...{ Effect: 'Allow', Principal: '*', Action, Resource: `arn:aws:s3:::${bucket}/*` },
   ...extra,
 });
@@ -56,12 +56,12 @@ test('a policy condition key cannot be spoofed in the query string', async () =>
   await sendAsRoot('PUT', '/photos/policy.txt', { body: 'x' });
   const Condition = { StringEquals: { 'aws:Referer': 'ours' } };
   const read = (): Promise<number> => getStatus('GET', '/photos/policy.txt?aws:Referer=ours');
-  expect(await withPolicy(allow('s3:GetObject', 'photos', { Condition }), read)).toBe(403);
+  expect(await withPolicy(buildStatement('s3:GetObject', 'photos', { Condition }), read)).toBe(403);
 });
 
 test('a policy with an unsupported condition key is rejected, and the error names the key', async () => {
   const Condition = { StringNotEquals: { 'aws:SourceVpce': 'ours' } };
-  const body = JSON.stringify({ Statement: [allow('s3:*', 'photos', { Effect: 'Deny', Condition })] });
+  const body = JSON.stringify({ Statement: [buildStatement('s3:*', 'photos', { Effect: 'Deny', Condition })] });
   const response = await gateway.sendWithToken('PUT', '/photos?policy', { key: ROOT, body });
   expect(response.status).toBe(400);
   expect(await response.text()).toMatch(/MalformedPolicy.*aws:SourceVpce/);
@@ -71,7 +71,7 @@ test('s3:VersionId applies to DeleteObject and DeleteObjects', async () => {
   const Condition = { StringEquals: { 's3:VersionId': 'null' } };
   await sendAsRoot('PUT', '/photos/version.txt', { body: 'x' });
   const body = '<Delete><Object><Key>version.txt</Key><VersionId>null</VersionId></Object></Delete>';
-  const rule = allow('s3:DeleteObjectVersion', 'photos', { Condition });
+  const rule = buildStatement('s3:DeleteObjectVersion', 'photos', { Condition });
   const deleteObjects = async (): Promise<string> =>
     (await gateway.sendWithToken('POST', '/photos?delete', { body })).text();
   expect(await withPolicy(rule, deleteObjects)).toMatch(/<Deleted>/);
@@ -82,7 +82,7 @@ test('a query parameter with an empty name does not satisfy s3:VersionId', async
   const Condition = { StringEquals: { 's3:VersionId': 'null' } };
   await sendAsRoot('PUT', '/photos/version.txt', { body: 'x' });
   const read = (): Promise<number> => getStatus('GET', '/photos/version.txt?=null');
-  expect(await withPolicy(allow('s3:*', 'photos', { Condition }), read)).toBe(403);
+  expect(await withPolicy(buildStatement('s3:*', 'photos', { Condition }), read)).toBe(403);
 });
 
 test('s3:RequestObjectTag applies to tags from a header, body, form or copy source', async () => {
@@ -90,7 +90,7 @@ test('s3:RequestObjectTag applies to tags from a header, body, form or copy sour
   const deny = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::photos/*', Condition };
   const document = '<Tagging><TagSet><Tag><Key>secret</Key><Value>no</Value></Tag></TagSet></Tagging>';
   await sendAsRoot('PUT', '/photos/tagged.txt', { body: 'x' });
-  const form = (): FormData => {
+  const buildForm = (): FormData => {
     const fields = new FormData();
     for (const [name, value] of [
       ['key', 'tagged.txt'],
@@ -104,13 +104,13 @@ test('s3:RequestObjectTag applies to tags from a header, body, form or copy sour
   await sendAsRoot('PUT', '/photos/source.txt', { headers, body: 'x' });
   const copy = (extra: object): Promise<number> =>
     getStatus('PUT', '/photos/tagged.txt', { headers: { 'x-amz-copy-source': '/photos/source.txt', ...extra } });
-  const body = JSON.stringify({ Statement: [allow('s3:*', 'photos'), deny] });
+  const body = JSON.stringify({ Statement: [buildStatement('s3:*', 'photos'), deny] });
   await sendAsRoot('PUT', '/photos?policy', { body });
   expect(await getStatus('PUT', '/photos/tagged.txt', { body: 'x' })).toBe(200);
   expect(await getStatus('PUT', '/photos/tagged.txt', { headers, body: 'x' })).toBe(403);
   expect(await getStatus('PUT', '/photos/tagged.txt?tagging', { body: document })).toBe(403);
   expect(await getStatus('PUT', '/photos/tagged.txt?tagging', { body: document.replace('no', 'yes') })).toBe(200);
-  expect(await getStatus('POST', '/photos', { body: form() })).toBe(403);
+  expect(await getStatus('POST', '/photos', { body: buildForm() })).toBe(403);
   expect(await copy({})).toBe(403);
   expect(await copy({ 'x-amz-tagging': 'secret=yes' })).toBe(403);
   expect(await copy({ 'x-amz-tagging': 'secret=yes', 'x-amz-tagging-directive': 'REPLACE' })).toBe(200);
@@ -119,15 +119,16 @@ test('s3:RequestObjectTag applies to tags from a header, body, form or copy sour
 
 test('reading the tags of a version requires s3:GetObjectVersionTagging', async () => {
   await sendAsRoot('PUT', '/photos/tags.txt', { body: 'x' });
-  const tags = (query: string) => (): Promise<number> => getStatus('GET', `/photos/tags.txt?tagging${query}`);
-  const rule = allow('s3:GetObjectVersionTagging', 'photos');
-  expect(await withPolicy(rule, tags(''))).toBe(403);
-  expect(await withPolicy(rule, tags('&versionId=null'))).toBe(200);
+  const createTagReader = (query: string) => (): Promise<number> =>
+    getStatus('GET', `/photos/tags.txt?tagging${query}`);
+  const rule = buildStatement('s3:GetObjectVersionTagging', 'photos');
+  expect(await withPolicy(rule, createTagReader(''))).toBe(403);
+  expect(await withPolicy(rule, createTagReader('&versionId=null'))).toBe(200);
 });
 
 test('policy conditions apply to headers in the query of a presigned URL', async () => {
   const Condition = { StringEquals: { 's3:x-amz-storage-class': 'GLACIER' } };
-  const deny = allow('s3:PutObject', 'photos', { Effect: 'Deny', Condition });
+  const deny = buildStatement('s3:PutObject', 'photos', { Effect: 'Deny', Condition });
   const [id = '', secret = ''] = WRITER.split(':');
   const target = { method: 'PUT', host: gateway.host, path: '/photos/b.txt' };
   const query = signedQuery({ id, secret }, target, { 'x-amz-storage-class': 'GLACIER' });
@@ -139,11 +140,11 @@ test('policy conditions apply to headers in the query of a presigned URL', async
 test('a noncurrent version keeps its own ACL, independent of the current version', async () => {
   await sendAsRoot('PUT', '/album');
   const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
-  const first = await sendAsRoot('PUT', '/album/a.txt', { body: 'of root' });
+  const first = await sendAsRoot('PUT', '/album/a.txt', { body: 'private 1' });
   expect(first.headers.get('x-amz-version-id')).toBeNull();
   await sendAsRoot('PUT', '/album?versioning', { body });
-  const second = await sendAsRoot('PUT', '/album/a.txt', { body: 'of root too' });
-  const last = await sendAsRoot('PUT', '/album/a.txt', { body: 'for all', headers: { 'x-amz-acl': 'public-read' } });
+  const second = await sendAsRoot('PUT', '/album/a.txt', { body: 'private 2' });
+  const last = await sendAsRoot('PUT', '/album/a.txt', { body: 'public', headers: { 'x-amz-acl': 'public-read' } });
   const read = (version: string | null): Promise<number> => getStatus('GET', `/album/a.txt?versionId=${version ?? ''}`);
   expect(await read('null')).toBe(403);
   expect(await read(second.headers.get('x-amz-version-id'))).toBe(403);
@@ -163,9 +164,9 @@ test('list permission does not allow reading a concurrently created object', asy
   expect(reads).toBe(2);
 });
 
-test('a read authorized by a public ACL does not return a private object that concurrently replaced it', async () => {
+test('a read authorized by a public ACL fails if the object is concurrently replaced by a private one', async () => {
   const { registers } = gateway;
-  await sendAsRoot('PUT', '/photos/open.txt', { body: 'for all', headers: { 'x-amz-acl': 'public-read' } });
+  await sendAsRoot('PUT', '/photos/open.txt', { body: 'public', headers: { 'x-amz-acl': 'public-read' } });
   let reads = 0;
   registers.before = async (operation, name) => {
     if (operation !== 'get' || name !== 'photos/open.txt' || ++reads !== 2) return;
@@ -177,7 +178,7 @@ test('a read authorized by a public ACL does not return a private object that co
 });
 
 /** Builds a POST Object form signed by root, with a policy that allows any value in each field. */
-function signedForm(fields: Readonly<Record<string, string>>): FormData {
+function buildSignedForm(fields: Readonly<Record<string, string>>): FormData {
   const conditions = [{ bucket: 'photos' }, ...Object.keys(fields).map((name) => ['starts-with', `$${name}`, ''])];
   const policy = Buffer.from(JSON.stringify({ expiration: '2099-01-01T00:00:00Z', conditions })).toString('base64');
   const signature = createHmac('sha1', ROOT_KEY.secret).update(policy).digest('base64');
@@ -191,20 +192,20 @@ function signedForm(fields: Readonly<Record<string, string>>): FormData {
 test('query parameters cannot add an ACL to a signed form', async () => {
   const grantee = encodeURIComponent('uri="http://acs.amazonaws.com/groups/global/AllUsers"');
   const target = `/photos?x-amz-grant-read=${grantee}`;
-  expect(await getStatus('POST', target, { body: signedForm({ key: 'form.txt' }) })).toBe(204);
+  expect(await getStatus('POST', target, { body: buildSignedForm({ key: 'form.txt' }) })).toBe(204);
   expect(await getStatus('GET', '/photos/form.txt')).toBe(403);
 });
 
 test('a form key cannot contain NUL, which separates a key from its version ID', async () => {
-  expect(await getStatus('POST', '/photos', { body: signedForm({ key: 'a\0b' }) })).toBe(400);
+  expect(await getStatus('POST', '/photos', { body: buildSignedForm({ key: 'a\0b' }) })).toBe(400);
 });
 
 test('form fields and query parameters are validated and encoded before use as response headers', async () => {
-  const form = signedForm({ key: 'text.txt', 'x-amz-meta-place': 'Zürich 東京' });
+  const form = buildSignedForm({ key: 'text.txt', 'x-amz-meta-place': 'Zürich 東京' });
   expect(await getStatus('POST', '/photos', { body: form })).toBe(204);
   const place = (await sendAsRoot('GET', '/photos/text.txt')).headers.get('x-amz-meta-place') ?? '';
   expect(Buffer.from(place, 'latin1').toString()).toBe('Zürich 東京');
-  const injectedForm = signedForm({ key: 'text.txt', 'x-amz-meta-place': 'a\r\nb: c' });
+  const injectedForm = buildSignedForm({ key: 'text.txt', 'x-amz-meta-place': 'a\r\nb: c' });
   expect(await getStatus('POST', '/photos', { body: injectedForm })).toBe(400);
   for (const type of ['東京', 'a\r\nb: c'])
     expect(
@@ -214,7 +215,9 @@ test('form fields and query parameters are validated and encoded before use as r
 
 test('s3:PutObject in a bucket policy does not allow setting retention', async () => {
   await sendAsRoot('PUT', '/locked', { headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
-  await sendAsRoot('PUT', '/locked?policy', { body: JSON.stringify({ Statement: [allow('s3:PutObject', 'locked')] }) });
+  await sendAsRoot('PUT', '/locked?policy', {
+    body: JSON.stringify({ Statement: [buildStatement('s3:PutObject', 'locked')] }),
+  });
   const lock = {
     'x-amz-object-lock-mode': 'COMPLIANCE',
     'x-amz-object-lock-retain-until-date': '2099-01-01T00:00:00Z',

@@ -10,15 +10,15 @@ const SYNC_MS = 5;
 
 /** A replica whose log survives restarts. Supports only records without bodies. */
 export class DurableReplica {
-  readonly #ring: ReplicaRing;
+  readonly #cluster: ReplicaRing;
   readonly #node: RingNode;
   readonly #rules: Rules;
   readonly #log: MemoryLog;
   store!: MemoryStore;
   replica!: Replica;
 
-  constructor(ring: ReplicaRing, node: RingNode, rules: Rules) {
-    this.#ring = ring;
+  constructor(cluster: ReplicaRing, node: RingNode, rules: Rules) {
+    this.#cluster = cluster;
     this.#node = node;
     this.#rules = rules;
     this.#log = new MemoryLog(node.id);
@@ -38,12 +38,12 @@ export class DurableReplica {
    * make Paxos promises below that bound without another fsync.
    */
   async write(): Promise<void> {
-    await this.#ring.clock.until(this.store.saveCaughtUpRanges(this.#node.views.view.layout.epoch, new Set()));
+    await this.#cluster.clock.until(this.store.saveCaughtUpRanges(this.#node.views.view.layout.epoch, new Set()));
   }
 
   #start(): void {
-    const { clock } = this.#ring;
-    const streams = createStreamOptions(BODY_LIMITS);
+    const { clock } = this.#cluster;
+    const streamOptions = createStreamOptions(BODY_LIMITS);
     this.store = new MemoryStore(this.#log, clock, {
       keyBits: 48,
       bodies: BODY_LIMITS,
@@ -60,7 +60,7 @@ export class DurableReplica {
       },
       {
         inlineBytesMax: BODY_LIMITS.inlineBytesMax,
-        bodyFetchTimeoutMs: streams.callTimeoutMs,
+        bodyFetchTimeoutMs: streamOptions.callTimeoutMs,
         bodyHedgeDelayMs: 20,
         pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
         hotKeys: { entriesPerKeyMax: 20, totalMax: 1_000 },

@@ -11,7 +11,7 @@ export class MockApi {
   readonly #server: Server;
   statefulSet: object | null = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 3 } };
   secret: StoredSecret = { metadata: { name: 'dht-cluster', resourceVersion: '1' } };
-  /** Volume claims in the namespace. If null, listing them is forbidden. */
+  /** PersistentVolumeClaims in the namespace. If null, listing them is forbidden. */
   claims: readonly object[] | null = [];
   /** The status to return for every request, or 'silent' to never respond. */
   fault: number | 'silent' | null = null;

@@ -19,7 +19,7 @@ export interface HostNames {
   readonly allowed: readonly string[];
 }
 
-const ABSOLUTE = /^https?:\/\//i;
+const ABSOLUTE_URL = /^https?:\/\//i;
 const AUTHORITY = /^(?:https?:\/\/)?(?<authority>(?<name>\[[^\]]*\]|[^:/?#]*)(?::\d*)?)(?:[/?#]|$)/i;
 const IP_ADDRESS = /^(?:\[[\da-f:.]+\]|\d+(?:\.\d+){3})$/;
 const LOCALHOST = /^(?:.+\.)?localhost$/;
@@ -27,7 +27,7 @@ const LOCALHOST = /^(?:.+\.)?localhost$/;
 /** Returns why the request must be rejected, or null if it passes both checks. */
 export function checkCrossSite({ url = '', headers, socket }: IncomingMessage, hosts: HostNames): string | null {
   // An absolute-form target takes precedence over the Host header.
-  const target = parseHost(ABSOLUTE.test(url) ? url : (headers.host ?? ''));
+  const target = parseHost(ABSOLUTE_URL.test(url) ? url : (headers.host ?? ''));
   const isAllowedHost =
     target.name === '' ||
     IP_ADDRESS.test(target.name) ||
@@ -39,7 +39,8 @@ export function checkCrossSite({ url = '', headers, socket }: IncomingMessage, h
   if (!isAllowedHost)
     return `Host "${target.name}" is not allowed. Use the node's IP address, or add the name to --allowed-hosts.`;
   const { origin, referer, 'sec-fetch-site': site } = headers;
-  // Older browsers send only Origin. It is just a fallback, because a proxy may have rewritten the Host header.
+  // Older browsers send only Origin. Prefer Sec-Fetch-Site, because Origin must be compared with the Host header, which
+  // a proxy may have rewritten.
   const isCrossSite =
     site === undefined
       ? origin !== undefined && parseHost(origin).authority !== target.authority

@@ -1,6 +1,6 @@
 /**
  * HTTP dates. Parses exactly the three formats that a recipient must accept: IMF-fixdate, RFC 850 and asctime. A
- * lenient parser would turn typos into preconditions. Source: [RFC 9110] "Date/Time Formats".
+ * lenient parser would apply a conditional header whose date is malformed. Source: [RFC 9110] "Date/Time Formats".
  */
 const MONTHS = 'Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec';
 const TIME = '(?<hour>\\d\\d):(?<minute>\\d\\d):(?<second>\\d\\d)';
@@ -24,8 +24,8 @@ export function formatHttpDate(ms: number): string {
   if (epochDay !== lastDay.epochDay)
     lastDay = { epochDay, text: new Date(ms).toUTCString().slice(0, -'00:00:00 GMT'.length) };
   const seconds = Math.floor((ms - epochDay * DAY_MS) / 1000);
-  const digits = (unitSeconds: number): string => TWO_DIGITS[Math.floor(seconds / unitSeconds) % 60] ?? '';
-  return `${lastDay.text}${digits(3600)}:${digits(60)}:${digits(1)} GMT`;
+  const formatField = (unitSeconds: number): string => TWO_DIGITS[Math.floor(seconds / unitSeconds) % 60] ?? '';
+  return `${lastDay.text}${formatField(3600)}:${formatField(60)}:${formatField(1)} GMT`;
 }
 
 /** Returns Unix milliseconds, or null if the text is not an HTTP date. */

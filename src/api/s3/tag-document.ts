@@ -45,7 +45,7 @@ export function checkTags(tags: Tags, maxCount = MAX_OBJECT_TAGS): void {
 }
 
 export function buildTaggingDocument(tags: Tags): XmlNode {
-  const set = tags
+  const tagNodes = tags
     .toSorted(([a], [b]) => compareNames(a, b))
     .map(([name, value]): XmlNode => [
       'Tag',
@@ -54,5 +54,5 @@ export function buildTaggingDocument(tags: Tags): XmlNode {
         ['Value', value],
       ],
     ]);
-  return ['Tagging', [['TagSet', set]]];
+  return ['Tagging', [['TagSet', tagNodes]]];
 }

@@ -1,8 +1,8 @@
 /**
- * Verifies the versions of the canary's objects in a versioned bucket, and deletes old ones to bound its space.
+ * Verifies the versions of the canary's objects in a versioned bucket, and deletes old versions to limit storage use.
  *
- * Each version is checked twice, in ListObjectVersions and by GetObject. It is lost (or resurrected) if both are
- * wrong; if only one is, that response was stale.
+ * Each version is checked with both ListObjectVersions and GetObject. If both responses are wrong, the version is
+ * reported as lost (or resurrected). If only one response is wrong, it is reported as a stale read.
  */
 import type { CanaryOperation, CanaryResult } from './canary-metrics.ts';
 import type { Findings, KnownVersion, VersionHistory } from './canary-state.ts';
@@ -37,37 +37,38 @@ export class VersionAuditor {
   /**
    * Checks the known versions of `key`, then deletes all but the newest two. No write to the key may be in flight.
    *
-   * @param slot - Its `history` is updated as the audit proceeds, so that each save includes it.
+   * @param keyState - `history` is updated in place during the audit, so that every save includes the progress so far.
    * @returns Whether the audit completed.
    */
-  async audit(key: string, slot: { history: VersionHistory }): Promise<boolean> {
+  async audit(key: string, keyState: { history: VersionHistory }): Promise<boolean> {
     const listedVersions = (await this.#listVersions(key))?.filter((version) => version.key === key);
     if (listedVersions === undefined) return false;
     const ids = listedVersions.map(({ versionId }) => versionId);
-    for (const knownVersion of slot.history.live) {
+    for (const knownVersion of keyState.history.live) {
       const status = await this.#checkLive(key, knownVersion, ids.includes(knownVersion.id));
       if (status === 'unavailable') return false;
       if (status === 'violated')
-        slot.history = { ...slot.history, live: slot.history.live.filter((v) => v !== knownVersion) };
+        keyState.history = { ...keyState.history, live: keyState.history.live.filter((v) => v !== knownVersion) };
     }
-    const { deleted, live } = slot.history;
+    const { deleted, live } = keyState.history;
     if (deleted !== null && !(await this.#checkDeleted(key, deleted, ids.includes(deleted)))) return false;
-    slot.history = { live: live.slice(-RETAINED_VERSIONS), deleted: null };
-    const oldestRetained = ids.indexOf(slot.history.live[0]?.id ?? '');
+    keyState.history = { live: live.slice(-RETAINED_VERSIONS), deleted: null };
+    const oldestRetained = ids.indexOf(keyState.history.live[0]?.id ?? '');
     const expired = oldestRetained < 0 ? [] : ids.slice(oldestRetained + 1);
     // Save first: after a restart, a deleted version that is still in the state would count as lost.
     if (expired.length > 0 && !(await this.#deps.save())) return false;
     for (const id of expired.filter(
-      (candidate) => !slot.history.live.some((knownVersion) => knownVersion.id === candidate),
+      (candidate) => !keyState.history.live.some((knownVersion) => knownVersion.id === candidate),
     )) {
       if (!(await this.#delete(() => this.#deps.requests.client.deleteVersion(key, id)))) return false;
-      slot.history = { ...slot.history, deleted: id };
+      keyState.history = { ...keyState.history, deleted: id };
     }
     return true;
   }
 
   /**
-   * Deletes all versions of retired keys and aborts abandoned multipart uploads. The next call retries any failures.
+   * Deletes all versions of retired keys (keys that the canary no longer uses) and aborts abandoned multipart uploads.
+   * The next call retries any failures.
    *
    * @param classifyKey - Returns 'ignore' for a key that is not this canary's or has a request in flight.
    */
@@ -76,7 +77,7 @@ export class VersionAuditor {
     const retired = (await this.#listVersions(prefix))?.filter(({ key }) => classifyKey(key) === 'retired') ?? [];
     const listing = await measure('list', () => requests.client.listUploads(prefix), toReadLabel);
     const abandoned = listing.kind === 'ok' ? listing.uploads.filter(({ key }) => classifyKey(key) !== 'ignore') : [];
-    // Save first. Success proves that no newer canary has taken over, so none of the listed objects belong to one.
+    // A successful save proves that no newer canary has taken over, so all the listed objects belong to this canary.
     if (retired.length + abandoned.length === 0 || !(await save())) return;
     // Oldest first, so that no deletion promotes a noncurrent version.
     for (const { key, versionId } of retired.toReversed())

@@ -9,7 +9,8 @@ import type { Position } from '../../common/domain/ring-position.ts';
 import type { DiskHealth, PeerReply, PeerRequest } from '../../rpc/protocol/message.ts';
 
 /**
- * Request kinds handled by the state machine, by their wire names. Log position checks (R16) are handled outside it.
+ * Request kinds handled by the state machine, by their wire names. Checks for a rolled-back data directory (R16) are
+ * handled elsewhere.
  */
 export const MEMBERSHIP_KINDS = [
   'ping',
@@ -50,7 +51,8 @@ export interface HealthSample {
 
 export type MembershipEvent =
   /**
-   * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced log position sent in pings (R16).
+   * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced offset of the write-ahead log, which
+   * pings carry so that a rolled-back data directory can be detected (R16).
    */
   | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number }
   /** A peer request, sent in layout epoch `epoch`. Requires exactly one `reply` effect with the same ID. */
@@ -61,12 +63,15 @@ export type MembershipEvent =
       readonly epoch: Epoch;
       readonly request: MembershipRequest;
     }
-  /** Result of the `send` effect with this tag. Exactly one of these two arrives within the timeout. */
+  /**
+   * Result of the `send` effect whose correlation ID is `tag`. Exactly one `reply` or `no-reply` event arrives within
+   * the timeout.
+   */
   | { readonly kind: 'reply'; readonly tag: number; readonly from: NodeId; readonly reply: PeerReply }
   | { readonly kind: 'no-reply'; readonly tag: number; readonly failure: CallFailureKind; readonly detail: string }
-  /** The write with this tag is durable. A failed write terminates the process instead. */
+  /** The write whose correlation ID is `tag` is durable. A failed write terminates the process instead. */
   | { readonly kind: 'persisted'; readonly tag: number }
-  /** The single-node cluster was not abandoned because it holds data. */
+  /** This node cannot discard its single-node cluster to join another cluster, because it stores data. */
   | { readonly kind: 'abandon-rejected'; readonly tag: number }
   /**
    * The cluster ID and layout epoch that a peer reported in a frame or handshake, or null and 0 if it has no layout.
@@ -83,13 +88,12 @@ export type MembershipEvent =
   | { readonly kind: 'caught'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
   | ({ readonly kind: 'health' } & HealthSample)
   /**
-   * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, it
-   * takes part in bootstrap (protocol#bootstrap). `timeoutMs` limits discovery; null retries forever.
+   * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, this
+   * node takes part in bootstrap (protocol#bootstrap). `timeoutMs` limits discovery; null retries forever.
    *
-   * `whenMember` applies if the node is already in a cluster:
-   * - `stay`: remain in it, as after a restart.
-   * - `compare`: fail if the seeds are in another cluster.
-   * - `abandon`: switch to the seeds' cluster if this one is a single node that has never stored data.
+   * `whenMember` selects the behavior if this node is already in a cluster. `stay` remains in that cluster, as after a
+   * restart. `compare` fails if the seeds are in another cluster. `abandon` switches to the seeds' cluster if the
+   * current cluster is a single node that has never stored data.
    */
   | {
       readonly kind: 'join';

@@ -10,9 +10,9 @@ import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
 import { NO_OVERLOAD, type Overload } from '../ring/cluster-view.ts';
 
-/** Twenty ping periods. */
+/** Equals 20 ping intervals. */
 const REPORT_TTL_MS = 10_000;
-/** The maximum cluster size. */
+/** One report per node at the maximum cluster size. */
 const MAX_REPORTS = 1_000;
 
 export class PeerOverload {

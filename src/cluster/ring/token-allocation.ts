@@ -44,7 +44,8 @@ export interface TokenAllocationOptions {
 /** Optimization passes over all tokens. A fourth pass brought no improvement. */
 const PASSES = 3;
 /**
- * Weight of primary ownership relative to stored load. At 0.5, the fullest of 30 nodes stores over 1.10 times the mean.
+ * Weight of primary ownership relative to stored load. A weight of 0.5 is too high: in a 30-node cluster, the fullest
+ * node then stores over 1.10 times the mean.
  */
 const OWNERSHIP_WEIGHT = 0.2;
 /** Hash attempts per candidate before the ring is considered full. */
@@ -52,7 +53,7 @@ const ATTEMPTS_PER_CANDIDATE = 8;
 
 export function allocateTokens(
   joiningNode: TokenRequest,
-  current: readonly WeightedMember[],
+  existingMembers: readonly WeightedMember[],
   options: TokenAllocationOptions,
 ): Position[] {
   const address = must(parseAddress(joiningNode.name), `address of ${joiningNode.name}`);
@@ -65,7 +66,7 @@ export function allocateTokens(
     zone: joiningNode.zone,
     weight: joiningNode.weight,
   };
-  const score = new BalanceScore([...current, self], options);
+  const score = new BalanceScore([...existingMembers, self], options);
   for (let pass = 0; pass < PASSES; pass++) {
     for (let i = 1; i < options.tokensPerNode; i++) {
       const previous = tokens[i];
@@ -83,7 +84,7 @@ export function allocateTokens(
 function findBestCandidate(
   score: BalanceScore,
   joiningNode: TokenRequest,
-  token: number,
+  tokenIndex: number,
   options: TokenAllocationOptions,
 ): Position | null {
   const { keyBits, candidatesPerToken } = options;
@@ -92,7 +93,7 @@ function findBestCandidate(
   let bestScore = Infinity;
   let freeCandidates = 0;
   for (let c = 0; c < candidatesPerToken * ATTEMPTS_PER_CANDIDATE && freeCandidates < candidatesPerToken; c++) {
-    const candidate = hasher(`${name}#${token}.${c}`, keyBits);
+    const candidate = hasher(`${name}#${tokenIndex}.${c}`, keyBits);
     if (score.isTaken(candidate)) continue;
     freeCandidates++;
     score.insert(candidate, nodeId);
@@ -113,19 +114,19 @@ function findBestCandidate(
 class BalanceScore {
   readonly #ring: TokenRing;
   readonly #replicas: number;
-  readonly #size: number;
+  readonly #ringSize: number;
   readonly #weights: readonly number[];
-  readonly #stored: number[];
-  readonly #owned: number[];
+  readonly #storedLoad: number[];
+  readonly #primaryLoad: number[];
 
   constructor(members: readonly WeightedMember[], options: TokenAllocationOptions) {
     this.#ring = buildTokenRing(members);
     this.#replicas = Math.min(options.replicas, members.length);
-    this.#size = ringSize(options.keyBits);
+    this.#ringSize = ringSize(options.keyBits);
     const weights = new Map(members.map((member) => [member.nodeId, member.weight]));
     this.#weights = this.#ring.nodeIds.map((nodeId) => weights.get(nodeId) ?? 1);
-    this.#stored = members.map(() => 0);
-    this.#owned = members.map(() => 0);
+    this.#storedLoad = members.map(() => 0);
+    this.#primaryLoad = members.map(() => 0);
     this.#addLoad(0, this.#ring.positions.length, 1);
   }
 
@@ -137,26 +138,26 @@ class BalanceScore {
   value(): number {
     let sum = 0;
     for (let i = 0; i < this.#weights.length; i++) {
-      const stored = (this.#stored[i] as number) / this.#size;
-      const owned = (this.#owned[i] as number) / this.#size;
+      const stored = (this.#storedLoad[i] as number) / this.#ringSize;
+      const owned = (this.#primaryLoad[i] as number) / this.#ringSize;
       sum += (stored * stored + OWNERSHIP_WEIGHT * owned * owned) / (this.#weights[i] as number);
     }
     return sum;
   }
 
   insert(position: Position, nodeId: NodeId): void {
-    this.#change(position, this.#ring.nodeIds.indexOf(nodeId), 1);
+    this.#applyTokenChange(position, this.#ring.nodeIds.indexOf(nodeId), 1);
   }
 
   remove(position: Position, nodeId: NodeId): void {
-    this.#change(position, this.#ring.nodeIds.indexOf(nodeId), -1);
+    this.#applyTokenChange(position, this.#ring.nodeIds.indexOf(nodeId), -1);
   }
 
   /**
    * Inserts or removes a token and recomputes the load of only the affected ranges: the one that ends at the token, the
    * next one, and earlier ones whose preference-list walk reaches the token.
    */
-  #change(position: Position, memberIndex: number, sign: 1 | -1): void {
+  #applyTokenChange(position: Position, memberIndex: number, sign: 1 | -1): void {
     const { positions, tokenOwners } = this.#ring;
     const next = findTokenIndex(this.#ring, position);
     const index = sign === -1 || (positions[next] as number) >= position ? next : positions.length;
@@ -196,17 +197,17 @@ class BalanceScore {
       const length = this.#getRangeLength(index);
       const { list } = walkPreferenceList(this.#ring, index, this.#replicas);
       list.forEach((memberIndex, rank) => {
-        this.#stored[memberIndex] = (this.#stored[memberIndex] as number) + sign * length;
-        if (rank === 0) this.#owned[memberIndex] = (this.#owned[memberIndex] as number) + sign * length;
+        this.#storedLoad[memberIndex] = (this.#storedLoad[memberIndex] as number) + sign * length;
+        if (rank === 0) this.#primaryLoad[memberIndex] = (this.#primaryLoad[memberIndex] as number) + sign * length;
       });
     }
   }
 
   #getRangeLength(index: number): number {
     const { positions } = this.#ring;
-    if (positions.length === 1) return this.#size;
+    if (positions.length === 1) return this.#ringSize;
     const before = positions[(index + positions.length - 1) % positions.length] as number;
     const length = (positions[index] as number) - before;
-    return length > 0 || (length === 0 && index > 0) ? length : length + this.#size;
+    return length > 0 || (length === 0 && index > 0) ? length : length + this.#ringSize;
   }
 }

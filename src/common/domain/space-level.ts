@@ -4,14 +4,14 @@
  * ```
  *   ample --85%--> low --92%--> full --97%--> read-only
  * ```
- * `low` raises an alert. `full` rejects client uploads. `read-only` rejects all bodies but still accepts promises,
- * tombstones, layouts and records whose bodies are already stored.
+ * `low` raises an alert. `full` rejects client uploads. `read-only` rejects all object data but accepts Paxos promises,
+ * tombstones, cluster layouts and metadata for data that is already stored.
  *
  * Each threshold is capped by an absolute amount (`freeMax`), because 15% free on a 20 TB volume is no cause for an
  * alert. Leaving a level requires one seventh more free space, which prevents flapping. Inodes have watermarks too,
  * because each large object uses a file.
  *
- * The ballast reserved for the log always counts as used, so releasing it makes no room for bodies.
+ * The ballast file (space reserved for the write-ahead log) always counts as used, even after it is released.
  * Source: protocol#overload; [Elasticsearch] "Disk-based shard allocation settings".
  */
 export type SpaceLevel = 'ample' | 'low' | 'full' | 'read-only';

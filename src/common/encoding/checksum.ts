@@ -4,14 +4,14 @@
  */
 import { crc32 } from './crc32.ts';
 
-/** Size from which caching and combining is cheaper than recomputing. */
+/** Minimum chunk size at which caching and combining is cheaper than recomputing. */
 const MIN_CACHED_BYTES = 32 * 1024;
 const POLYNOMIAL = 0xedb88320;
 /** x^(2^i) modulo the polynomial, for i from 0 to 31; x^0 is the highest bit. */
 const POWERS = computePowers();
 
 const cache = new WeakMap<Uint8Array, number>();
-/** Caches the factor for the most recent length, because most chunks have the same size. */
+/** Caches the shift factor for the most recent length, because most chunks have the same size. */
 let lastLength = 0;
 let lastFactor = 1 << 31;
 

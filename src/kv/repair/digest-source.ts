@@ -30,8 +30,9 @@ export class DigestSource {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const view = views.current();
-    const stale = checkEpochFence(views, epoch, rules);
-    if (stale !== null || view === null) return stale ?? { kind: 'stale-epoch', epoch: 0, layout: null };
+    const staleEpochReply = checkEpochFence(views, epoch, rules);
+    if (staleEpochReply !== null || view === null)
+      return staleEpochReply ?? { kind: 'stale-epoch', epoch: 0, layout: null };
     const ranges = findSharedRanges(view.layout, view.self, from);
     const digests =
       pages === null
@@ -64,12 +65,12 @@ function encodeDigests(parts: readonly Uint32Array[]): Buffer {
 export function findDifferingDigests(localDigests: readonly Uint32Array[], body: Buffer): readonly number[] | null {
   if (body.length !== localDigests.reduce((sum, part) => sum + part.byteLength, 0)) return null;
   const indexes: number[] = [];
-  let child = 0;
+  let digestIndex = 0;
   for (const part of localDigests) {
-    for (let offset = 0; offset < part.length; offset += DIGEST_WORDS, child++) {
-      const from = child * DIGEST_WORDS * 4;
+    for (let offset = 0; offset < part.length; offset += DIGEST_WORDS, digestIndex++) {
+      const from = digestIndex * DIGEST_WORDS * 4;
       if (body.readUInt32BE(from) !== part[offset] || body.readUInt32BE(from + 4) !== part[offset + 1])
-        indexes.push(child);
+        indexes.push(digestIndex);
     }
   }
   return indexes;

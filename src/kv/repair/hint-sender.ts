@@ -40,7 +40,7 @@ export class HintSender {
     this.#options = options;
   }
 
-  /** Stores a hint that the node missed the write with this ballot. */
+  /** Stores a hint that the node missed the write with this Paxos ballot. */
   addHint(nodeId: NodeId, name: string, ballot: Ballot, cause: HintCause): void {
     const { views, hintStore, clock } = this.#deps;
     const layout = views.current()?.layout;

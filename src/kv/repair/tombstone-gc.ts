@@ -4,11 +4,11 @@
  * a later pass. If a replica does not reply, the tombstone is skipped.
  *
  * The first replica of a token range normally does the work. Each later replica waits an additional `staggerMs`, so it
- * takes over only if the first replica's purge requests were lost.
+ * takes over only if the first replica's purge requests (wire name `erase`) were lost.
  *
- * The minimum age uses the wall clock. It exists only so that a client retry can find its earlier result (R9), so a
- * skewed clock causes an unknown outcome, never data loss. However, a retry whose `Idempotency-Key` has no timestamp is
- * applied as a new write after the purge. Source: protocol R13.
+ * The minimum age exists only so that a client retry can find its earlier result (R9). The age is measured with the
+ * wall clock, and a skewed clock causes an unknown outcome, never data loss. However, a retry whose `Idempotency-Key`
+ * has no timestamp is applied as a new write after the purge. Source: protocol R13.
  */
 import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -34,11 +34,11 @@ export interface TombstoneGcDeps {
 }
 
 export interface TombstoneGcOptions {
-  /** Minimum time since the delete. Within it, a retry of the delete or of an earlier write can find its result. */
+  /** Minimum time since the delete. During this time, a retried delete or earlier write can still find its result. */
   readonly ageMs: number;
   /**
-   * Minimum time since the tombstone was last accepted. Must exceed the duration of any operation, because a write that
-   * started before the purged ballot would end with an unknown outcome.
+   * Minimum time since the tombstone's last Paxos accept. Must exceed the duration of any operation; otherwise a write
+   * that is still in flight during the purge would end with an unknown outcome.
    */
   readonly minSinceAcceptMs: number;
   /** Additional delay for each position in the replica set, so that the first replica normally purges. */
@@ -86,7 +86,7 @@ export class TombstoneGc {
     this.#reconciliationsLeft = this.#options.reconciledPerPass;
     for (const sets of getAllReplicaSets(layout)) {
       const replicaIndex = sets.old.indexOf(self);
-      // A purge requires every replica, so skip ranges with an unreachable one.
+      // A purge requires every replica to be reachable. In a stable layout, `sets.old` is the current replica set.
       if (replicaIndex < 0 || this.#hasUnreachableReplica(sets)) continue;
       for (const range of splitWrappingRange({ from: sets.from, to: sets.end }, layout.keyBits)) {
         if (!(await this.#scanRange(layout, sets, range, replicaIndex))) return;
@@ -106,15 +106,15 @@ export class TombstoneGc {
     for (;;) {
       const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
       if (dueEntries.length > 0) await this.#purgeBatch(layout, sets, dueEntries);
-      if (!this.#isCurrent(layout)) return false;
+      if (!this.#isLayoutCurrent(layout)) return false;
       if (page.next === null) return true;
       await sleeper.wait(this.#options.stepMs);
-      if (sleeper.isStopped || !this.#isCurrent(layout)) return false;
+      if (sleeper.isStopped || !this.#isLayoutCurrent(layout)) return false;
       page = store.scanTombstones(range, page.next, this.#options.scanBatchSize);
     }
   }
 
-  #isCurrent(layout: Layout): boolean {
+  #isLayoutCurrent(layout: Layout): boolean {
     const { views } = this.#deps;
     return views.layoutBarrier() === null && views.current()?.layout.epoch === layout.epoch;
   }

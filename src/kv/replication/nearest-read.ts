@@ -27,8 +27,10 @@ export async function readNearest(
     if (view === null)
       return { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
     const { layout, self } = view;
-    const order = rankReplicas(view, findReplicaSets(layout, getNamePosition(name, layout.keyBits)));
-    const nearestFirst = order.includes(self) ? [self, ...order.filter((id) => id !== self)] : order;
+    const rankedReplicas = rankReplicas(view, findReplicaSets(layout, getNamePosition(name, layout.keyBits)));
+    const nearestFirst = rankedReplicas.includes(self)
+      ? [self, ...rankedReplicas.filter((id) => id !== self)]
+      : rankedReplicas;
     const request: ReadRequest = { kind: 'read', epoch: layout.epoch, name, wantBody };
     for (const nodeId of nearestFirst) {
       const timeoutMs = Math.min(options.callTimeoutMs, getRemainingMs(context, deadline));
@@ -47,13 +49,13 @@ export async function readNearest(
       const open = openStored(context, name, record.body, [nodeId]);
       if (!wantBody) return { kind: 'found', record, body: null, open, isStalePossible: true };
       if (record.body.where === 'file') {
-        const holders = await locateBody(context, name, record, [nodeId], timeoutMs);
-        if (holders === null) continue;
+        const replicasWithBody = await locateBody(context, name, record, [nodeId], timeoutMs);
+        if (replicasWithBody === null) continue;
         return {
           kind: 'found',
           record,
           body: null,
-          open: openStored(context, name, record.body, holders),
+          open: openStored(context, name, record.body, replicasWithBody),
           isStalePossible: true,
         };
       }

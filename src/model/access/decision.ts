@@ -43,8 +43,8 @@ export interface ObjectAccess {
   readonly owner: string | null;
   readonly acl: Acl;
   /**
-   * Whether the writer was authorized by the bucket's ACL or policy, and so owns the object. Not recorded up to release
-   * 0.2.
+   * Whether the writer owns the object, which is the case if the bucket's ACL or policy authorized the write. Release
+   * 0.2 and earlier did not record this.
    */
   readonly isWriterOwned: boolean;
 }
@@ -63,7 +63,10 @@ export interface AccessRequest {
   readonly settings: BucketAccess | null;
   /** Null if the object does not exist; undefined if it has not been read yet. */
   readonly object?: ObjectAccess | null;
-  /** A serialized snapshot of the object's owner, ACL and tags. Null and undefined as for `object`. */
+  /**
+   * A serialized snapshot of the object's owner, ACL and tags. Null if the object does not exist; undefined if not read
+   * yet.
+   */
   readonly objectSnapshot?: string | null;
   readonly conditionValues: ConditionValues;
   readonly sharedBudget?: PolicyRequest['sharedBudget'];
@@ -131,9 +134,9 @@ const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
 /** Always allowed for the bucket owner, so that a policy that denies everything can be removed. */
 const POLICY_ACTIONS: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
 
-const LISTINGS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
+const LIST_ACTIONS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
 
-/** Actions on the object being uploaded that WRITE in a bucket ACL also allows. */
+/** Actions that the bucket ACL's WRITE permission also allows when they are part of an upload. */
 const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTagging'];
 
 /** Evaluates an access request. Performs no I/O. */
@@ -208,7 +211,7 @@ function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): b
 function hasGrant(request: AccessRequest): boolean {
   const { principal, action, bucket, key, conditionValues } = request;
   if (principal.kind !== 'user') return false;
-  const keyOrPrefix = key ?? (LISTINGS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
+  const keyOrPrefix = key ?? (LIST_ACTIONS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
   const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
   const covers = (permission: UserPermission): boolean =>
     permission === 'backup' ? isBackupAction(request) : permission === requiredPermission(action);
@@ -216,8 +219,9 @@ function hasGrant(request: AccessRequest): boolean {
 }
 
 /**
- * Whether the action leaves every existing version intact. Without versioning, writes and deletes do not. Retagging is
- * excluded because it could make a lifecycle rule expire the version.
+ * Whether the `backup` permission allows the action, that is, whether the action leaves every existing version intact.
+ * Writes and deletes qualify only in a versioned bucket. Retagging is excluded because it could make a lifecycle rule
+ * expire the version.
  */
 function isBackupAction({ action, settings, mode }: AccessRequest): boolean {
   if (action === 's3:PutObject' || action === 's3:DeleteObject') return settings?.isVersioned === true;

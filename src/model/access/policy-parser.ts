@@ -29,7 +29,7 @@ export type PrincipalIds = readonly (readonly [name: string, id: string])[];
 
 interface Context {
   readonly bucket: string;
-  /** The policy is already stored, possibly by a release that validated less. */
+  /** True when parsing a stored policy, which an older release may have validated less strictly. */
   readonly isStored: boolean;
   readonly hasVariables: boolean;
 }
@@ -119,14 +119,14 @@ function parseJson(text: string): unknown {
 
 /** JSON.parse keeps only the last duplicate, which could drop a Deny. `text` is valid JSON. */
 function rejectDuplicateKeys(text: string): void {
-  const open: Set<unknown>[] = [];
+  const openObjectKeys: Set<unknown>[] = [];
   for (const [token, quoted = '', colon] of text.matchAll(/("(?:[^"\\]|\\.)*")(\s*:)?|[{}]/g)) {
-    if (token === '{') open.push(new Set());
-    else if (token === '}') open.pop();
+    if (token === '{') openObjectKeys.push(new Set());
+    else if (token === '}') openObjectKeys.pop();
     else if (colon !== undefined) {
       const key: unknown = JSON.parse(quoted);
-      if (open.at(-1)?.has(key) === true) fail(`Duplicate key ${quoted}.`);
-      open.at(-1)?.add(key);
+      if (openObjectKeys.at(-1)?.has(key) === true) fail(`Duplicate key ${quoted}.`);
+      openObjectKeys.at(-1)?.add(key);
     }
   }
 }
@@ -167,7 +167,7 @@ function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context)
   if (rawValues.length === 0) fail('A Statement needs a Principal.');
   return rawValues.flatMap((principal) => {
     if (principal === '*' || USER_ID.test(principal)) return [principal];
-    // There are no accounts here, so an ARN with an account ID names a user of some other system.
+    // dht has no AWS accounts, so an ARN with an account ID names a user of some other system.
     const [, account, name] = USER_ARN.exec(principal) ?? [];
     if (name !== undefined && (account === '' || isStored)) return [name];
     if (!isDeny && (isStored || ACCOUNT_ARN.test(principal))) return [];

@@ -10,8 +10,9 @@ import type { StatusReporter } from './status-reporter.ts';
 const JOIN_GRACE_MS = 2_000;
 
 /**
- * Runs the commands that change cluster membership (join, leave, remove, recover). Each one dispatches an event to the
- * membership state machine; `settleJoin` and `settleRecover` deliver the result. `NodeService` documents the contracts.
+ * Runs the commands that change cluster membership (join, leave, remove, recover). Each command dispatches an event to
+ * the membership state machine, which reports the result through `settleJoin` or `settleRecover`. See `NodeService` for
+ * the contract of each command.
  */
 export class MembershipCommands {
   readonly #node: NodeContext;
@@ -113,7 +114,7 @@ export class MembershipCommands {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is still joining' };
     this.#isLeaving = true;
     this.#node.deps.log.info('Leaving the cluster', { epoch: layout.epoch });
-    // Use the store's layout, which may be newer than the adopted one and already include a joining node.
+    // Prefer the layout on disk: it may be newer than the driver's layout and already include a joining node.
     if (isSoleMember(store.layout() ?? layout, store.nodeId)) this.#onLeft();
     else driver.dispatch({ kind: 'leave' });
     return { kind: 'leaving' };

@@ -24,12 +24,18 @@ export function withReadTimeout(
   };
 }
 
-/** Rejects with ETIMEDOUT if the promise does not settle in time. `failure` is the prefix of the error message. */
-export function withFileTimeout<T>(promise: Promise<T>, clock: Clock, timeoutMs: number, failure: string): Promise<T> {
+/** Rejects with ETIMEDOUT if the promise does not settle in time. */
+export function withFileTimeout<T>(
+  promise: Promise<T>,
+  clock: Clock,
+  timeoutMs: number,
+  messagePrefix: string,
+): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = clock.after(timeoutMs, () => {
       const detail =
-        `${failure}: timed out after ${timeoutMs / 1000} s. ` + 'Check the volume or, for a pipe, that it has a writer';
+        `${messagePrefix}: timed out after ${timeoutMs / 1000} s. ` +
+        'Check the volume or, for a pipe, that it has a writer';
       reject(Object.assign(new Error(detail), { code: 'ETIMEDOUT' }));
     });
     promise.then(resolve, reject).finally(() => {

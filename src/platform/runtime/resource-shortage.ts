@@ -7,7 +7,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 
 const SHORTAGE_CODES: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EAGAIN', 'EINTR']);
 /** A short delay is enough, because descriptors are freed whenever a connection closes. */
-const RETRY_MS = 50;
+const RETRY_DELAY_MS = 50;
 /** Kept short, because clients are waiting and the disk must not appear stalled. */
 const MAX_WAIT_MS = 1000;
 
@@ -26,14 +26,14 @@ export function toShortageError(error: unknown): DhtError | null {
  * @throws DhtError DHT_ERR_OVERLOADED if the exhaustion persists.
  */
 export async function retryOnShortage<T>(operation: () => Promise<T>): Promise<T> {
-  for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
+  for (let waitedMs = 0; ; waitedMs += RETRY_DELAY_MS) {
     try {
       return await operation();
     } catch (error) {
-      const shortage = toShortageError(error);
-      if (shortage === null) throw error;
-      if (waitedMs >= MAX_WAIT_MS) throw shortage;
+      const overloadError = toShortageError(error);
+      if (overloadError === null) throw error;
+      if (waitedMs >= MAX_WAIT_MS) throw overloadError;
     }
-    await sleep(RETRY_MS);
+    await sleep(RETRY_DELAY_MS);
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Framing and the HELLO handshake on top of a byte stream, for both inbound and outbound connections.
  *
- * A node that joins a cluster sends HELLO again before its next frame, and the receiver validates it again. A
+ * After a node joins a cluster, it resends HELLO before its next frame, and the receiver validates the new HELLO. A
  * connection that was opened before the join is therefore closed if the two nodes end up in different clusters.
  *
  * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
@@ -205,7 +205,7 @@ export class FrameStream {
     this.#deps.stream.destroy();
   }
 
-  /** Whether queued data has advanced by less than `MIN_PROGRESS_BYTES` within `stallMs`. Call periodically. */
+  /** Whether data is queued and fewer than `MIN_PROGRESS_BYTES` were flushed within `stallMs`. Call periodically. */
   isStalled(now: MonotonicMs, stallMs: number): boolean {
     const queuedBytes = this.queuedBytes;
     const flushedBytes = this.#writtenBytes - queuedBytes;

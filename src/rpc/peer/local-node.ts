@@ -12,15 +12,18 @@ export interface LocalNode {
   identity(): PeerIdentity;
   /** Null until the node joins a cluster. After a change, each connection sends a new HELLO before its next frame. */
   clusterId(): ClusterId | null;
-  /** The node's incarnation number and the position up to which its log is fsynced (R16). */
+  /**
+   * The node's boot counter and the fsynced offset of its write-ahead log. Peers use them to detect a rolled-back
+   * data directory (R16).
+   */
   position(): BootPosition;
-  /** The epoch of the node's latest durable layout. */
+  /** The epoch of the latest cluster layout that the node has persisted. */
   epoch(): Epoch;
-  /** Whether the node is in the current layout. */
+  /** Whether `nodeId` is a member in the current layout. */
   isMember(nodeId: NodeId): boolean;
   /**
    * Called on each accepted HELLO and whenever the epoch in a peer's frames changes, even if the peer is not the node
-   * that the caller expected at that address. `position` is the incarnation and log position in the peer's HELLO.
+   * that the caller expected at that address. `position` is the boot counter and log offset in the peer's HELLO.
    */
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, position: BootPosition): void;
 }

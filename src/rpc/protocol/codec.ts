@@ -1,5 +1,6 @@
 /**
- * Encodes messages as frames and decodes them.
+ * Encodes messages as frames and decodes them. A frame consists of a fixed-size header, a `head` (the encoded message
+ * fields) and an optional `body` (raw payload).
  *
  * Invariants: decode(encode(m)) equals m. For any input, decoding never throws and allocates at most a small multiple
  * of the frame size (I24). A frame that exceeds the limits of its type is never sent.
@@ -20,12 +21,12 @@ export function findMembershipKind(type: number): MessageKind | null {
   return MEMBERSHIP_KINDS_BY_TYPE.get(type) ?? null;
 }
 
-const BY_TYPE: readonly (MessageEntry<PeerMessage> | undefined)[] = indexCodecsByType();
-/** Initial buffer size. Fits the header and head of a typical ACCEPT. */
+const CODECS_BY_TYPE: readonly (MessageEntry<PeerMessage> | undefined)[] = indexCodecsByType();
+/** Large enough for the header and fields of a typical Paxos ACCEPT message. */
 const INITIAL_BUFFER_BYTES = 512;
 
 /** Size limits for the frame decoder, indexed by frame type. */
-export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = BY_TYPE.map((codec, type) =>
+export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = CODECS_BY_TYPE.map((codec, type) =>
   type === HELLO_TYPE || type === REJECTION_TYPE ? HELLO_LIMITS : codec,
 );
 
@@ -68,7 +69,7 @@ export type DecodeOutcome =
 
 /** Decodes a frame that has already been validated against `FRAME_LIMITS`. */
 export function decodeMessage(frame: Frame): DecodeOutcome {
-  const codec = BY_TYPE[frame.type];
+  const codec = CODECS_BY_TYPE[frame.type];
   if (codec === undefined) return { kind: 'malformed', detail: `frame type ${frame.type} is not a message` };
   try {
     return { kind: 'message', message: codec.read(new BinaryReader(frame.head), frame.body) };

@@ -1,8 +1,8 @@
 /**
- * Reads body files through an LRU cache of open file handles, verifying every chunk.
+ * Reads body files (object data) through an LRU cache of open file handles, verifying every chunk.
  *
- * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. Such a
- * handle lingers until it has been idle for `lingerMs`.
+ * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. The handle
+ * of an unlinked file stays open ("lingers") until it has been idle for `lingerMs`.
  *
  * Cost: one CRC per chunk read, and 4 bytes of memory per chunk of each open file.
  *
@@ -77,11 +77,11 @@ export class BodyHandles {
       const { size, chunkBytes } = metadata;
       const end = Math.min(offset + length, size);
       if (end <= offset) return { kind: 'read', bytes: Buffer.alloc(0), size };
-      const first = Math.floor(offset / chunkBytes);
-      const from = first * chunkBytes;
+      const firstChunk = Math.floor(offset / chunkBytes);
+      const from = firstChunk * chunkBytes;
       const readBytes = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
       const bytes = await file.read(from, readBytes);
-      if (bytes.length !== readBytes || !verifyChunks(bytes, first, metadata)) {
+      if (bytes.length !== readBytes || !verifyChunks(bytes, firstChunk, metadata)) {
         this.#evict(bodyId, handle);
         return { kind: 'corrupt' };
       }
@@ -97,7 +97,7 @@ export class BodyHandles {
     } finally {
       handle.readers--;
       handle.lastReadAt = this.#deps.clock.monotonicNow();
-      this.#closeIdle(bodyId, handle);
+      this.#closeIfEvictedAndIdle(bodyId, handle);
       this.#evictExcess();
     }
   }
@@ -162,11 +162,11 @@ export class BodyHandles {
   #evict(bodyId: BodyId, handle: Handle | undefined): void {
     if (handle === undefined || this.#handles.get(bodyId) !== handle) return;
     this.#handles.delete(bodyId);
-    this.#closeIdle(bodyId, handle);
+    this.#closeIfEvictedAndIdle(bodyId, handle);
   }
 
   /** Closes an evicted handle once it has no readers. */
-  #closeIdle(bodyId: BodyId, handle: Handle): void {
+  #closeIfEvictedAndIdle(bodyId: BodyId, handle: Handle): void {
     if (handle.readers > 0 || this.#handles.get(bodyId) === handle) return;
     const closing: Promise<unknown> = handle.opening
       .then((result) => (typeof result === 'string' ? undefined : result.file.close()))

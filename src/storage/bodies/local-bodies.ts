@@ -37,7 +37,7 @@ export interface LocalBodiesDeps {
   readonly onOutOfSpace: (detail: string) => void;
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
-  /** Logs that the body file is at its final path. Resolves when the record is durable. */
+  /** Appends a log record stating that the body file is at its final path. Resolves when the record is durable. */
   readonly logFile: (key: ObjectKey, bodyId: BodyId, size: number, sha256: string) => Promise<void>;
 }
 
@@ -116,7 +116,7 @@ export class LocalBodies {
   reconcile({ missing, unreferenced, redundantStaged }: BodyInventory): void {
     for (const [bodyId, key] of missing) {
       this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
-      // A staged body may have been dropped before the restart. That is not data loss, as no record references it.
+      // A null key denotes a staged (uploaded but uncommitted) body. No record references it, so its loss is harmless.
       if (key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
     }
     const replaced = new Set(this.#deps.state.takeUnreferenced());

@@ -11,7 +11,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 
 export interface BodyLocation {
-  /** Log position, or BODY_IN_FILE. */
+  /** Offset in the write-ahead log, or BODY_IN_FILE if the body has its own file. */
   readonly at: number;
   readonly size: number;
 }

@@ -53,7 +53,7 @@ export interface LogMaintenanceDeps {
   /** Rejects if another process has taken over the data directory. */
   readonly confirmOwner: () => Promise<void>;
   readonly onFailure: (error: unknown) => void;
-  /** `key` is the affected register, or null if there is none or it is unknown. */
+  /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
 }
 
@@ -90,7 +90,7 @@ const OVERSIZE_FACTOR = 3;
 const MIN_DELAY_MS = 5;
 
 /** Segment bytes compacted per index scan. Equals the default segment size. */
-const GROUP_BYTES = 64 * 1024 * 1024;
+const COMPACTION_GROUP_BYTES = 64 * 1024 * 1024;
 const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corrupt: new Set() };
 
 /** Aborts a round when the store is closing. */
@@ -99,9 +99,9 @@ class AbortedError extends Error {}
 export class LogMaintenance {
   readonly #deps: LogMaintenanceDeps;
   readonly #options: LogMaintenanceOptions;
-  #newest: Checkpoint | null;
+  #newestCheckpoint: Checkpoint | null;
   /** Log position at which the next checkpoint is due. */
-  #dueAt: number;
+  #nextCheckpointPosition: number;
   #task: Promise<void> | null = null;
   #isStopping = false;
   #isUnthrottled = false;
@@ -109,7 +109,7 @@ export class LogMaintenance {
   #accruedDelayMs = 0;
   #usage: SegmentUsage;
   /** Segments that must be kept because they contain an unreadable record. */
-  readonly #corrupt = new Set<number>();
+  readonly #corruptSegments = new Set<number>();
   #checkpoints = 0;
   #checkpointMs = 0;
   #compactedSegments = 0;
@@ -123,16 +123,16 @@ export class LogMaintenance {
   ) {
     this.#deps = deps;
     this.#options = options;
-    this.#newest = initial.checkpoint;
+    this.#newestCheckpoint = initial.checkpoint;
     this.#usage = initial.usage;
-    this.#dueAt = this.#computeDuePosition(initial.checkpoint);
+    this.#nextCheckpointPosition = this.#computeDuePosition(initial.checkpoint);
   }
 
   report(): MaintenanceStats {
     return {
       liveBytes: this.#usage.total,
-      sinceCheckpointBytes: this.#deps.log.durablePosition - (this.#newest?.position ?? 0),
-      checkpointBytes: this.#newest?.bytes ?? 0,
+      sinceCheckpointBytes: this.#deps.log.durablePosition - (this.#newestCheckpoint?.position ?? 0),
+      checkpointBytes: this.#newestCheckpoint?.bytes ?? 0,
       checkpointMs: this.#checkpointMs,
       checkpoints: this.#checkpoints,
       compactedSegments: this.#compactedSegments,
@@ -143,8 +143,9 @@ export class LogMaintenance {
 
   /** Starts a round if a checkpoint is due. Called after each durable batch. */
   onBatchDurable(): void {
-    if (this.#task !== null || this.#isStopping || this.#deps.log.durablePosition < this.#dueAt) return;
-    this.#task = this.#attempt(() => this.#runRound()).finally(() => {
+    if (this.#task !== null || this.#isStopping || this.#deps.log.durablePosition < this.#nextCheckpointPosition)
+      return;
+    this.#task = this.#runAndHandleErrors(() => this.#runRound()).finally(() => {
       this.#task = null;
     });
   }
@@ -156,7 +157,7 @@ export class LogMaintenance {
       void this.#task.then(() => {
         this.requestCheckpoint();
       });
-    this.#dueAt = 0;
+    this.#nextCheckpointPosition = 0;
     this.onBatchDurable();
   }
 
@@ -169,20 +170,20 @@ export class LogMaintenance {
   async verify(delay: () => Promise<void>): Promise<boolean> {
     const { disk, log, operatorLog } = this.#deps;
     const { directory } = this.#options;
-    const newest = this.#newest;
-    let intact: Checkpoint | null = null;
+    const newest = this.#newestCheckpoint;
+    let intactCheckpoint: Checkpoint | null = null;
     let isIntact = true;
     const positions = (await disk.list(directory)).map(parseCheckpointName).filter((position) => position !== null);
     for (const position of positions.sort((a, b) => a - b)) {
       const file = `${directory}/${checkpointName(position)}`;
       const read = await verifyCheckpoint({ disk, delay }, file, this.#options);
-      if (read?.kind === 'read') intact = read;
+      if (read?.kind === 'read') intactCheckpoint = read;
       if (read?.kind !== 'corrupt') continue;
       isIntact = false;
       const { offset, detail } = read;
       operatorLog.error('Corrupt checkpoint detected; writing a new one', { file, offset, detail });
       // Retain the segments that the intact checkpoint needs until there are two valid checkpoints again.
-      if (position === newest?.position && newest === this.#newest) this.#newest = intact;
+      if (position === newest?.position && newest === this.#newestCheckpoint) this.#newestCheckpoint = intactCheckpoint;
     }
     if (!isIntact || log.durablePosition > (newest?.position ?? 0)) this.requestCheckpoint();
     return isIntact;
@@ -196,10 +197,10 @@ export class LogMaintenance {
     await this.#task;
     if (this.#deps.log.failure !== null || !this.#shouldCheckpointOnClose()) return;
     this.#isUnthrottled = true;
-    await this.#attempt(() => this.#checkpoint());
+    await this.#runAndHandleErrors(() => this.#checkpoint());
   }
 
-  async #attempt(work: () => Promise<unknown>): Promise<void> {
+  async #runAndHandleErrors(work: () => Promise<unknown>): Promise<void> {
     const { log, operatorLog, onFailure } = this.#deps;
     try {
       await work();
@@ -212,7 +213,7 @@ export class LogMaintenance {
       operatorLog.warn('Failed to write a checkpoint; the log keeps growing until a retry succeeds', {
         detail: String(error),
       });
-      this.#dueAt = log.durablePosition + this.#options.checkpointBytes / MIN_GROWTH_DIVISOR;
+      this.#nextCheckpointPosition = log.durablePosition + this.#options.checkpointBytes / MIN_GROWTH_DIVISOR;
     }
   }
 
@@ -220,7 +221,7 @@ export class LogMaintenance {
   async #runRound(): Promise<void> {
     // Each pass needs a new checkpoint to refresh segment usage, or it would select the same segments again.
     while (await this.#checkpoint()) {
-      if ((await this.#compact()) < Math.max(this.#options.checkpointBytes, this.#newest?.bytes ?? 0)) return;
+      if ((await this.#compact()) < Math.max(this.#options.checkpointBytes, this.#newestCheckpoint?.bytes ?? 0)) return;
     }
   }
 
@@ -228,8 +229,9 @@ export class LogMaintenance {
   async #checkpoint(): Promise<boolean> {
     const { disk, log, state, clock, confirmOwner } = this.#deps;
     await confirmOwner();
-    // Checkpoints are named by position, so append a no-op record if the log has not advanced.
-    if (log.durablePosition === (this.#newest?.position ?? 0)) log.append({ kind: 'release', keys: [] }, null, 'none');
+    // Checkpoints are named by log position, so advance an idle log with a no-op record (a `release` of no keys).
+    if (log.durablePosition === (this.#newestCheckpoint?.position ?? 0))
+      log.append({ kind: 'release', keys: [] }, null, 'none');
     const start = clock.monotonicNow();
     const result = await writeCheckpoint(
       { disk, log, state, throttle: (bytes) => this.#throttle(bytes) },
@@ -246,11 +248,12 @@ export class LogMaintenance {
   async #compact(): Promise<number> {
     const { log, state, clock, onCorruption } = this.#deps;
     const usage = this.#usage;
-    const checkpointPosition = this.#newest?.position ?? 0;
+    const checkpointPosition = this.#newestCheckpoint?.position ?? 0;
     const candidates = log.segments
       .all()
       .filter(
-        (segment) => segment.end !== null && segment.end <= checkpointPosition && !this.#corrupt.has(segment.number),
+        (segment) =>
+          segment.end !== null && segment.end <= checkpointPosition && !this.#corruptSegments.has(segment.number),
       )
       .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
       .filter(({ liveFraction }) => liveFraction <= this.#options.minLiveFraction)
@@ -274,7 +277,7 @@ export class LogMaintenance {
             );
       this.#copiedBytes += copiedBytes;
       this.#compactedSegments += liveSegments.length;
-      for (const number of corrupt) this.#corrupt.add(number);
+      for (const number of corrupt) this.#corruptSegments.add(number);
       for (const { number, position, end } of group)
         if (!corrupt.has(number)) reclaimedBytes += (end ?? position) - position;
       reclaimedBytes -= copiedBytes;
@@ -286,16 +289,18 @@ export class LogMaintenance {
   async #adoptCheckpoint(checkpoint: Checkpoint, usage: SegmentUsage): Promise<void> {
     const { disk, log } = this.#deps;
     const { directory } = this.#options;
-    const older = this.#newest;
-    this.#newest = checkpoint;
+    const previousCheckpoint = this.#newestCheckpoint;
+    this.#newestCheckpoint = checkpoint;
     this.#usage = usage;
-    this.#dueAt = this.#computeDuePosition(checkpoint);
+    this.#nextCheckpointPosition = this.#computeDuePosition(checkpoint);
     for (const name of await disk.list(directory)) {
       const position = parseCheckpointName(name);
-      if (position !== null && position !== checkpoint.position && position !== older?.position)
+      if (position !== null && position !== checkpoint.position && position !== previousCheckpoint?.position)
         await disk.remove(`${directory}/${name}`);
     }
-    for (const number of older === null ? [] : findUnreferencedSegments(log.segments, usage, older.position)) {
+    for (const number of previousCheckpoint === null
+      ? []
+      : findUnreferencedSegments(log.segments, usage, previousCheckpoint.position)) {
       await log.segments.remove(number);
       await disk.remove(`${directory}/${segmentName(number)}`);
       this.#removedSegments++;
@@ -310,7 +315,7 @@ export class LogMaintenance {
   /** Returns whether a final checkpoint would save clearly more replay time than it takes to write. */
   #shouldCheckpointOnClose(): boolean {
     const { log, state } = this.#deps;
-    const growthBytes = log.durablePosition - (this.#newest?.position ?? 0);
+    const growthBytes = log.durablePosition - (this.#newestCheckpoint?.position ?? 0);
     const stateBytes = state.index.allocatedBytes + state.names.bytes;
     return (
       growthBytes >= this.#options.checkpointBytes / MIN_GROWTH_DIVISOR &&
@@ -344,9 +349,9 @@ export class LogMaintenance {
 
 function groupSegments(segments: readonly Segment[]): readonly (readonly Segment[])[] {
   const groups: Segment[][] = [];
-  let bytes = GROUP_BYTES;
+  let bytes = COMPACTION_GROUP_BYTES;
   for (const segment of segments) {
-    if (bytes >= GROUP_BYTES) {
+    if (bytes >= COMPACTION_GROUP_BYTES) {
       groups.push([]);
       bytes = 0;
     }

@@ -16,7 +16,7 @@ import {
 import { validateManifest } from './manifest-types.ts';
 import { RENDERS } from '../../../scripts/generate/k8s-base.ts';
 
-const withHelm = HELM === null ? describe.skip : describe;
+const describeIfHelm = HELM === null ? describe.skip : describe;
 if (HELM === null) console.warn('Skipping chart rendering tests: helm is not on the PATH');
 
 function renderOrThrow(args: readonly string[], release = 'dht'): string {
@@ -28,7 +28,7 @@ function renderOrThrow(args: readonly string[], release = 'dht'): string {
 /** Helm 3 and 4 output differs only in blank lines. */
 const withoutBlankLines = (text: string): string => text.replace(/\n\s*\n+/g, '\n');
 
-withHelm('rendering', () => {
+describeIfHelm('rendering', () => {
   test.each(RENDERS.map(({ file, args }) => [path.basename(file), file, args] as const))(
     'matches the committed %s',
     (_name, file, args) => {
@@ -46,25 +46,28 @@ withHelm('rendering', () => {
     for (const manifest of resources) expect(validateManifest(manifest)).toEqual([]);
   });
 
-  test.each(listCiValuesFiles())('with %s every Secret survives an uninstall and has no data to overwrite', (file) => {
-    const override = ['--set', 'commonAnnotations.helm\\.sh/resource-policy=delete,cluster.existingSecret='];
-    const resources = parseManifests(
-      renderOrThrow(['--values', path.join(CHART, file), ...override, '--set', 'kubernetes.enabled=true']),
-    );
-    const secrets = resources.filter(({ kind }) => kind === 'Secret');
-    expect(secrets.map(({ metadata }) => metadata.annotations?.['helm.sh/resource-policy'])).toEqual(['keep']);
-    expect(secrets[0]).not.toHaveProperty('data');
-  });
+  test.each(listCiValuesFiles())(
+    'with %s, every Secret survives an uninstall and has no data that an upgrade could overwrite',
+    (file) => {
+      const override = ['--set', 'commonAnnotations.helm\\.sh/resource-policy=delete,cluster.existingSecret='];
+      const resources = parseManifests(
+        renderOrThrow(['--values', path.join(CHART, file), ...override, '--set', 'kubernetes.enabled=true']),
+      );
+      const secrets = resources.filter(({ kind }) => kind === 'Secret');
+      expect(secrets.map(({ metadata }) => metadata.annotations?.['helm.sh/resource-policy'])).toEqual(['keep']);
+      expect(secrets[0]).not.toHaveProperty('data');
+    },
+  );
 
   test('two releases in one namespace share no name and no selector', () => {
-    const names = (release: string): readonly string[] =>
+    const listResourceNames = (release: string): readonly string[] =>
       parseManifests(renderOrThrow([], release)).map(({ kind, metadata }) => `${kind} ${metadata.name}`);
-    const firstNames = names('one');
-    expect(names('two').filter((name) => firstNames.includes(name))).toEqual([]);
+    const firstNames = listResourceNames('one');
+    expect(listResourceNames('two').filter((name) => firstNames.includes(name))).toEqual([]);
     expect(renderOrThrow([], 'one')).toContain('app.kubernetes.io/instance: one');
   });
 
-  test("truncates long release names to fit the controller's suffix", () => {
+  test("truncates long release names to leave room for the StatefulSet controller's suffix", () => {
     const set = parseManifests(renderOrThrow([], 'r'.repeat(53))).find(({ kind }) => kind === 'StatefulSet');
     expect(set?.metadata.name.length).toBeLessThanOrEqual(52);
   });
@@ -76,7 +79,7 @@ withHelm('rendering', () => {
     expect(set?.['spec']).not.toHaveProperty('replicas');
   });
 
-  test('tolerates missing keys when --reuse-values carries over 0.1 values', () => {
+  test('tolerates missing keys when --reuse-values carries over the values of chart version 0.1', () => {
     expect(
       renderOrThrow(
         ['gateway.allowedHosts', 'gateway.auth.anonymous', 'probes.port'].flatMap((added) => [
@@ -192,7 +195,7 @@ withHelm('rendering', () => {
       ['gateway.auth.anonymous=true', 'gateway.auth.existingSecret=tokens'],
     ],
     [
-      'disabled API access without a token Secret',
+      'disabled Kubernetes API access without a token Secret',
       'requires gateway.auth.existingSecret',
       ['kubernetes.enabled=false', 'cluster.existingSecret=existing'],
     ],
@@ -202,13 +205,21 @@ withHelm('rendering', () => {
       'terminationGracePeriodSeconds is 30',
       ['terminationGracePeriodSeconds=30'],
     ],
-    ['disabled API access without a cluster Secret', 'requires cluster.existingSecret', ['kubernetes.enabled=false']],
+    [
+      'disabled Kubernetes API access without a cluster Secret',
+      'requires cluster.existingSecret',
+      ['kubernetes.enabled=false'],
+    ],
     [
       'volume deletion without handoff',
       'whenScaled=Delete',
       ['shutdown.leavePolicy=never', 'persistence.retentionPolicy.whenScaled=Delete'],
     ],
-    ['two monitors', 'scraped twice', ['metrics.podMonitor.enabled=true', 'metrics.serviceMonitor.enabled=true']],
+    [
+      'both a PodMonitor and a ServiceMonitor',
+      'scraped twice',
+      ['metrics.podMonitor.enabled=true', 'metrics.serviceMonitor.enabled=true'],
+    ],
     ['a schema error', 'replicaCount', ['replicaCount=-2']],
   ])('rejects %s', (_title, message, overrides) => {
     const outcome = render(
@@ -234,7 +245,7 @@ withHelm('rendering', () => {
 
 const HAS_KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
 (HAS_KUBECTL ? describe : describe.skip)('Kustomize overlays', () => {
-  const overlay = (name: string): readonly Manifest[] => {
+  const renderOverlay = (name: string): readonly Manifest[] => {
     const { status, stdout, stderr } = spawnSync('kubectl', ['kustomize', path.join(ROOT, 'k8s/overlays', name)], {
       encoding: 'utf8',
     });
@@ -243,18 +254,18 @@ const HAS_KUBECTL = spawnSync('kubectl', ['version', '--client']).status === 0;
   };
 
   test.each(['development', 'production'])('%s matches the Kubernetes schema', (name) => {
-    for (const manifest of overlay(name)) expect(validateManifest(manifest)).toEqual([]);
+    for (const manifest of renderOverlay(name)) expect(validateManifest(manifest)).toEqual([]);
   });
 
   test('development has one node without a volume and without a disruption budget', () => {
-    const resources = overlay('development');
+    const resources = renderOverlay('development');
     expect(resources.some(({ kind }) => kind === 'PodDisruptionBudget')).toBe(false);
     expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 1 } });
     expect(resources.find(({ kind }) => kind === 'StatefulSet')?.['spec']).not.toHaveProperty('volumeClaimTemplates');
   });
 
   test('production has five nodes, HTTPS and a network policy', () => {
-    const resources = overlay('production');
+    const resources = renderOverlay('production');
     expect(resources.find(({ kind }) => kind === 'StatefulSet')).toMatchObject({ spec: { replicas: 5 } });
     expect(resources.some(({ kind }) => kind === 'NetworkPolicy')).toBe(true);
     expect(JSON.stringify(resources)).toContain('DHT_TLS_CERT_FILE');

@@ -14,23 +14,23 @@ const POD_SCRIPT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node
 export const TOKEN = 'a-token-of-the-tests';
 
 export class MetricsCluster {
-  readonly #ring: RealRing;
+  readonly #cluster: RealRing;
   readonly #api: MockApi;
   readonly node: RealNode;
 
-  private constructor(ring: RealRing, api: MockApi, node: RealNode) {
-    this.#ring = ring;
+  private constructor(realCluster: RealRing, api: MockApi, node: RealNode) {
+    this.#cluster = realCluster;
     this.#api = api;
     this.node = node;
   }
 
-  /** Starts a single-node cluster with authentication enabled that has not served any request. */
+  /** Starts a single-node cluster with authentication enabled. The node has not served any request yet. */
   static async start(): Promise<MetricsCluster> {
     const api = await MockApi.start();
     api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
-    const ring = await RealRing.create({ hasSecretFile: false });
-    await writeFile(getTokensFile(ring), `tests:${TOKEN}\n`, { mode: 0o600 });
-    const cluster = new MetricsCluster(ring, api, await ring.add());
+    const realCluster = await RealRing.create({ hasSecretFile: false });
+    await writeFile(getTokensFile(realCluster), `tests:${TOKEN}\n`, { mode: 0o600 });
+    const cluster = new MetricsCluster(realCluster, api, await realCluster.add());
     await cluster.#start(cluster.node).catch(async (error: unknown) => {
       await cluster.stop();
       throw error;
@@ -40,7 +40,7 @@ export class MetricsCluster {
 
   /** Adds a second node and waits for it to appear in the per-peer metrics. */
   async addNode(): Promise<void> {
-    await this.#start(await this.#ring.add());
+    await this.#start(await this.#cluster.add());
     await until(
       async () =>
         parseExposition(await this.scrape()).every(
@@ -59,12 +59,12 @@ export class MetricsCluster {
   }
 
   async stop(): Promise<void> {
-    await this.#ring.stop();
+    await this.#cluster.stop();
     await this.#api.stop();
   }
 
   async #start(node: RealNode): Promise<void> {
-    this.#ring.start(
+    this.#cluster.start(
       node,
       [
         '--join',
@@ -77,16 +77,16 @@ export class MetricsCluster {
         'dht-cluster',
         '--metrics-per-peer',
         '--gateway-tokens-file',
-        getTokensFile(this.#ring),
+        getTokensFile(this.#cluster),
       ],
       POD_SCRIPT,
       { CHAOS_API: this.#api.url },
     );
-    await this.#ring.waitUntilReady(node);
+    await this.#cluster.waitUntilReady(node);
   }
 }
 
-const getTokensFile = (ring: RealRing): string => path.join(ring.directory, 'tokens');
+const getTokensFile = (realCluster: RealRing): string => path.join(realCluster.directory, 'tokens');
 
 /** Returns the initial metrics of an idle canary. */
 export function scrapeCanary(): Promise<string> {
@@ -103,10 +103,10 @@ export async function mergeFamilies(nodeText: string): Promise<readonly Family[]
 }
 
 export async function listMetricNames(): Promise<ReadonlySet<string>> {
-  const ring = await MetricsCluster.start();
+  const realCluster = await MetricsCluster.start();
   try {
-    return new Set((await mergeFamilies(await ring.scrape())).map(({ name }) => name));
+    return new Set((await mergeFamilies(await realCluster.scrape())).map(({ name }) => name));
   } finally {
-    await ring.stop();
+    await realCluster.stop();
   }
 }

@@ -20,7 +20,7 @@ export type LinkState =
 
 const OPEN: LinkState = { kind: 'open' };
 /** Node index of an unidentified client. */
-const UNKNOWN = -1;
+const UNKNOWN_NODE = -1;
 const POLL_MS = 10;
 
 interface Connection {
@@ -35,7 +35,7 @@ export class PeerLinks {
   readonly #activeConnections = new Set<Connection>();
   readonly #servers: Server[] = [];
   /** The destination port of each node's proxy. */
-  readonly #targets: number[] = [];
+  readonly #targetPorts: number[] = [];
   readonly #identifyDialer: (address: string) => number | null;
   connections = 0;
 
@@ -52,13 +52,13 @@ export class PeerLinks {
     server.listen(port, '127.0.0.1');
     await once(server, 'listening');
     this.#servers[node] = server;
-    this.#targets[node] = peerPort;
+    this.#targetPorts[node] = peerPort;
     return getPort(server);
   }
 
   /** Points the node's address at another port and resets existing connections to it. */
   retarget(node: number, peerPort: number): void {
-    this.#targets[node] = peerPort;
+    this.#targetPorts[node] = peerPort;
     for (const connection of this.#activeConnections) if (connection.to === node) resetConnection(connection);
   }
 
@@ -90,13 +90,13 @@ export class PeerLinks {
   }
 
   #accept(dialer: Socket, to: number): void {
-    const from = this.#identifyDialer(dialer.remoteAddress ?? '') ?? UNKNOWN;
+    const from = this.#identifyDialer(dialer.remoteAddress ?? '') ?? UNKNOWN_NODE;
     this.connections += 1;
     if (this.#getState(from, to).kind === 'reset' || this.#getState(to, from).kind === 'reset') {
       dialer.resetAndDestroy();
       return;
     }
-    const target = connect({ port: this.#targets[to] ?? 0, host: '127.0.0.1', allowHalfOpen: true, noDelay: true });
+    const target = connect({ port: this.#targetPorts[to] ?? 0, host: '127.0.0.1', allowHalfOpen: true, noDelay: true });
     const connection: Connection = { from, to, dialer, target };
     this.#activeConnections.add(connection);
     for (const socket of [dialer, target]) {

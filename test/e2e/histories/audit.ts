@@ -25,8 +25,8 @@ const AUDIT_TIMEOUT_MS = 60_000;
 const AUDIT_CONCURRENCY = 8;
 
 /**
- * Reads every key through every node. On S3 it also lists the versions of each key and reads every version that was
- * ever seen, deleted ones included. Throws if a read does not succeed in time.
+ * Reads every key through every node. With the S3 API, also lists the versions of each key and reads every version in
+ * the history, including deleted versions. Throws if a read does not succeed in time.
  */
 export async function auditReads(
   nodes: readonly AuditedNode[],
@@ -87,8 +87,8 @@ async function listKeys(node: AuditedNode, target: Target, prefix: string): Prom
 }
 
 /**
- * The workload writes each key under `set/` exactly once. Checks that every node lists each such key whose write was
- * acknowledged, and none whose write definitely failed.
+ * Checks that every node lists each acknowledged key under `set/`, and no key whose write definitely failed. The
+ * workload writes each of these keys exactly once. `op.f` is Jepsen's field name for the operation type.
  */
 export async function auditListings(
   nodes: readonly AuditedNode[],
@@ -98,14 +98,16 @@ export async function auditListings(
   const violations: string[] = [];
   const setPrefix = `${prefix}set/`;
   const writes = toHistoryEntries(lines).filter(({ key, op }) => key.startsWith(setPrefix) && op.f === 'put');
-  const acknowledged = writes.filter(({ result }) => result?.kind === 'stored').map(({ key }) => key);
-  const possible = new Set(writes.filter(({ result }) => result?.kind !== 'precondition-failed').map(({ key }) => key));
+  const acknowledgedKeys = writes.filter(({ result }) => result?.kind === 'stored').map(({ key }) => key);
+  const possiblyWrittenKeys = new Set(
+    writes.filter(({ result }) => result?.kind !== 'precondition-failed').map(({ key }) => key),
+  );
   for (const node of nodes) {
     const names = await listKeys(node, target, setPrefix);
-    for (const key of acknowledged)
+    for (const key of acknowledgedKeys)
       if (!names.has(key)) violations.push(`${node.name} does not list "${key}", which was acknowledged`);
     for (const name of names)
-      if (!possible.has(name)) violations.push(`${node.name} lists "${name}", which was never written`);
+      if (!possiblyWrittenKeys.has(name)) violations.push(`${node.name} lists "${name}", which was never written`);
   }
   return violations;
 }
@@ -128,25 +130,25 @@ export async function auditReplicas(
   const lost: string[] = [];
   let pendingKeys: readonly string[] = keys;
   for (;;) {
-    const isLast = performance.now() - startedAt > timeoutMs;
+    const isTimedOut = performance.now() - startedAt > timeoutMs;
     const finalValues = new Map(
       toHistoryEntries(history.lines).flatMap(({ client, key, op, result }) =>
         client === AUDITOR && op.f === 'get' && result?.kind === 'value' ? [[key, result.value] as const] : [],
       ),
     );
     const stillPending: string[] = [];
-    const changed: string[] = [];
+    const changedKeys: string[] = [];
     await forEachConcurrently(pendingKeys, async (key) => {
       const value = finalValues.get(key) ?? null;
       const body = value === null ? null : encodeWorkloadBody(value, lengths.get(value) ?? 0);
       const { preferenceList } = await pick(random, nodes).explain(
         target.api === 's3' ? `${target.bucket}/${key}` : key,
       );
-      const holders = findHolders(preferenceList, body, target);
-      if (holders.length === preferenceList.length) return;
+      const upToDateReplicas = findUpToDateReplicas(preferenceList, body, target);
+      if (upToDateReplicas.length === preferenceList.length) return;
       stillPending.push(key);
-      if (holders.length === 0) changed.push(key);
-      if (isLast && 2 * holders.length <= preferenceList.length) {
+      if (upToDateReplicas.length === 0) changedKeys.push(key);
+      if (isTimedOut && 2 * upToDateReplicas.length <= preferenceList.length) {
         lost.push(
           // `holds` is the admin API's field name for the record that a replica stores.
           `"${key}" should be ${value ?? 'absent'}, but its replicas store: ` +
@@ -155,30 +157,32 @@ export async function auditReplicas(
       }
     });
     pendingKeys = stillPending;
-    if (pendingKeys.length === 0 || isLast)
+    if (pendingKeys.length === 0 || isTimedOut)
       return { underReplicated: pendingKeys.length, lost, waitedMs: performance.now() - startedAt };
     // An S3 write takes several rounds and can apply after its client timed out and the key was audited. Audit the key
     // again; the history check decides whether the change was legal.
-    if (target.api === 's3' && changed.length > 0) await auditReads(nodes, deps, changed, random);
+    if (target.api === 's3' && changedKeys.length > 0) await auditReads(nodes, deps, changedKeys, random);
     await sleep(500);
   }
 }
 
-/** Returns the replicas that durably hold `body`, or no object if it is null. */
-function findHolders(
+/** Returns the replicas that durably store `body`. If `body` is null, returns the replicas that store no object. */
+function findUpToDateReplicas(
   replicas: ExplainView['preferenceList'],
   body: Buffer | null,
   { api }: Target,
 ): readonly unknown[] {
   const digest = body === null ? null : hash('sha256', body, 'hex');
-  const exact = replicas.filter(({ holds }) =>
+  const digestMatches = replicas.filter(({ holds }) =>
     digest === null ? holds !== null && holds.kind !== 'object' : holds?.sha256 === digest && holds.durable,
   );
-  if (api === 'v1' || exact.length > 0) return exact;
+  if (api === 'v1' || digestMatches.length > 0) return digestMatches;
   // Digests cannot identify a delete marker or a multipart object, whose records have empty bodies, so compare the
   // record versions instead.
-  const empty = replicas.filter(({ holds }) => holds?.kind === 'object' && holds.size === 0 && holds.durable);
-  const groups = [...Map.groupBy(empty, ({ holds }) => holds?.version).values()];
+  const emptyBodyReplicas = replicas.filter(
+    ({ holds }) => holds?.kind === 'object' && holds.size === 0 && holds.durable,
+  );
+  const groups = [...Map.groupBy(emptyBodyReplicas, ({ holds }) => holds?.version).values()];
   return groups.toSorted((a, b) => b.length - a.length)[0] ?? [];
 }
 

@@ -5,6 +5,7 @@ import { buffer } from 'node:stream/consumers';
 
 export type Fault = 'none' | 'loses-objects' | 'loses-noncurrent' | 'loses-multipart' | 'corrupts' | 'stale';
 
+/** `generation` is the load test's per-key write counter, sent as x-amz-meta-generation. */
 interface Version {
   readonly id: string;
   /** Null for a delete marker. */
@@ -16,7 +17,7 @@ export class FaultyStore {
   readonly #fault: Fault;
   readonly #versions = new Map<string, Version[]>();
   readonly #uploads = new Map<string, { readonly generation: string; readonly parts: Buffer[] }>();
-  #clock = 0;
+  #lastId = 0;
   readonly #server = createServer((req, res) => {
     buffer(req).then(
       (body) => {
@@ -55,8 +56,8 @@ export class FaultyStore {
     else if (query.has('versioning')) res.end('<Status>Enabled</Status>');
     else if (req.method === 'GET') this.#get(res, key, query.get('versionId'));
     else if (query.has('uploads')) {
-      this.#uploads.set(String(++this.#clock), { generation, parts: [] });
-      res.end(`<UploadId>${this.#clock}</UploadId>`);
+      this.#uploads.set(String(++this.#lastId), { generation, parts: [] });
+      res.end(`<UploadId>${this.#lastId}</UploadId>`);
     } else if (upload !== undefined && req.method === 'PUT') {
       upload.parts.push(body);
       res.writeHead(200, { etag: '"part"' }).end();
@@ -67,7 +68,7 @@ export class FaultyStore {
   }
 
   #store(res: ServerResponse, key: string, body: Buffer | null, generation: string): void {
-    const id = (++this.#clock).toString(16).padStart(14, '0');
+    const id = (++this.#lastId).toString(16).padStart(14, '0');
     const previousVersions = this.#fault === 'loses-noncurrent' ? [] : (this.#versions.get(key) ?? []);
     this.#versions.set(key, [...previousVersions, { id, body, generation }]);
     res.writeHead(200, { 'x-amz-version-id': id }).end('<ETag>"object"</ETag>');

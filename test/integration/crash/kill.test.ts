@@ -18,10 +18,14 @@ afterAll(() => {
 });
 
 /** Runs a child, kills it after `afterLines` acknowledged writes, and returns its output lines. */
-async function runAndKill(first: number, afterLines: number): Promise<string[]> {
-  const child = spawn(process.execPath, [path.join(import.meta.dirname, 'kill-child.ts'), directory, String(first)], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
+async function runAndKill(firstWriteNumber: number, afterLines: number): Promise<string[]> {
+  const child = spawn(
+    process.execPath,
+    [path.join(import.meta.dirname, 'kill-child.ts'), directory, String(firstWriteNumber)],
+    {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    },
+  );
   let text = '';
   child.stdout.on('data', (chunk: Buffer) => {
     text += chunk.toString();
@@ -34,28 +38,28 @@ async function runAndKill(first: number, afterLines: number): Promise<string[]> 
 test(
   `loses no acknowledged write across ${ROUNDS} SIGKILLs`,
   async () => {
-    const acknowledged = new Map<number, number>();
-    let next = 1;
+    const lastAckedWriteByKey = new Map<number, number>();
+    let nextWriteNumber = 1;
     let checkpoints = 0;
     for (let round = 0; round < ROUNDS; round++) {
-      for (const line of await runAndKill(next, 200 + Math.floor(Math.random() * 1500))) {
-        const [k = 0, n = 0] = line.split(' ').map(Number);
-        acknowledged.set(k, Math.max(n, acknowledged.get(k) ?? 0));
-        next = Math.max(next, n + 100);
+      for (const line of await runAndKill(nextWriteNumber, 200 + Math.floor(Math.random() * 1500))) {
+        const [keyIndex = 0, writeNumber = 0] = line.split(' ').map(Number);
+        lastAckedWriteByKey.set(keyIndex, Math.max(writeNumber, lastAckedWriteByKey.get(keyIndex) ?? 0));
+        nextWriteNumber = Math.max(nextWriteNumber, writeNumber + 100);
       }
       const store = await openKillStore(directory);
       if (store.maintenanceStats().checkpointBytes > 0) checkpoints++;
-      for (const [k, n] of acknowledged) {
-        const head = store.head(keyAt(k));
+      for (const [keyIndex, writeNumber] of lastAckedWriteByKey) {
+        const summary = store.head(keyAt(keyIndex));
         // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
-        expect(head?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(n);
-        if (head?.bodyId === undefined || head.bodyId === null) throw new Error('no body');
-        const body = await store.readBody(keyAt(k), head.bodyId, 0, 1e6);
-        expect(body?.bytes.equals(makeKillBody(head.accepted.hlc))).toBe(true);
+        expect(summary?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(writeNumber);
+        if (summary?.bodyId === undefined || summary.bodyId === null) throw new Error('no body');
+        const body = await store.readBody(keyAt(keyIndex), summary.bodyId, 0, 1e6);
+        expect(body?.bytes.equals(makeKillBody(summary.accepted.hlc))).toBe(true);
       }
       await store.close();
     }
-    expect(acknowledged.size).toBeGreaterThan(200);
+    expect(lastAckedWriteByKey.size).toBeGreaterThan(200);
     expect(checkpoints).toBeGreaterThan(ROUNDS / 2);
   },
   60_000 + ROUNDS * 20_000,

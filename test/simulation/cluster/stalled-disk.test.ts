@@ -26,13 +26,13 @@ interface StartupResult {
 async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
   const sim = new Simulation({ seed: 1, linesMax: 5000, durationMsMax: 600_000, eventsMax: 1_000_000 });
   const latency = { minMs: 0, maxMs: 0 };
-  let count = 0;
+  let diskOperationCount = 0;
   const disk = new SimDisk(
     {
       clock: sim.clock,
       random: sim.random.fork('disk'),
       onOperation: () => {
-        if (++count >= stallAt) Object.assign(latency, { minMs: 10 ** 9, maxMs: 10 ** 9 });
+        if (++diskOperationCount >= stallAt) Object.assign(latency, { minMs: 10 ** 9, maxMs: 10 ** 9 });
       },
     },
     { capacityBytes: 2 ** 30, syncLatency: latency, otherLatency: latency },
@@ -40,11 +40,11 @@ async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
   const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
   const readinessDetails: (string | null)[] = [];
   const lines: string[] = [];
-  const start = (boot: number): Promise<DhtNode> =>
+  const start = (bootCount: number): Promise<DhtNode> =>
     DhtNode.start(
       {
         clock: sim.clock,
-        random: sim.random.fork(`life ${boot}`),
+        random: sim.random.fork(`life ${bootCount}`),
         network: network.endpoint('localhost:7400'),
         disk: disk.boot(),
         log: new SimLog((level, text) => {
@@ -70,10 +70,10 @@ async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
     );
   const outcome: { error: string | null; elapsedMs: number } = { error: null, elapsedMs: 0 };
   await sim.run(async () => {
-    count = -(10 ** 9);
-    const first = await start(1);
-    await sim.waitUntil(() => first.readiness().isOk, 10_000, 20);
-    await first.objects.put({
+    diskOperationCount = -(10 ** 9);
+    const firstNode = await start(1);
+    await sim.waitUntil(() => firstNode.readiness().isOk, 10_000, 20);
+    await firstNode.objects.put({
       name: 'file',
       body: Buffer.from('text'),
       contentType: '',
@@ -81,8 +81,8 @@ async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
       condition: { kind: 'none' },
       opId: null,
     });
-    await first.stop();
-    count = 0;
+    await firstNode.stop();
+    diskOperationCount = 0;
     const startMs = sim.clock.monotonicNow();
     outcome.error = await start(2)
       .then((node) => node.stop())

@@ -3,11 +3,12 @@
  * follows docs/operations/recovery.md: wait, do a dry run, accept the data loss, and add a node. One lost machine may
  * return later with its disk.
  *
- * Checks the documented guarantees. The dry run changes nothing. After recovery, each key reads as the newest version
- * on any survivor. Acknowledged writes survive wherever a majority of replicas did. The survivors record the recovery,
- * converge on one layout, and accept joins and writes. A returning machine rejoins without resurrecting old data.
+ * The scenario checks the documented guarantees. The dry run changes nothing. After recovery, each key reads as the
+ * newest version on any survivor. An acknowledged write survives if a majority of its replicas survived. The survivors
+ * record the recovery, converge on one layout, and accept joins and writes. A returning machine rejoins without
+ * resurrecting old data.
  *
- * Runs after all other checks, because histories that span a recovery are not linearizable.
+ * It runs after all other checks, because histories that span a recovery are not linearizable.
  */
 import { hash } from 'node:crypto';
 import { compareBallots } from '../../../src/common/domain/ballot.ts';
@@ -46,7 +47,10 @@ const RECOVERY_TIMEOUT_MS = 120_000;
 const QUIESCE_TIMEOUT_MS = 120_000;
 const START_TIMEOUT_MS = 30_000;
 
-/** The newest value of a key on the surviving nodes. `tag` identifies the write that produced it. */
+/**
+ * The newest value of a key on the surviving nodes. `tag` is the unique ID of the write that produced it. `isCertain`
+ * is false if disk faults may have destroyed the value's data.
+ */
 interface SurvivingValue {
   readonly tag: string | null;
   readonly isCertain: boolean;
@@ -54,8 +58,8 @@ interface SurvivingValue {
 
 export class DisasterRun {
   readonly #deps: DisasterDeps;
-  /** Tag of the last write to each key, whose outcome may be unknown. */
-  readonly #lastTag = new Map<string, string>();
+  /** ID of the last write to each key. The outcome of that write may be unknown. */
+  readonly #lastWriteIds = new Map<string, string>();
 
   constructor(deps: DisasterDeps) {
     this.#deps = deps;
@@ -64,9 +68,9 @@ export class DisasterRun {
   /** Returns false if the cluster is too small for the scenario. */
   async run(disaster: Disaster): Promise<boolean> {
     const { sim, cluster, names } = this.#deps;
-    const before = cluster.newestLayout();
-    const lost = before === null ? [] : selectNodesToLose(before, cluster.nodes(), disaster.first);
-    if (before === null || lost.length === 0) return false;
+    const layoutBeforeLoss = cluster.newestLayout();
+    const lost = layoutBeforeLoss === null ? [] : selectNodesToLose(layoutBeforeLoss, cluster.nodes(), disaster.first);
+    if (layoutBeforeLoss === null || lost.length === 0) return false;
     const survivors = cluster.nodes().filter((node) => !lost.includes(node));
     const survivorIds = new Set(survivors.flatMap((node) => node.currentId() ?? []));
     for (const name of names) void this.#write(name, pick(this.#deps.random, survivors));
@@ -91,7 +95,8 @@ export class DisasterRun {
       return true;
     if (recoveryNode.program()?.layout()?.epoch !== epoch) sim.fail('a recovery dry run changed the layout');
     const survivingValues = new Map<string, SurvivingValue>();
-    for (const name of names) survivingValues.set(name, await this.#findSurvivingValue(name, before, survivors));
+    for (const name of names)
+      survivingValues.set(name, await this.#findSurvivingValue(name, layoutBeforeLoss, survivors));
     // A large cluster may already have removed some of the lost nodes automatically.
     const members = new Set(
       recoveryNode
@@ -100,7 +105,7 @@ export class DisasterRun {
         ?.members.map(({ name }) => name),
     );
     if (!(await this.#recoverUntil(recoveryNode, true, (outcome) => outcome.kind === 'recovered'))) return true;
-    await this.#verifyReads('immediately', survivingValues, before, survivorIds);
+    await this.#verifyReads('immediately', survivingValues, layoutBeforeLoss, survivorIds);
     this.#checkRecoveryRecord(
       survivors,
       lost.filter(({ name }) => members.has(name)),
@@ -110,7 +115,7 @@ export class DisasterRun {
     this.#deps.addNode();
     await this.#waitForQuiescence('with a new node after a recovery');
     if (sim.hasFailed()) return true;
-    await this.#verifyReads('in steady state', survivingValues, before, survivorIds);
+    await this.#verifyReads('in steady state', survivingValues, layoutBeforeLoss, survivorIds);
     for (const name of names) {
       if (!(await this.#deps.workload.putSmall('checker', name, this.#deps.random)))
         sim.fail(`"${name}" can't be written after a recovery`);
@@ -127,7 +132,7 @@ export class DisasterRun {
     const tag = getOperationPrefix(opId);
     const body = generateBody(tag, 100);
     history.recordDigest(tag, hash('sha256', body));
-    this.#lastTag.set(name, tag);
+    this.#lastWriteIds.set(name, tag);
     const condition = { kind: 'none' } as const;
     const entryId = history.invoke('last client', name, { kind: 'put', tag, condition });
     const outcome = await gateway.objects.put({
@@ -173,11 +178,11 @@ export class DisasterRun {
     const key = objectKey(name, layout.keyBits);
     const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).all;
     const isReplica = (node: SimNode): boolean => replicas.some((nodeId) => nodeId === node.currentId());
-    const holders = survivors.some(isReplica) ? survivors.filter(isReplica) : survivors;
-    const candidates = holders.flatMap((node) => {
+    const sourceNodes = survivors.some(isReplica) ? survivors.filter(isReplica) : survivors;
+    const candidates = sourceNodes.flatMap((node) => {
       const store = node.program()?.store;
-      const head = store?.head(key) ?? null;
-      return store === undefined || head === null || head.kind === 'none' ? [] : [{ node, store, head }];
+      const summary = store?.head(key) ?? null;
+      return store === undefined || summary === null || summary.kind === 'none' ? [] : [{ node, store, head: summary }];
     });
     const newest = candidates.reduce<(typeof candidates)[number] | null>(
       (a, b) => (a === null || compareBallots(b.head.accepted, a.head.accepted) > 0 ? b : a),
@@ -195,21 +200,22 @@ export class DisasterRun {
   async #verifyReads(
     phase: string,
     survivingValues: ReadonlyMap<string, SurvivingValue>,
-    before: Layout,
+    layoutBeforeLoss: Layout,
     survivorIds: ReadonlySet<NodeId>,
   ): Promise<void> {
     const { sim, history, workload, random } = this.#deps;
-    for (const [name, { tag: survivingTag, isCertain }] of survivingValues) {
+    for (const [name, { tag: survivingWriteId, isCertain }] of survivingValues) {
       if (!isCertain) continue;
       const tag = await workload.get('checker', name, random, 'whole');
-      const formatTag = (value: string | null): string => (value === null ? 'nothing' : value.slice(0, 8));
+      const formatWriteId = (value: string | null): string => (value === null ? 'nothing' : value.slice(0, 8));
       if (tag === undefined) sim.fail(`"${name}" can't be read ${phase} after a recovery`);
-      else if (tag !== survivingTag && tag !== this.#lastTag.get(name))
+      else if (tag !== survivingWriteId && tag !== this.#lastWriteIds.get(name))
         sim.fail(
-          `"${name}" holds ${formatTag(tag)} ${phase} after a recovery, a survivor held ${formatTag(survivingTag)}`,
+          `"${name}" holds ${formatWriteId(tag)} ${phase} after a recovery, ` +
+            `a survivor held ${formatWriteId(survivingWriteId)}`,
         );
-      const { old } = findReplicaSets(before, hasher(name, before.keyBits));
-      if (tag === undefined || !isMajority(old, survivorIds)) continue;
+      const { old: replicaSet } = findReplicaSets(layoutBeforeLoss, hasher(name, layoutBeforeLoss.keyBits));
+      if (tag === undefined || !isMajority(replicaSet, survivorIds)) continue;
       const violation = checkDurability(name, history.entries(), tag);
       if (violation !== null) sim.fail(`${violation}, though a majority of its replicas survived`);
     }
@@ -245,7 +251,7 @@ function selectNodesToLose(layout: Layout, nodes: readonly SimNode[], first: num
     const remaining = new Set(nodes.flatMap((node) => (lost.includes(node) ? [] : (node.currentId() ?? []))));
     if (
       !isMajority(layout.voters, remaining) ||
-      getAllReplicaSets(layout).some(({ old }) => !isMajority(old, remaining))
+      getAllReplicaSets(layout).some(({ old: replicaSet }) => !isMajority(replicaSet, remaining))
     )
       return lost;
   }

@@ -1,4 +1,4 @@
-/** Writes a node's log to the transcript. Debug messages are dropped for speed. */
+/** Writes a node's log to the simulation transcript. Debug messages are dropped for speed. */
 import type { Log, LogFields } from '../../../src/common/ports/log.ts';
 
 export type LogSink = (level: 'info' | 'warn' | 'error', text: string) => void;

@@ -9,7 +9,7 @@ async function createFile(disk: Disk, path: string, text: string): Promise<DiskF
   return file;
 }
 
-/** Returns the distinct contents of the path after crashes with many seeds. */
+/** Crashes the disk after `prepare` under many seeds, and returns the distinct contents found at the path. */
 async function collectCrashOutcomes(
   prepare: (disk: Disk) => Promise<void>,
   path: string,
@@ -99,28 +99,28 @@ describe('SimDisk crash', () => {
     expect(contents).toEqual(new Set(['one', 'onetwo']));
   });
 
-  test('releases the lock and never settles calls from the dead process', async () => {
+  test('releases the directory lock and never completes calls made by the crashed process', async () => {
     const clock = testClock();
     const latency = { minMs: 1, maxMs: 1 };
     const machine = new SimDisk(
       { clock, random: testRandom('1') },
       { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency: latency },
     );
-    const dead = machine.boot();
+    const crashedDisk = machine.boot();
     const advanceAndAwait = async <T>(work: Promise<T>): Promise<T> => {
       clock.advance(1);
       return work;
     };
-    await advanceAndAwait(dead.makeDirectory('/d'));
-    await advanceAndAwait(dead.lock('/d'));
-    const settled: string[] = [];
-    void dead.list('/d').then(() => settled.push('in flight'));
+    await advanceAndAwait(crashedDisk.makeDirectory('/d'));
+    await advanceAndAwait(crashedDisk.lock('/d'));
+    const completedCalls: string[] = [];
+    void crashedDisk.list('/d').then(() => completedCalls.push('in flight'));
     machine.crash();
-    void dead.list('/d').then(() => settled.push('later'));
+    void crashedDisk.list('/d').then(() => completedCalls.push('later'));
     clock.advance(10);
     const disk = machine.boot();
     await advanceAndAwait(disk.lock('/d'));
-    expect(settled).toEqual([]);
+    expect(completedCalls).toEqual([]);
   });
 
   test('is deterministic for a given seed', async () => {
@@ -137,7 +137,7 @@ describe('SimDisk crash', () => {
 });
 
 describe('SimDisk faults', () => {
-  test('an injected error fires once, after the skipped operations', async () => {
+  test('an injected error fires once, after the configured number of successful operations', async () => {
     const machine = testSimDisk('1');
     const disk = machine.boot();
     await disk.makeDirectory('/d');

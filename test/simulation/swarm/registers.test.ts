@@ -18,7 +18,7 @@ test("each key's history is linearizable, and every key is readable after the fa
       [...totals].map(([name, count]) => `${count} ${name}`).join(', '),
   );
   expect(failures).toEqual([]);
-  // Guard against a vacuous run.
+  // Guard against a vacuous run. `moves` counts rebalances, `wipes` disk wipes, and `purges` purged tombstones.
   for (const [name, minPerSeed] of [
     ['operations', 100],
     ['crashes', 2],

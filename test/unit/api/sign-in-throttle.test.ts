@@ -27,22 +27,22 @@ const isAllowed = (attempt: Partial<Attempt>, req = connect()): Promise<boolean>
     () => true,
     () => false,
   );
-/** Guesses until an attempt is rejected, and returns how many were allowed. */
-async function exhaust(req = connect()): Promise<number> {
+/** Sends invalid credentials until an attempt is throttled, and returns how many attempts were allowed. */
+async function exhaustAttempts(req = connect()): Promise<number> {
   let count = 0;
   while (count < 1000 && (await isAllowed({}, req))) count++;
   return count;
 }
 
-test('guesses are delayed, then rejected, and then allowed at the refill rate', async () => {
-  expect(await exhaust()).toBe(22);
+test("failed attempts are delayed, then rejected, and later allowed at the token bucket's refill rate", async () => {
+  expect(await exhaustAttempts()).toBe(22);
   expect(delays).toEqual([1000, 2000]);
   nowMs += 10_000;
-  expect(await exhaust()).toBe(10);
+  expect(await exhaustAttempts()).toBe(10);
 });
 
-test('a correct guess is rejected like a wrong one while throttled, and works later', async () => {
-  await exhaust();
+test('valid credentials are rejected while the client is throttled, and accepted afterward', async () => {
+  await exhaustAttempts();
   expect(await isAllowed({ isValid: true })).toBe(false);
   nowMs += 1000;
   expect(await isAllowed({ isValid: true })).toBe(true);
@@ -51,22 +51,22 @@ test('a correct guess is rejected like a wrong one while throttled, and works la
 test('successes neither consume nor restore attempts', async () => {
   for (let i = 0; i < 10; i++) await isAllowed({});
   for (let i = 0; i < 100; i++) await isAllowed({ isValid: true });
-  expect(await exhaust()).toBe(12);
+  expect(await exhaustAttempts()).toBe(12);
 });
 
-test('other addresses, keys and mechanisms are not affected, but the same IPv6 /64 is', async () => {
-  await exhaust(connect('2001:db8::1'));
+test('throttling applies to the whole IPv6 /64, but not to other addresses, keys or mechanisms', async () => {
+  await exhaustAttempts(connect('2001:db8::1'));
   expect(await isAllowed({ isValid: true }, connect('2001:db8::2'))).toBe(false);
   expect(await isAllowed({ isValid: true }, connect('2001:db8:1::1'))).toBe(true);
   expect(await isAllowed({ isValid: true, keyId: 'other' }, connect('2001:db8::1'))).toBe(true);
   expect(await isAllowed({ isValid: true, mechanism: 'signature' }, connect('2001:db8::1'))).toBe(true);
 });
 
-test('an authenticated connection is exempt until it fails', async () => {
+test('an authenticated connection is exempt from throttling until it sends invalid credentials', async () => {
   const [authenticated, presigned] = [connect(), connect()];
   await isAllowed({ isValid: true }, authenticated);
   await isAllowed({ isValid: true, isDelegated: true }, presigned);
-  await exhaust();
+  await exhaustAttempts();
   expect(await isAllowed({ isValid: true }, authenticated)).toBe(true);
   expect(await isAllowed({ isValid: true }, presigned)).toBe(false);
   expect(await isAllowed({}, authenticated)).toBe(false);
@@ -76,20 +76,20 @@ test('an authenticated connection is exempt until it fails', async () => {
 test('a connection authenticated as one user is not exempt for another user', async () => {
   const req = connect();
   await isAllowed({ isValid: true, user: 'anna' }, req);
-  await exhaust();
+  await exhaustAttempts();
   expect(await isAllowed({ isValid: true, user: 'root' }, req)).toBe(false);
 });
 
-test('the failure metric does not reveal whether a rejected guess was correct', async () => {
-  await exhaust();
-  const failures = (): number => meter.value('dht_gateway_sign_in_failures_total', { mechanism: 'token' });
-  const before = failures();
+test('the failure metric does not reveal whether a throttled attempt had valid credentials', async () => {
+  await exhaustAttempts();
+  const countFailures = (): number => meter.value('dht_gateway_sign_in_failures_total', { mechanism: 'token' });
+  const before = countFailures();
   await isAllowed({});
-  expect([before > 0, failures()]).toEqual([true, before]);
+  expect([before > 0, countFailures()]).toEqual([true, before]);
 });
 
 test('evicts the least recently used token bucket when there are more than 10,000', async () => {
-  await exhaust();
+  await exhaustAttempts();
   for (let i = 0; i < 10_000; i++) await isAllowed({}, connect(`10.0.${i >> 8}.${i & 255}`));
   expect(await isAllowed({})).toBe(true);
 });

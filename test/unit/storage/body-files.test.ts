@@ -22,9 +22,9 @@ import {
 } from './store-fixture.ts';
 import { testClock, testSimDisk } from './test-disk.ts';
 
-const CHUNK = 1024;
-const bodies = { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK, lagBytesMax: 4096 };
-const OPTIONS = { bodies, recordCacheBytes: 0, bodyCacheBytes: 0 };
+const CHUNK_BYTES = 1024;
+const bodyLimits = { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES, lagBytesMax: 4096 };
+const OPTIONS = { bodies: bodyLimits, recordCacheBytes: 0, bodyCacheBytes: 0 };
 const key = keyAt(0x123456789abc, 7);
 
 /** Generates content that differs between chunks and between bodies. */
@@ -33,15 +33,15 @@ const makeBody = (n: number, size: number): Buffer =>
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 /** Returns the concatenated CRCs of the body's chunks. */
 function computeChecksums(bytes: Buffer): Buffer {
-  const checksums = Buffer.alloc((bytes.length / CHUNK) * CHUNK_CHECKSUM_BYTES);
-  for (let i = 0; i * CHUNK < bytes.length; i++)
-    checksums.writeUInt32BE(crc32(bytes.subarray(i * CHUNK, (i + 1) * CHUNK)), i * CHUNK_CHECKSUM_BYTES);
+  const checksums = Buffer.alloc((bytes.length / CHUNK_BYTES) * CHUNK_CHECKSUM_BYTES);
+  for (let i = 0; i * CHUNK_BYTES < bytes.length; i++)
+    checksums.writeUInt32BE(crc32(bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES)), i * CHUNK_CHECKSUM_BYTES);
   return checksums;
 }
 
 const getBodyPath = (id: BodyId): string => `${DIRECTORY}/bodies/${id.slice(0, 2)}/${id.slice(2, 4)}/${id}`;
 
-function largeRecord(n: number, bytes: Buffer, version = n): LiveRecord {
+function buildLargeRecord(n: number, bytes: Buffer, version = n): LiveRecord {
   const record = liveRecord(ballot(version), bodyId(n), bytes.length);
   return { ...record, body: { ...record.body, sha256: sha256(bytes), where: 'file' } };
 }
@@ -53,10 +53,11 @@ async function openWriter(store: LocalStore, n: number, targetKey: ObjectKey = k
 }
 
 async function appendFrom(writer: BodyWriter, bytes: Buffer, end = bytes.length): Promise<void> {
-  for (let at = writer.length; at < end; at += CHUNK)
-    await writer.append(bytes.subarray(at, Math.min(at + CHUNK, end)));
+  for (let at = writer.length; at < end; at += CHUNK_BYTES)
+    await writer.append(bytes.subarray(at, Math.min(at + CHUNK_BYTES, end)));
 }
 
+/** Writes a body file that no record references yet. `finish` returns 'held' when the body is durably stored. */
 async function stageFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
   const writer = await openWriter(store, n, targetKey);
   await appendFrom(writer, bytes);
@@ -65,7 +66,7 @@ async function stageFile(store: LocalStore, n: number, bytes: Buffer, targetKey:
 
 async function putFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
   await stageFile(store, n, bytes, targetKey);
-  await store.accept(targetKey, `name ${n}`, ballot(n), largeRecord(n, bytes));
+  await store.accept(targetKey, `name ${n}`, ballot(n), buildLargeRecord(n, bytes));
 }
 
 const listFiles = (disk: ReturnType<typeof testSimDisk>, directory: string): string[] =>
@@ -74,7 +75,7 @@ const listFiles = (disk: ReturnType<typeof testSimDisk>, directory: string): str
     .map((path) => path.slice(DIRECTORY.length + 1));
 
 /** Waits for the store's background work. */
-const settle = async (): Promise<void> => {
+const waitForBackgroundWork = async (): Promise<void> => {
   for (let i = 0; i < 5; i++) await new Promise((resolve) => setImmediate(resolve));
 };
 
@@ -97,8 +98,8 @@ function countChecksumBytes(disk: Disk): () => number {
   return () => bytes;
 }
 
-/** Blocks log writes between calls to `hold` and `resume`. */
-function holdLogWrites(disk: Disk): { readonly hold: () => void; readonly resume: () => void } {
+/** Blocks log writes between calls to `pause` and `resume`. */
+function interceptLogWrites(disk: Disk): { readonly pause: () => void; readonly resume: () => void } {
   let gate = Promise.resolve();
   let resume = (): void => undefined;
   const open = disk.open.bind(disk);
@@ -112,7 +113,7 @@ function holdLogWrites(disk: Disk): { readonly hold: () => void; readonly resume
     return file;
   };
   return {
-    hold: () => {
+    pause: () => {
       gate = new Promise((resolve) => {
         resume = resolve;
       });
@@ -126,19 +127,19 @@ function holdLogWrites(disk: Disk): { readonly hold: () => void; readonly resume
 /** Copies the disk as a process kill would leave it, with unsynced writes intact. */
 async function copyAfterKill(disk: ReturnType<typeof testSimDisk>): Promise<ReturnType<typeof testSimDisk>> {
   const copy = testSimDisk('copy');
-  const port = copy.boot();
+  const diskIo = copy.boot();
   for (const [path, content] of disk.snapshot()) {
     const directory = path.slice(0, path.lastIndexOf('/'));
-    await port.makeDirectory(directory);
-    const file = await port.open(path, 'create');
+    await diskIo.makeDirectory(directory);
+    const file = await diskIo.open(path, 'create');
     await file.write(0, [content]);
     await file.sync();
-    await port.syncDirectory(directory);
+    await diskIo.syncDirectory(directory);
   }
   return copy;
 }
 
-async function openRecordingCorruption(
+async function openStoreAndRecordCorruptions(
   disk: ReturnType<typeof testSimDisk>,
 ): Promise<{ store: LocalStore; corruptions: string[] }> {
   const corruptions: string[] = [];
@@ -149,7 +150,7 @@ async function openRecordingCorruption(
 }
 
 describe('a large body', () => {
-  test.each([1, CHUNK, CHUNK + 1, 10 * CHUNK, 10 * CHUNK - 1, 0])(
+  test.each([1, CHUNK_BYTES, CHUNK_BYTES + 1, 10 * CHUNK_BYTES, 10 * CHUNK_BYTES - 1, 0])(
     'of %i bytes is stored once finished and survives a restart',
     async (size) => {
       const disk = testSimDisk('1');
@@ -162,7 +163,7 @@ describe('a large body', () => {
       expect(await store.readBody(key, bodyId(1), 0, size)).toBeNull();
       expect(await writer.finish({ size, sha256: sha256(bytes) })).toBe('held');
       for (const isAccepted of [false, true]) {
-        if (isAccepted) await store.accept(key, 'n', ballot(1), largeRecord(1, bytes));
+        if (isAccepted) await store.accept(key, 'n', ballot(1), buildLargeRecord(1, bytes));
         for (const isRestarted of [false, true]) {
           if (isRestarted) {
             await store.close();
@@ -179,16 +180,16 @@ describe('a large body', () => {
 
   test('supports arbitrary range reads', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
-    const bytes = makeBody(1, 5 * CHUNK + 100);
+    const bytes = makeBody(1, 5 * CHUNK_BYTES + 100);
     await putFile(store, 1, bytes);
     for (const [offset, length] of [
       [0, 1],
-      [CHUNK - 1, 2],
-      [CHUNK, CHUNK],
+      [CHUNK_BYTES - 1, 2],
+      [CHUNK_BYTES, CHUNK_BYTES],
       [700, 3000],
-      [5 * CHUNK, 1000],
-      [5 * CHUNK + 100, 5],
-      [9 * CHUNK, 5],
+      [5 * CHUNK_BYTES, 1000],
+      [5 * CHUNK_BYTES + 100, 5],
+      [9 * CHUNK_BYTES, 5],
       [0, 0],
     ] as const) {
       expect(await store.readBody(key, bodyId(1), offset, length)).toEqual({
@@ -200,10 +201,11 @@ describe('a large body', () => {
 
   test('supports pipelined appends', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
-    const bytes = makeBody(1, 200 * CHUNK + 5);
+    const bytes = makeBody(1, 200 * CHUNK_BYTES + 5);
     const writer = await openWriter(store, 1);
     const appends: Promise<void>[] = [];
-    for (let at = 0; at < bytes.length; at += CHUNK) appends.push(writer.append(bytes.subarray(at, at + CHUNK)));
+    for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
+      appends.push(writer.append(bytes.subarray(at, at + CHUNK_BYTES)));
     await Promise.all(appends);
     expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes.equals(bytes)).toBe(true);
@@ -245,19 +247,19 @@ describe('a body writer', () => {
   test('resumes an aborted write, including after a restart', async () => {
     let disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot(), OPTIONS);
-    const bytes = makeBody(1, 20 * CHUNK + 17);
+    const bytes = makeBody(1, 20 * CHUNK_BYTES + 17);
     const writer = await openWriter(store, 1);
-    await appendFrom(writer, bytes, 3 * CHUNK);
+    await appendFrom(writer, bytes, 3 * CHUNK_BYTES);
     await writer.abort('keep');
     const reopened = await openWriter(store, 1);
-    expect(reopened.length).toBe(3 * CHUNK);
-    await appendFrom(reopened, bytes, 8 * CHUNK);
+    expect(reopened.length).toBe(3 * CHUNK_BYTES);
+    await appendFrom(reopened, bytes, 8 * CHUNK_BYTES);
     await store.close();
     disk = await copyAfterKill(disk);
     store = await mustOpenStore(disk.boot(), OPTIONS);
     expect(store.hasBody(key, bodyId(1))).toBe(false);
     const last = await openWriter(store, 1);
-    expect(last.length).toBe(8 * CHUNK);
+    expect(last.length).toBe(8 * CHUNK_BYTES);
     await appendFrom(last, bytes);
     expect(await last.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
     expect((await store.readBody(key, bodyId(1), 0, 1e6))?.bytes.equals(bytes)).toBe(true);
@@ -267,13 +269,13 @@ describe('a body writer', () => {
   test('resumes after the last valid chunk', async () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
-    const bytes = makeBody(1, 9 * CHUNK + 1);
+    const bytes = makeBody(1, 9 * CHUNK_BYTES + 1);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes);
     await writer.abort('keep');
-    disk.flipBit(`${DIRECTORY}/staging/${bodyId(1)}`, 5 * CHUNK + 9, 2);
+    disk.flipBit(`${DIRECTORY}/staging/${bodyId(1)}`, 5 * CHUNK_BYTES + 9, 2);
     const reopened = await openWriter(store, 1);
-    expect(reopened.length).toBe(5 * CHUNK);
+    expect(reopened.length).toBe(5 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
     expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
   });
@@ -281,32 +283,32 @@ describe('a body writer', () => {
   test('resumes from the last background fsync after a process kill', async () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
-    const bytes = makeBody(1, 300 * CHUNK);
+    const bytes = makeBody(1, 300 * CHUNK_BYTES);
     const writer = await openWriter(store, 1);
-    await appendFrom(writer, bytes, 200 * CHUNK);
-    await settle();
+    await appendFrom(writer, bytes, 200 * CHUNK_BYTES);
+    await waitForBackgroundWork();
     const reopened = await openWriter(await mustOpenStore((await copyAfterKill(disk)).boot(), OPTIONS), 1);
-    expect(reopened.length).toBeGreaterThanOrEqual(192 * CHUNK);
-    expect(reopened.length).toBeLessThan(200 * CHUNK);
+    expect(reopened.length).toBeGreaterThanOrEqual(192 * CHUNK_BYTES);
+    expect(reopened.length).toBeLessThan(200 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
     expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
   });
 
   test('writes each checksum only once', async () => {
     const disk = testSimDisk('1');
-    const port = disk.boot();
-    const checksumBytes = countChecksumBytes(port);
-    const store = await mustOpenStore(port, OPTIONS);
-    const bytes = makeBody(1, 1000 * CHUNK);
+    const diskIo = disk.boot();
+    const checksumBytes = countChecksumBytes(diskIo);
+    const store = await mustOpenStore(diskIo, OPTIONS);
+    const bytes = makeBody(1, 1000 * CHUNK_BYTES);
     const writer = await openWriter(store, 1);
-    await appendFrom(writer, bytes, 650 * CHUNK);
-    await settle();
+    await appendFrom(writer, bytes, 650 * CHUNK_BYTES);
+    await waitForBackgroundWork();
     expect(checksumBytes()).toBeGreaterThanOrEqual(640 * CHUNK_CHECKSUM_BYTES);
     expect(checksumBytes()).toBeLessThan(650 * CHUNK_CHECKSUM_BYTES);
     await writer.abort('keep');
     expect(checksumBytes()).toBe(650 * CHUNK_CHECKSUM_BYTES);
     const reopened = await openWriter(store, 1);
-    expect(reopened.length).toBe(650 * CHUNK);
+    expect(reopened.length).toBe(650 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
     await reopened.abort('keep');
     expect(checksumBytes()).toBe(1000 * CHUNK_CHECKSUM_BYTES);
@@ -317,23 +319,23 @@ describe('a body writer', () => {
     'repairs a checksum file that %s',
     async (scenario) => {
       const disk = testSimDisk('1');
-      const port = disk.boot();
-      const store = await mustOpenStore(port, OPTIONS);
-      const bytes = makeBody(1, 300 * CHUNK);
+      const diskIo = disk.boot();
+      const store = await mustOpenStore(diskIo, OPTIONS);
+      const bytes = makeBody(1, 300 * CHUNK_BYTES);
       let writer = await openWriter(store, 1);
-      await appendFrom(writer, bytes, 150 * CHUNK);
-      await settle();
+      await appendFrom(writer, bytes, 150 * CHUNK_BYTES);
+      await waitForBackgroundWork();
       if (scenario === 'is stale') {
         await writer.abort('keep');
-        disk.flipBit(`${DIRECTORY}/staging/${bodyId(1)}`, 70 * CHUNK + 9, 2);
+        disk.flipBit(`${DIRECTORY}/staging/${bodyId(1)}`, 70 * CHUNK_BYTES + 9, 2);
         writer = await openWriter(store, 1);
-        expect(writer.length).toBe(70 * CHUNK);
+        expect(writer.length).toBe(70 * CHUNK_BYTES);
         // Change the remaining chunks so that their old checksums no longer match.
-        bytes.fill(1, 70 * CHUNK);
+        bytes.fill(1, 70 * CHUNK_BYTES);
       }
-      if (scenario === 'is missing') await port.remove(getChecksumsPath(bodyId(1)));
+      if (scenario === 'is missing') await diskIo.remove(getChecksumsPath(bodyId(1)));
       if (scenario === 'failed to write') disk.failNext('write', 'EIO', 0, '.sums');
-      const appended = appendFrom(writer, bytes, 290 * CHUNK);
+      const appended = appendFrom(writer, bytes, 290 * CHUNK_BYTES);
       if (scenario === 'failed to write') await expect(appended).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
       else await appended;
       const { length } = writer;
@@ -352,7 +354,7 @@ describe('a body writer', () => {
     const writer = await openWriter(store, 1);
     disk.setCapacity(64 * 2 ** 20);
     await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    const bytes = makeBody(1, 100 * CHUNK);
+    const bytes = makeBody(1, 100 * CHUNK_BYTES);
     await expect(appendFrom(writer, bytes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     await expect(writer.finish({ size: bytes.length, sha256: sha256(bytes) })).rejects.toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
@@ -368,9 +370,9 @@ describe('a body writer', () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     const writer = await openWriter(store, 1);
-    const bytes = makeBody(1, 3 * CHUNK);
+    const bytes = makeBody(1, 3 * CHUNK_BYTES);
     disk.failNext('write', 'EIO');
-    const appends = [0, 1, 2].map((i) => writer.append(bytes.subarray(i * CHUNK, (i + 1) * CHUNK)));
+    const appends = [0, 1, 2].map((i) => writer.append(bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES)));
     expect((await Promise.allSettled(appends)).map(({ status }) => status)).toEqual([
       'rejected',
       'rejected',
@@ -385,16 +387,16 @@ describe('a body writer', () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     const writer = await openWriter(store, 1);
-    await appendFrom(writer, makeBody(1, 10 * CHUNK));
+    await appendFrom(writer, makeBody(1, 10 * CHUNK_BYTES));
     await writer.abort('keep');
-    disk.setCapacity(64 * 2 ** 20 + 9 * CHUNK);
+    disk.setCapacity(64 * 2 ** 20 + 9 * CHUNK_BYTES);
     const next = await store.openBody(key, bodyId(2), 'sha256');
     expect(typeof next).toBe('object');
     expect(listFiles(disk, 'staging')).toEqual([`staging/${bodyId(2)}`]);
   });
 
   test.each(['write', 'rename', 'open', 'make-directory'] as const)(
-    'fails only its own body on a %s error',
+    'a %s error fails only the body being written',
     async (operation) => {
       const disk = testSimDisk('1');
       const failures: unknown[] = [];
@@ -429,12 +431,12 @@ describe('a body writer', () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     const writer = await openWriter(store, 1);
-    await writer.append(makeBody(1, CHUNK));
+    await writer.append(makeBody(1, CHUNK_BYTES));
     const opening = store.openBody(key, bodyId(2), 'sha256');
     await store.close();
     await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
     await expect(store.openBody(key, bodyId(3), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_NOT_READY' });
-    await expect(writer.append(makeBody(1, CHUNK))).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
+    await expect(writer.append(makeBody(1, CHUNK_BYTES))).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
   });
 });
 
@@ -442,14 +444,14 @@ describe('a body file', () => {
   const bytes = makeBody(1, 5000);
 
   test.each(['another body', 'a tombstone', 'cleanup'] as const)(
-    'is unlinked only after its replacement by %s is durable',
+    'is unlinked only after the change that replaces it is durable: %s',
     async (scenario) => {
       const disk = testSimDisk('1');
       const store = await mustOpenStore(disk.boot(), OPTIONS);
       await putFile(store, 1, bytes);
       await stageFile(store, 2, bytes);
       const replace = (): Promise<void> => {
-        if (scenario === 'another body') return store.accept(key, 'n', ballot(2), largeRecord(2, bytes));
+        if (scenario === 'another body') return store.accept(key, 'n', ballot(2), buildLargeRecord(2, bytes));
         if (scenario === 'a tombstone') return store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
         return store.release([{ key, accepted: ballot(1) }]);
       };
@@ -458,7 +460,7 @@ describe('a body file', () => {
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
       expect(await store.openBody(key, bodyId(1), 'sha256')).toBe('busy');
       await done;
-      await settle();
+      await waitForBackgroundWork();
       expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
       expect(store.hasBody(key, bodyId(2))).toBe(true);
@@ -470,8 +472,8 @@ describe('a body file', () => {
   test('is kept when its record is accepted again or a layout change discards its key', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
-    await store.accept(key, 'n', ballot(5), largeRecord(1, bytes));
-    await settle();
+    await store.accept(key, 'n', ballot(5), buildLargeRecord(1, bytes));
+    await waitForBackgroundWork();
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     const layout = {
       clusterId: node(9) as never,
@@ -497,23 +499,23 @@ describe('a body file', () => {
       recoveries: [],
     };
     await store.adoptLayout(layout, [tokenRange(0, 0)]);
-    await settle();
+    await waitForBackgroundWork();
     expect(store.head(key)).toBeNull();
     expect(store.hasBody(key, bodyId(1))).toBe(true);
-    await store.accept(key, 'n', ballot(9), largeRecord(1, bytes));
+    await store.accept(key, 'n', ballot(9), buildLargeRecord(1, bytes));
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
   });
 
   test('is kept until its replacement is durable, even on a full volume', async () => {
     const disk = testSimDisk('1');
-    const port = disk.boot();
-    const log = holdLogWrites(port);
-    const store = await mustOpenStore(port, OPTIONS);
+    const diskIo = disk.boot();
+    const log = interceptLogWrites(diskIo);
+    const store = await mustOpenStore(diskIo, OPTIONS);
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
-    log.hold();
+    log.pause();
     const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-    await settle();
+    await waitForBackgroundWork();
     await writer.abort('drop');
     // Leave too little space for another body, which triggers orphan collection.
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
@@ -521,7 +523,7 @@ describe('a body file', () => {
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(true);
     log.resume();
     await done;
-    await settle();
+    await waitForBackgroundWork();
     await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     await store.close();
@@ -529,41 +531,41 @@ describe('a body file', () => {
 
   test('is kept if an open writer commits it after it was replaced', async () => {
     const disk = testSimDisk('1');
-    const port = disk.boot();
-    const log = holdLogWrites(port);
-    const store = await mustOpenStore(port, OPTIONS);
+    const diskIo = disk.boot();
+    const log = interceptLogWrites(diskIo);
+    const store = await mustOpenStore(diskIo, OPTIONS);
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes);
-    log.hold();
+    log.pause();
     const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     const staged = writer.finish({ size: bytes.length, sha256: sha256(bytes) });
-    await settle();
+    await waitForBackgroundWork();
     log.resume();
     await done;
     expect(await staged).toBe('held');
-    await settle();
+    await waitForBackgroundWork();
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
     await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     await store.close();
   });
 
-  test('is unlinked prematurely with the test option `unlinkBeforeSync` (R7)', async () => {
+  test('is unlinked too early if the bug-injection option `unlinkBeforeSync` is set', async () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
     await putFile(store, 1, bytes);
     let isDurable = false;
-    let wasGoneBefore = false;
+    let wasUnlinkedEarly = false;
     const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2))).then(() => {
       isDurable = true;
     });
     for (let i = 0; i < 20 && !isDurable; i++) {
-      wasGoneBefore ||= !disk.snapshot().has(getBodyPath(bodyId(1)));
+      wasUnlinkedEarly ||= !disk.snapshot().has(getBodyPath(bodyId(1)));
       await Promise.resolve();
     }
     await done;
-    expect(wasGoneBefore).toBe(true);
+    expect(wasUnlinkedEarly).toBe(true);
   });
 
   test('stays readable after it is unlinked, as long as reads are at most `lingerMs` apart', async () => {
@@ -573,14 +575,14 @@ describe('a body file', () => {
     await putFile(store, 1, bytes);
     expect(await store.readBody(key, bodyId(1), 0, 1000)).not.toBeNull();
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-    await settle();
+    await waitForBackgroundWork();
     expect(store.hasBody(key, bodyId(1))).toBe(false);
     expect(disk.snapshot().has(getBodyPath(bodyId(1)))).toBe(false);
     for (let at = 1000; at < 5000; at += 1000) {
-      clock.advance(bodies.lingerMs - 1);
+      clock.advance(bodyLimits.lingerMs - 1);
       expect((await store.readBody(key, bodyId(1), at, 1000))?.bytes).toEqual(bytes.subarray(at, at + 1000));
     }
-    clock.advance(bodies.lingerMs);
+    clock.advance(bodyLimits.lingerMs);
     expect(await store.readBody(key, bodyId(1), 0, 1000)).toBeNull();
     await store.close();
   });
@@ -595,14 +597,14 @@ describe('a body file', () => {
     expect((await store.readBody(key, bodyId(1), 2000, 1000))?.bytes).toEqual(bytes.subarray(2000, 3000));
   });
 
-  test('is not kept open after it is unlinked if no read is recent', async () => {
+  test('is closed as soon as it is unlinked if it was not read recently', async () => {
     const clock = testClock();
     const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
     await store.readBody(key, bodyId(1), 0, 1000);
-    clock.advance(bodies.lingerMs);
+    clock.advance(bodyLimits.lingerMs);
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-    await settle();
+    await waitForBackgroundWork();
     expect(await store.readBody(key, bodyId(1), 0, 1000)).toBeNull();
   });
 
@@ -623,11 +625,11 @@ describe('a body file', () => {
     const clock = testClock();
     const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await stageFile(store, 1, bytes);
-    clock.advance(bodies.stagingTtlMs - 1);
+    clock.advance(bodyLimits.stagingTtlMs - 1);
     expect(store.hasBody(key, bodyId(1))).toBe(true);
-    clock.advance(bodies.stagingTtlMs);
+    clock.advance(bodyLimits.stagingTtlMs);
     expect(store.hasBody(key, bodyId(1))).toBe(false);
-    await settle();
+    await waitForBackgroundWork();
     expect(listFiles(disk, 'bodies')).toEqual([]);
   });
 
@@ -635,7 +637,7 @@ describe('a body file', () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), { ...OPTIONS, stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await stageFile(store, n, bytes);
-    await settle();
+    await waitForBackgroundWork();
     expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
     expect(listFiles(disk, 'bodies').length).toBe(2);
   });
@@ -644,15 +646,15 @@ describe('a body file', () => {
 describe('orphaned and missing body files', () => {
   const bytes = makeBody(1, 5000);
 
-  async function create(disk: ReturnType<typeof testSimDisk>, path: string): Promise<void> {
-    const port = disk.boot();
+  async function createLeftoverFile(disk: ReturnType<typeof testSimDisk>, path: string): Promise<void> {
+    const diskIo = disk.boot();
     const directory = path.slice(0, path.lastIndexOf('/'));
-    await port.makeDirectory(directory);
-    const file = await port.open(path, 'create');
+    await diskIo.makeDirectory(directory);
+    const file = await diskIo.open(path, 'create');
     await file.write(0, [Buffer.from('left over')]);
     await file.sync();
     await file.close();
-    await port.syncDirectory(directory);
+    await diskIo.syncDirectory(directory);
   }
 
   test('removes orphans after the staging TTL and ignores foreign files', async () => {
@@ -668,30 +670,30 @@ describe('orphaned and missing body files', () => {
       `${DIRECTORY}/bodies/00/00/readme`,
       `${DIRECTORY}/bodies/x/readme`,
     ];
-    for (const path of [...orphans, ...foreign]) await create(disk, path);
+    for (const path of [...orphans, ...foreign]) await createLeftoverFile(disk, path);
     const clock = testClock();
     const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
-    clock.advance(bodies.stagingTtlMs - 1);
-    await settle();
+    clock.advance(bodyLimits.stagingTtlMs - 1);
+    await waitForBackgroundWork();
     expect(orphans.every((path) => disk.snapshot().has(path))).toBe(true);
     expect(store.hasBody(key, bodyId(7))).toBe(false);
     clock.advance(1);
-    await settle();
+    await waitForBackgroundWork();
     expect(orphans.some((path) => disk.snapshot().has(path))).toBe(false);
     expect(foreign.every((path) => disk.snapshot().has(path))).toBe(true);
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
   });
 
   test.each(['directory fsync hit ENOSPC', 'later attempt aborted'] as const)(
-    'removes a renamed file that was never logged: %s',
+    'removes a body file that reached its final path but has no log record: %s',
     async (scenario) => {
       const disk = testSimDisk('1');
       const clock = testClock();
       let store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
       if (scenario === 'later attempt aborted') {
         await store.close();
-        await create(disk, getBodyPath(bodyId(7)));
+        await createLeftoverFile(disk, getBodyPath(bodyId(7)));
         store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
         await (await openWriter(store, 7)).abort('drop');
       } else {
@@ -700,8 +702,8 @@ describe('orphaned and missing body files', () => {
       }
       expect(disk.snapshot().has(getBodyPath(bodyId(7)))).toBe(true);
       for (let i = 0; i < 3; i++) {
-        clock.advance(bodies.stagingTtlMs);
-        await settle();
+        clock.advance(bodyLimits.stagingTtlMs);
+        await waitForBackgroundWork();
       }
       expect([...listFiles(disk, 'bodies'), ...listFiles(disk, 'staging')]).toEqual([]);
     },
@@ -714,8 +716,8 @@ describe('orphaned and missing body files', () => {
     await putFile(store, 1, bytes);
     await (await openWriter(store, 1)).abort('keep');
     for (let i = 0; i < 3; i++) {
-      clock.advance(bodies.stagingTtlMs);
-      await settle();
+      clock.advance(bodyLimits.stagingTtlMs);
+      await waitForBackgroundWork();
     }
     expect(listFiles(disk, 'staging')).toEqual([]);
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
@@ -727,11 +729,11 @@ describe('orphaned and missing body files', () => {
     await putFile(store, 1, bytes);
     disk.failNext('remove', 'EIO');
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-    await settle();
+    await waitForBackgroundWork();
     await store.close();
     expect(listFiles(disk, 'bodies').length).toBe(1);
     const reopened = await mustOpenStore(disk.boot(), OPTIONS);
-    await settle();
+    await waitForBackgroundWork();
     expect(listFiles(disk, 'bodies')).toEqual([]);
     await reopened.close();
   });
@@ -742,11 +744,11 @@ describe('orphaned and missing body files', () => {
     await putFile(store, 1, bytes);
     await stageFile(store, 2, bytes);
     await store.close();
-    const port = disk.boot();
-    await port.remove(getBodyPath(bodyId(1)));
-    await port.remove(getBodyPath(bodyId(2)));
+    const diskIo = disk.boot();
+    await diskIo.remove(getBodyPath(bodyId(1)));
+    await diskIo.remove(getBodyPath(bodyId(2)));
     for (let boot = 0; boot < 2; boot++) {
-      const result = await openRecordingCorruption(disk);
+      const result = await openStoreAndRecordCorruptions(disk);
       store = result.store;
       expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
       expect(store.head(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
@@ -757,7 +759,7 @@ describe('orphaned and missing body files', () => {
     await stageFile(store, 1, bytes);
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
     await store.close();
-    const { store: last, corruptions } = await openRecordingCorruption(disk);
+    const { store: last, corruptions } = await openStoreAndRecordCorruptions(disk);
     expect(corruptions).toEqual([]);
     expect(last.hasBody(key, bodyId(1))).toBe(true);
   });
@@ -769,7 +771,7 @@ describe('closing a store while the log is blocked on disk space', () => {
     const clock = testClock();
     const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
     await putFile(store, 1, makeBody(1, 3000));
-    await settle();
+    await waitForBackgroundWork();
     disk.setUsedFraction(1);
     const outcomes = [
       store.accept(key, 'name 1', ballot(2), tombstone(ballot(2))),
@@ -780,7 +782,7 @@ describe('closing a store while the log is blocked on disk space', () => {
         () => 'rejected',
       ),
     );
-    await settle();
+    await waitForBackgroundWork();
     expect(store.spaceView().isStalled).toBe(true);
     const closeResult = await Promise.race([
       store.close().then(() => 'closed'),
@@ -801,25 +803,25 @@ describe('closing a store while the log is blocked on disk space', () => {
 });
 
 describe('corruption', () => {
-  const bytes = makeBody(1, 5 * CHUNK + 100);
-  const tableOffset = bytes.length;
+  const bytes = makeBody(1, 5 * CHUNK_BYTES + 100);
+  const checksumTableOffset = bytes.length;
 
   test.each([
-    ['a chunk', 2 * CHUNK + 5, 2 * CHUNK],
-    ['the last chunk', 5 * CHUNK + 99, 5 * CHUNK],
-    ['the table', tableOffset + 3, 0],
-    ['the footer', tableOffset + 24 + 30, 0],
-    ['the magic', tableOffset + 24, 0],
-    ['the version', tableOffset + 24 + 15, 0],
-    ['the size', tableOffset + 24 + 16, 0],
-    ['the chunk size', tableOffset + 24 + 27, 0],
+    ['a chunk', 2 * CHUNK_BYTES + 5, 2 * CHUNK_BYTES],
+    ['the last chunk', 5 * CHUNK_BYTES + 99, 5 * CHUNK_BYTES],
+    ['the checksum table', checksumTableOffset + 3, 0],
+    ['the footer', checksumTableOffset + 24 + 30, 0],
+    ['the magic number', checksumTableOffset + 24, 0],
+    ['the version', checksumTableOffset + 24 + 15, 0],
+    ['the size', checksumTableOffset + 24 + 16, 0],
+    ['the chunk size', checksumTableOffset + 24 + 27, 0],
   ])('in %s is never served, and rewriting the body repairs it', async (_region, position, offset) => {
     const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.close();
     disk.flipBit(getBodyPath(bodyId(1)), position, 1);
-    const result = await openRecordingCorruption(disk);
+    const result = await openStoreAndRecordCorruptions(disk);
     store = result.store;
     expect(store.hasBody(key, bodyId(1))).toBe(true);
     expect(await store.readBody(key, bodyId(1), offset, 10)).toBeNull();
@@ -829,19 +831,19 @@ describe('corruption', () => {
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
   });
 
-  test('in one chunk leaves the others readable until it is detected', async () => {
+  test('in one chunk leaves the other chunks readable until the corruption is detected', async () => {
     const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
-    disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK + 5, 1);
-    expect(await store.readBody(key, bodyId(1), 0, 2 * CHUNK)).not.toBeNull();
-    expect(await store.readBody(key, bodyId(1), 3 * CHUNK, 1e6)).not.toBeNull();
-    expect(await store.readBody(key, bodyId(1), 2 * CHUNK - 1, 2)).toBeNull();
+    disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK_BYTES + 5, 1);
+    expect(await store.readBody(key, bodyId(1), 0, 2 * CHUNK_BYTES)).not.toBeNull();
+    expect(await store.readBody(key, bodyId(1), 3 * CHUNK_BYTES, 1e6)).not.toBeNull();
+    expect(await store.readBody(key, bodyId(1), 2 * CHUNK_BYTES - 1, 2)).toBeNull();
   });
 
   test('is not reported for a failed read', async () => {
     const disk = testSimDisk('1');
-    const { store, corruptions } = await openRecordingCorruption(disk);
+    const { store, corruptions } = await openStoreAndRecordCorruptions(disk);
     await putFile(store, 1, bytes);
     for (const operation of ['open', 'read'] as const) {
       disk.failNext(operation, 'EMFILE');
@@ -856,8 +858,10 @@ describe('corruption', () => {
 });
 
 describe('chunks appended during a write', () => {
-  /** Appends one chunk, then three more while its write is in flight. `first` determines that write's outcome. */
-  async function appendDuringWrite(first: () => Promise<void>): Promise<{ writes: number[]; statuses: string[] }> {
+  /** Appends one chunk, then three more while the first disk write is in flight. `onFirstWrite` can fail that write. */
+  async function appendDuringWrite(
+    onFirstWrite: () => Promise<void>,
+  ): Promise<{ writes: number[]; statuses: string[] }> {
     const disk = testSimDisk('batched').boot();
     const store = await mustOpenStore(disk, OPTIONS);
     const writes: number[] = [];
@@ -867,15 +871,15 @@ describe('chunks appended during a write', () => {
       const file = await open(path, mode);
       const write = file.write.bind(file);
       file.write = async (position, chunks) => {
-        if (writes.push(chunks.length) === 1) await gate.then(first);
+        if (writes.push(chunks.length) === 1) await gate.then(onFirstWrite);
         await write(position, chunks);
       };
       return file;
     };
     const writer = await openWriter(store, 1);
-    const appended = [writer.append(makeBody(0, CHUNK))];
-    await settle();
-    appended.push(...[1, 2, 3].map((n) => writer.append(makeBody(n, CHUNK))));
+    const appended = [writer.append(makeBody(0, CHUNK_BYTES))];
+    await waitForBackgroundWork();
+    appended.push(...[1, 2, 3].map((n) => writer.append(makeBody(n, CHUNK_BYTES))));
     resume();
     return { writes, statuses: (await Promise.allSettled(appended)).map(({ status }) => status) };
   }

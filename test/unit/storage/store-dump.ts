@@ -9,12 +9,15 @@ export interface StagedBody {
   readonly bodyId: BodyId;
 }
 
-/** Dumps the state, omitting log positions. `staged` lists unreferenced bodies to include. */
+/**
+ * Dumps the state, omitting log positions. `staged` lists unreferenced bodies to include. In the result, `registers` is
+ * the per-key Paxos state, and `slot` is the Paxos state for the next cluster layout.
+ */
 export async function dumpStore(store: LocalStore, staged: readonly StagedBody[] = []): Promise<unknown> {
   const registers: unknown[] = [];
   for (const { recordAt: _recordAt, ...entry } of store.scan(tokenRange(0, 0), null, 1e6).entries) {
-    const head = store.head(entry.key);
-    const loaded = head === null ? null : await store.load(entry.key, head);
+    const summary = store.head(entry.key);
+    const loaded = summary === null ? null : await store.load(entry.key, summary);
     const body = entry.bodyId === null ? null : await store.readBody(entry.key, entry.bodyId, 0, 1e9);
     registers.push({ ...entry, loaded, body: body === null ? null : body.bytes.toString('hex') });
   }

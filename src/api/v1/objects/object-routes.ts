@@ -217,7 +217,8 @@ function handleError(exchange: Exchange, error: unknown): void {
 }
 
 /**
- * Whether a write has an unexpected query. An unescaped "?" in the object name would make it modify the wrong object.
+ * Whether a write has an unexpected query string. If the client did not escape a "?" in the object name, the write
+ * would modify the wrong object.
  */
 function hasUnexpectedQuery(req: IncomingMessage, query: string): boolean {
   // All writes are linearizable, so this parameter is harmless.

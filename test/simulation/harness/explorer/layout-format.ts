@@ -1,6 +1,9 @@
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 
-/** Returns a string that uniquely identifies the layout. */
+/**
+ * Returns a string that uniquely identifies the cluster layout. A token range's `since` field maps each replica to the
+ * epoch in which it was assigned that range.
+ */
 export function serializeLayout(layout: Layout): string {
   const ranges = layout.ranges.map((range) => ({
     ...range,
@@ -12,7 +15,7 @@ export function serializeLayout(layout: Layout): string {
 /** Formats a layout for traces, e.g. `layout 2 moving (A B C D*; voters A B C)`. `*` is joining and `-` is leaving. */
 export function formatLayoutLabel({ epoch, phase, members, voters }: Layout): string {
   const toLetter = (id: string): string => id.charAt(0).toUpperCase();
-  const mark = { joining: '*', leaving: '-', member: '', lost: '' };
-  const all = members.map(({ nodeId, state }) => `${toLetter(nodeId)}${mark[state]}`);
-  return `layout ${epoch} ${phase} (${all.join(' ')}; voters ${voters.map(toLetter).join(' ')})`;
+  const stateSuffixes = { joining: '*', leaving: '-', member: '', lost: '' };
+  const memberLabels = members.map(({ nodeId, state }) => `${toLetter(nodeId)}${stateSuffixes[state]}`);
+  return `layout ${epoch} ${phase} (${memberLabels.join(' ')}; voters ${voters.map(toLetter).join(' ')})`;
 }

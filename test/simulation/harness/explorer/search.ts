@@ -27,7 +27,10 @@ export interface SearchReport {
   readonly violation: { readonly message: string; readonly trace: readonly string[] } | null;
 }
 
-/** Returns the space that starts after applying, in order, the first action matching each pattern. */
+/**
+ * Returns the same state space with a later initial state, reached by applying the first action that matches each
+ * pattern in turn.
+ */
 export function startAfter(space: StateSpace, actions: readonly RegExp[]): StateSpace {
   let initial = space.initial;
   for (const pattern of actions) {
@@ -62,12 +65,12 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
   let transitions = 0;
   let depth = 0;
   let levelEnd = 1;
-  for (let at = 0; at < states.length; at++) {
-    if (at === levelEnd) {
+  for (let stateIndex = 0; stateIndex < states.length; stateIndex++) {
+    if (stateIndex === levelEnd) {
       depth++;
       levelEnd = states.length;
     }
-    const state = states[at] as string;
+    const state = states[stateIndex] as string;
     const description = space.violation(state);
     if (description !== null) {
       return {
@@ -75,14 +78,14 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
         transitions,
         depth,
         isComplete: false,
-        violation: buildTrace(space, buildPath(states, parents, at)),
+        violation: buildTrace(space, buildPath(states, parents, stateIndex)),
       };
     }
     if (states.length >= statesMax)
       return { states: states.length, transitions, depth, isComplete: false, violation: null };
     space.successors(state, (next) => {
       transitions++;
-      add(space.canonical(next), at);
+      add(space.canonical(next), stateIndex);
     });
   }
   return { states: states.length, transitions, depth, isComplete: true, violation: null };
@@ -90,7 +93,8 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
 
 function buildPath(states: readonly string[], parents: readonly number[], end: number): string[] {
   const path: string[] = [];
-  for (let at = end; at >= 0; at = parents[at] as number) path.push(states[at] as string);
+  for (let stateIndex = end; stateIndex >= 0; stateIndex = parents[stateIndex] as number)
+    path.push(states[stateIndex] as string);
   return path.reverse();
 }
 

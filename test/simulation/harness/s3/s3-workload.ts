@@ -1,8 +1,7 @@
 /**
- * Simulated S3 clients. Each sends sequential operations to random nodes, using few keys to force contention. There are
- * four buckets: one unversioned, one versioned, one whose versioning is suspended halfway through, and one that is
- * repeatedly deleted and recreated. A `tag` is a write's unique ID, and a `label` is an S3 object tag. The history is
- * checked against version-model.ts.
+ * Simulated S3 clients. Each client sends sequential operations to random nodes, using few keys to force contention.
+ * There are four buckets: one unversioned, one versioned, one whose versioning is suspended halfway through, and one
+ * that is repeatedly deleted and recreated. The history is checked against version-model.ts.
  */
 import { createHash } from 'node:crypto';
 import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
@@ -63,7 +62,7 @@ export interface S3WorkloadOptions {
 
 export type S3History = readonly HistoryEntry<S3Op, S3Result>[];
 
-interface Key {
+interface ObjectRef {
   readonly bucket: string;
   readonly key: string;
 }
@@ -76,11 +75,11 @@ type Attempt<T> =
 
 const RECREATED_BUCKET = 'moving';
 const SUSPENDED_BUCKET = 'paused';
-const KEYS: readonly Key[] = ['plain', 'kept', SUSPENDED_BUCKET, RECREATED_BUCKET].map((bucket) => ({
+const KEYS: readonly ObjectRef[] = ['plain', 'kept', SUSPENDED_BUCKET, RECREATED_BUCKET].map((bucket) => ({
   bucket,
   key: 'a',
 }));
-const TAG = 'op';
+const WRITE_ID_METADATA_KEY = 'op';
 const USER = 'alice';
 /** Virtual milliseconds until new bucket settings have reached every node. */
 const SETTINGS_PROPAGATION_MS = 6_000;
@@ -91,9 +90,9 @@ export class S3Workload {
   readonly #options: S3WorkloadOptions;
   readonly #history: (HistoryEntry<S3Op, S3Result> | null)[] = [];
   #logicalTime = 0;
-  #tags = 0;
-  /** Version IDs by tag. */
-  readonly #ids = new Map<string, string>();
+  #writeCount = 0;
+  /** Version IDs by write ID. */
+  readonly #versionIds = new Map<string, string>();
   readonly #versioning = new Map<string, Versioning>([
     ['plain', 'off'],
     ['kept', 'enabled'],
@@ -142,7 +141,7 @@ export class S3Workload {
       });
   }
 
-  /** Returns the registers that no object, version or multipart upload references. */
+  /** Returns the internal keys (parts, manifests, uploads) that no object, version or multipart upload references. */
   async findOrphans(): Promise<readonly string[]> {
     return await this.#retry(async (store) => {
       const referenced = new Set<string>();
@@ -169,13 +168,13 @@ export class S3Workload {
         for (let i = 0; i < operationsPerClient; i++) {
           const random = this.#deps.random.fork(`${phase} turn, client ${client}, operation ${i}`);
           await this.#deps.clock.sleep(random.float() * thinkMsMax);
-          await this.#operation(`client ${client}`, pick(random, KEYS), random);
+          await this.#runRandomOperation(`client ${client}`, pick(random, KEYS), random);
         }
       }),
     );
   }
 
-  async #operation(client: string, target: Key, random: SimRandom): Promise<void> {
+  async #runRandomOperation(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
     const roll = random.float();
     if (target.bucket === RECREATED_BUCKET && roll < 0.4)
       return await this.#createOrDeleteBucket(client, target, random);
@@ -187,7 +186,7 @@ export class S3Workload {
     return await this.#putTagging(client, target, random);
   }
 
-  async #createOrDeleteBucket(client: string, target: Key, random: SimRandom): Promise<void> {
+  async #createOrDeleteBucket(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
     const kind = chance(random, 0.5) ? 'create-bucket' : 'delete-bucket';
     const entryId = this.#invoke(client, target, { kind });
     const versioning = this.#versioning.get(RECREATED_BUCKET) ?? 'off';
@@ -202,32 +201,32 @@ export class S3Workload {
     this.#count(kind, attempt);
   }
 
-  async #get(client: string, target: Key, random: SimRandom): Promise<void> {
-    const tag = chance(random, 0.4) ? this.#pickVersion(target, random) : null;
-    const entryId = this.#invoke(client, target, { kind: 'get', tag });
+  async #get(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
+    const writeId = chance(random, 0.4) ? this.#pickVersion(target, random) : null;
+    const entryId = this.#invoke(client, target, { kind: 'get', tag: writeId });
     const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.get(authorize(target), { consistency: 'linearizable', wantBody: true }, this.#getVersionId(tag)),
+      objects.get(authorize(target), { consistency: 'linearizable', wantBody: true }, this.#getVersionId(writeId)),
     );
     this.#count('get', attempt);
-    if (attempt.kind !== 'response' || attempt.value.kind === 'unavailable') return this.#drop(entryId);
+    if (attempt.kind !== 'response' || attempt.value.kind === 'unavailable') return this.#dropFromHistory(entryId);
     const { value } = attempt;
     if (value.kind === 'absent') return this.#recordResult(entryId, { kind: 'value', tag: null, label: null });
-    this.#recordResult(entryId, { kind: 'value', tag: getTag(value.record), label: getLabel(value.record) });
+    this.#recordResult(entryId, { kind: 'value', tag: getWriteId(value.record), label: getObjectTag(value.record) });
     const body = await Promise.race([this.#readBody(value).catch(() => null), this.#deps.clock.sleep(5_000)]);
     if (body instanceof Buffer) this.#checkBody(target, value.record, body);
   }
 
-  async #put(client: string, target: Key, random: SimRandom): Promise<void> {
-    const tag = this.#newTag();
+  async #put(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
+    const writeId = this.#newWriteId();
     const versioning = this.#versioning.get(target.bucket) ?? 'off';
-    const condition = this.#drawCondition(target, random);
-    const entryId = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
-    const body = generateBody(tag, pick(random, this.#options.bodyBytes));
+    const condition = this.#pickCondition(target, random);
+    const entryId = this.#invoke(client, target, { kind: 'put', tag: writeId, versioning, condition });
+    const body = generateBody(writeId, pick(random, this.#options.bodyBytes));
     const isStreamed = body.length > 100 || chance(random, 0.4);
     const identity = { opId: random.hex(16) as OpId, firstSentMs: this.#deps.clock.wallNow() };
     const fields = {
       contentType: '',
-      meta: [[TAG, tag]] as const,
+      meta: [[WRITE_ID_METADATA_KEY, writeId]] as const,
       condition: toWriteCondition(condition),
       ...(canRetry(target) && chance(random, 0.5) ? identity : { opId: null }),
     };
@@ -248,15 +247,16 @@ export class S3Workload {
       if (attempt.kind === 'response') {
         const outcome = attempt.value;
         if (outcome?.kind === 'stored') {
-          if (outcome.versionId !== undefined) this.#ids.set(tag, outcome.versionId);
+          if (outcome.versionId !== undefined) this.#versionIds.set(writeId, outcome.versionId);
           return this.#recordResult(entryId, { kind: 'done' });
         }
         if (outcome?.kind === 'precondition-failed')
           return isUncertain ? undefined : this.#recordResult(entryId, { kind: 'rejected' });
         // The bucket was deleted and the write was rolled back, but a reader may have seen the version first.
         if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-          return void this.#invoke(client, target, { kind: 'delete-version', tag });
-        if (outcome === null || outcome.kind === 'not-applied') return isUncertain ? undefined : this.#drop(entryId);
+          return void this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
+        if (outcome === null || outcome.kind === 'not-applied')
+          return isUncertain ? undefined : this.#dropFromHistory(entryId);
       }
       isUncertain = true;
       if (fields.opId === null) return;
@@ -265,18 +265,18 @@ export class S3Workload {
   }
 
   /** Runs a multipart upload, then races up to two completions and an optional abort through random nodes. */
-  async #upload(client: string, target: Key, random: SimRandom): Promise<void> {
-    const tag = this.#newTag();
+  async #upload(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
+    const writeId = this.#newWriteId();
     const { bucket, key } = target;
     const initiation = await this.#attempt(random, async ({ uploads, buckets }) => {
       if ((await buckets.find(bucket)) === null) return null;
       const upload = await uploads.create({
-        ...{ bucket, key, owner: USER, contentType: '', meta: [[TAG, tag]] },
+        ...{ bucket, key, owner: USER, contentType: '', meta: [[WRITE_ID_METADATA_KEY, writeId]] },
         ...{ storageClass: null, checksum: null },
       });
       // Only part 1 is included in the completed object.
       for (const number of [1, 2]) {
-        const body = generateBody(number === 1 ? tag : 'unused', pick(random, this.#options.bodyBytes));
+        const body = generateBody(number === 1 ? writeId : 'unused', pick(random, this.#options.bodyBytes));
         const outcome = await uploads.putPart(upload, number, {
           contentType: '',
           meta: [],
@@ -293,42 +293,42 @@ export class S3Workload {
     if (initiation.kind !== 'response' || initiation.value === null) return;
     const { id } = initiation.value;
     const versioning = this.#versioning.get(bucket) ?? 'off';
-    const condition = this.#drawCondition(target, random);
-    const entryId = this.#invoke(client, target, { kind: 'put', tag, versioning, condition });
+    const condition = this.#pickCondition(target, random);
+    const entryId = this.#invoke(client, target, { kind: 'put', tag: writeId, versioning, condition });
     const parts = [{ number: 1, etag: null, checksum: null }];
     const write = { condition: toWriteCondition(condition), isMatchWanted: false, checksum: null };
     const isAborted = chance(random, 0.3);
-    const [abort, ...completes] = await Promise.all([
+    const [abort, ...completions] = await Promise.all([
       isAborted ? this.#attemptAfterDelay(random, ({ uploads }) => uploads.abort(authorize(target), id)) : null,
       ...Array.from({ length: canRetry(target) ? 1 + random.below(2) : 1 }, () =>
         this.#attemptAfterDelay(random, ({ uploads }) => uploads.complete(authorize(target), id, parts, write)),
       ),
     ]);
-    for (const complete of completes) this.#count('complete', complete);
+    for (const complete of completions) this.#count('complete', complete);
     if (abort !== null) this.#count('abort', abort);
-    const done = completes.flatMap((complete) => (complete.kind === 'response' ? [complete.value] : []));
+    const successes = completions.flatMap((complete) => (complete.kind === 'response' ? [complete.value] : []));
     if (abort?.kind === 'response') {
-      if (done.length > 0) this.#deps.fail(`upload ${tag} of ${bucket}/${key} was both completed and aborted`);
-      return this.#drop(entryId);
+      if (successes.length > 0) this.#deps.fail(`upload ${writeId} of ${bucket}/${key} was both completed and aborted`);
+      return this.#dropFromHistory(entryId);
     }
-    const ids = new Set(done.map(({ versionId }) => versionId));
+    const ids = new Set(successes.map(({ versionId }) => versionId));
     if (ids.size > 1)
-      this.#deps.fail(`upload ${tag} of ${bucket}/${key} created multiple versions: ${[...ids].join()}`);
+      this.#deps.fail(`upload ${writeId} of ${bucket}/${key} created multiple versions: ${[...ids].join()}`);
     const [versionId] = ids;
-    if (typeof versionId === 'string') this.#ids.set(tag, versionId);
-    if (done.length > 0) return this.#recordResult(entryId, { kind: 'done' });
-    if (completes.every((complete) => complete.kind === 'error' && complete.code === 'PreconditionFailed'))
+    if (typeof versionId === 'string') this.#versionIds.set(writeId, versionId);
+    if (successes.length > 0) return this.#recordResult(entryId, { kind: 'done' });
+    if (completions.every((complete) => complete.kind === 'error' && complete.code === 'PreconditionFailed'))
       this.#recordResult(entryId, { kind: 'rejected' });
-    else if (bucket === RECREATED_BUCKET) this.#invoke(client, target, { kind: 'delete-version', tag });
+    else if (bucket === RECREATED_BUCKET) this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
   }
 
-  async #delete(client: string, target: Key, random: SimRandom): Promise<void> {
-    const tag = this.#newTag();
+  async #delete(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
+    const writeId = this.#newWriteId();
     const versioning = this.#versioning.get(target.bucket) ?? 'off';
-    const existing = this.#pickTag(target, random);
+    const existing = this.#pickWriteId(target, random);
     const condition: S3Condition =
       existing !== null && chance(random, 0.3) ? { kind: 'if-match', tag: existing } : { kind: 'none' };
-    const entryId = this.#invoke(client, target, { kind: 'delete', tag, versioning, condition });
+    const entryId = this.#invoke(client, target, { kind: 'delete', tag: writeId, versioning, condition });
     const attempt = await this.#attempt(random, async ({ objects, buckets }) => {
       if ((await buckets.find(target.bucket)) === null) return null;
       return await objects.delete(authorize(target), { condition: toWriteCondition(condition), opId: null });
@@ -337,19 +337,20 @@ export class S3Workload {
     if (attempt.kind !== 'response') return;
     const outcome = attempt.value;
     if (outcome?.kind === 'deleted') {
-      if (outcome.marker !== undefined && outcome.marker !== NULL_VERSION) this.#ids.set(tag, outcome.marker);
+      if (outcome.marker !== undefined && outcome.marker !== NULL_VERSION)
+        this.#versionIds.set(writeId, outcome.marker);
       this.#recordResult(entryId, { kind: 'done' });
     } else if (outcome?.kind === 'precondition-failed') this.#recordResult(entryId, { kind: 'rejected' });
     else if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-      this.#invoke(client, target, { kind: 'delete-version', tag });
-    else if (outcome === null || outcome.kind === 'not-applied') this.#drop(entryId);
+      this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
+    else if (outcome === null || outcome.kind === 'not-applied') this.#dropFromHistory(entryId);
   }
 
-  async #deleteVersion(client: string, target: Key, random: SimRandom): Promise<void> {
-    const tag = this.#pickVersion(target, random);
-    const id = this.#getVersionId(tag);
-    if (tag === null || id === null) return;
-    const entryId = this.#invoke(client, target, { kind: 'delete-version', tag });
+  async #deleteVersion(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
+    const writeId = this.#pickVersion(target, random);
+    const id = this.#getVersionId(writeId);
+    if (writeId === null || id === null) return;
+    const entryId = this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.deleteVersion(authorize(target), id, () => true),
     );
@@ -357,13 +358,13 @@ export class S3Workload {
     if (attempt.kind === 'response') this.#recordResult(entryId, { kind: 'done' });
   }
 
-  async #putTagging(client: string, target: Key, random: SimRandom): Promise<void> {
-    const tag = chance(random, 0.5) ? this.#pickVersion(target, random) : null;
-    const label = `label ${this.#newTag()}`;
-    const entryId = this.#invoke(client, target, { kind: 'put-tagging', tag, label });
+  async #putTagging(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
+    const writeId = chance(random, 0.5) ? this.#pickVersion(target, random) : null;
+    const objectTag = `label ${this.#newWriteId()}`;
+    const entryId = this.#invoke(client, target, { kind: 'put-tagging', tag: writeId, label: objectTag });
     const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.updateAttributes(authorize(target), this.#getVersionId(tag), () => ({
-        tags: encodeTags([['label', label]]),
+      objects.updateAttributes(authorize(target), this.#getVersionId(writeId), () => ({
+        tags: encodeTags([['label', objectTag]]),
       })),
     );
     this.#count('label', attempt);
@@ -373,7 +374,7 @@ export class S3Workload {
 
   async #inspect(
     store: ObjectModel,
-    target: Key,
+    target: ObjectRef,
   ): Promise<{ readonly hasBucket: boolean; readonly versions: readonly ObservedVersion[] }> {
     const { bucket, key } = target;
     const listed = await listAllVersions(store, bucket, 1 + this.#deps.random.below(3));
@@ -383,55 +384,55 @@ export class S3Workload {
       if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
       if (isDeleteMarker(record)) continue;
       if (found.kind === 'absent')
-        this.#deps.fail(`version ${getTag(record)} of ${bucket}/${key} is listed but not readable`);
+        this.#deps.fail(`version ${getWriteId(record)} of ${bucket}/${key} is listed but not readable`);
       else this.#checkBody(target, found.record, await this.#readBody(found));
     }
     return {
       hasBucket: (await store.documents.read(BUCKET_PREFIX + bucket)) !== null,
       versions: listed.map(({ record, versionId }) => ({
-        tag: isDeleteMarker(record) ? this.#findMarkerTag(versionId) : getTag(record),
+        tag: isDeleteMarker(record) ? this.#findDeleteMarkerWriteId(versionId) : getWriteId(record),
         isMarker: isDeleteMarker(record),
-        label: getLabel(record),
+        label: getObjectTag(record),
       })),
     };
   }
 
   /** Returns null if no client received this delete marker's version ID. */
-  #findMarkerTag(versionId: string): string | null {
+  #findDeleteMarkerWriteId(versionId: string): string | null {
     if (versionId === NULL_VERSION) return null;
-    return [...this.#ids].find(([, id]) => id === versionId)?.[0] ?? null;
+    return [...this.#versionIds].find(([, id]) => id === versionId)?.[0] ?? null;
   }
 
   #readBody({ body, open, size }: Extract<ReadOutcome, { kind: 'found' }>): Promise<Buffer> {
     return body === null ? readAllBytes(open({ offset: 0, length: size })) : Promise.resolve(body);
   }
 
-  #checkBody({ bucket, key }: Key, record: LiveRecord, body: Buffer): void {
-    const tag = getTag(record);
-    if (!body.equals(generateBody(tag, body.length)) || !this.#options.bodyBytes.includes(body.length))
-      this.#deps.fail(`${bucket}/${key} returned different bytes than ${tag} wrote`);
+  #checkBody({ bucket, key }: ObjectRef, record: LiveRecord, body: Buffer): void {
+    const writeId = getWriteId(record);
+    if (!body.equals(generateBody(writeId, body.length)) || !this.#options.bodyBytes.includes(body.length))
+      this.#deps.fail(`${bucket}/${key} returned different bytes than ${writeId} wrote`);
   }
 
-  #drawCondition(target: Key, random: SimRandom): S3Condition {
+  #pickCondition(target: ObjectRef, random: SimRandom): S3Condition {
     if (chance(random, 0.6)) return { kind: 'none' };
-    const tag = this.#pickTag(target, random);
-    return tag === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'if-match', tag };
+    const writeId = this.#pickWriteId(target, random);
+    return writeId === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'if-match', tag: writeId };
   }
 
-  /** Picks the tag of a recent acknowledged write to the key, or null if there is none. */
-  #pickTag(target: Key, random: SimRandom): string | null {
-    const tags = this.#listAcknowledgedTags(target);
-    return tags.length === 0 ? null : pick(random, tags.slice(-3));
+  /** Picks the ID of a recent acknowledged write to the key, or null if there is none. */
+  #pickWriteId(target: ObjectRef, random: SimRandom): string | null {
+    const writeIds = this.#listAcknowledgedWriteIds(target);
+    return writeIds.length === 0 ? null : pick(random, writeIds.slice(-3));
   }
 
-  /** Picks the tag of a recent write that has a version ID, or the null version. */
-  #pickVersion(target: Key, random: SimRandom): string | null {
+  /** Picks the ID of a recent write that has a version ID, or the ID that stands for the null version. */
+  #pickVersion(target: ObjectRef, random: SimRandom): string | null {
     if (chance(random, 0.2)) return NULL_TAG;
-    const tags = this.#listAcknowledgedTags(target).filter((tag) => this.#ids.has(tag));
-    return tags.length === 0 ? null : pick(random, tags.slice(-3));
+    const writeIds = this.#listAcknowledgedWriteIds(target).filter((writeId) => this.#versionIds.has(writeId));
+    return writeIds.length === 0 ? null : pick(random, writeIds.slice(-3));
   }
 
-  #listAcknowledgedTags({ bucket }: Key): readonly string[] {
+  #listAcknowledgedWriteIds({ bucket }: ObjectRef): readonly string[] {
     return this.#history.flatMap((entry) =>
       entry?.key === bucket && (entry.op.kind === 'put' || entry.op.kind === 'delete') && entry.result?.kind === 'done'
         ? [entry.op.tag]
@@ -439,13 +440,13 @@ export class S3Workload {
     );
   }
 
-  #getVersionId(tag: string | null): string | null {
-    if (tag === NULL_TAG) return NULL_VERSION;
-    return tag === null ? null : (this.#ids.get(tag) ?? null);
+  #getVersionId(writeId: string | null): string | null {
+    if (writeId === NULL_TAG) return NULL_VERSION;
+    return writeId === null ? null : (this.#versionIds.get(writeId) ?? null);
   }
 
-  #newTag(): string {
-    return `t${++this.#tags}`;
+  #newWriteId(): string {
+    return `t${++this.#writeCount}`;
   }
 
   async #attemptAfterDelay<T>(random: SimRandom, run: (store: ObjectModel) => Promise<T>): Promise<Attempt<T>> {
@@ -482,7 +483,7 @@ export class S3Workload {
     throw new Error(`retries exhausted: ${last}`);
   }
 
-  #invoke(client: string, { bucket }: Key, op: S3Op): number {
+  #invoke(client: string, { bucket }: ObjectRef, op: S3Op): number {
     this.#deps.note(client, `${bucket}: ${JSON.stringify(op)}`);
     return (
       this.#history.push({ client, key: bucket, op, invokeAt: this.#logicalTime++, returnAt: null, result: null }) - 1
@@ -497,7 +498,7 @@ export class S3Workload {
   }
 
   /** Removes an operation that definitely had no effect and observed nothing. */
-  #drop(entryId: number): void {
+  #dropFromHistory(entryId: number): void {
     this.#history[entryId] = null;
   }
 
@@ -518,34 +519,34 @@ const REJECTION_CODES: ReadonlySet<string> = new Set([
 
 /**
  * Retries are unsafe in the recreated bucket: the first attempt may find the bucket deleted and roll back the object,
- * while the second finds a new bucket of the same name. Nothing prevents this.
+ * while the second attempt finds a new bucket of the same name. The store does not guard against this race.
  */
-function canRetry({ bucket }: Key): boolean {
+function canRetry({ bucket }: ObjectRef): boolean {
   return bucket !== RECREATED_BUCKET;
 }
 
-function authorize({ bucket, key }: Key): Authorization {
+function authorize({ bucket, key }: ObjectRef): Authorization {
   const request = { principal: adminUser(USER), action: 's3:PutObject', bucket, key, settings: null } as const;
   const decision = decide({ ...request, conditionValues: () => [] });
   if (decision.kind !== 'granted') throw new Error('the bucket owner must be authorized');
   return decision.authorization;
 }
 
-function getTag({ meta }: LiveRecord): string {
-  return meta.find(([name]) => name === TAG)?.[1] ?? 'untagged';
+function getWriteId({ meta }: LiveRecord): string {
+  return meta.find(([name]) => name === WRITE_ID_METADATA_KEY)?.[1] ?? 'untagged';
 }
 
-function getLabel(record: LiveRecord): string | null {
+function getObjectTag(record: LiveRecord): string | null {
   return getTags(record)[0]?.[1] ?? null;
 }
 
 function toWriteCondition(condition: S3Condition): WriteCondition {
   if (condition.kind !== 'if-match') return condition;
-  const { tag } = condition;
+  const { tag: writeId } = condition;
   return {
     kind: 'judged',
-    id: tag,
-    holds: (current) => current?.kind === 'object' && !isDeleteMarker(current) && getTag(current) === tag,
+    id: writeId,
+    holds: (current) => current?.kind === 'object' && !isDeleteMarker(current) && getWriteId(current) === writeId,
   };
 }
 

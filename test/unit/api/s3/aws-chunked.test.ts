@@ -3,7 +3,7 @@ import { parseSignature, type ChunkChain } from '../../../../src/api/http/signat
 import { AwsChunkedDecoder } from '../../../../src/api/s3/aws-chunked.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-const ID = 'AKIAIOSFODNN7EXAMPLE';
+const ACCESS_KEY_ID = 'AKIAIOSFODNN7EXAMPLE';
 const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
 
 /** Verifies the seed signature of an AWS example request and returns its signature chain. */
@@ -16,7 +16,7 @@ function createChain(signature: string, extraHeaders: Readonly<Record<string, st
     'x-amz-storage-class': 'REDUCED_REDUNDANCY',
     ...extraHeaders,
   };
-  const scope = `${ID}/20130524/us-east-1/s3/aws4_request`;
+  const scope = `${ACCESS_KEY_ID}/20130524/us-east-1/s3/aws4_request`;
   const names = Object.keys(headers).sort().join(';');
   const authorization = `AWS4-HMAC-SHA256 Credential=${scope},SignedHeaders=${names},Signature=${signature}`;
   const path = '/examplebucket/chunkObject.txt';
@@ -26,32 +26,32 @@ function createChain(signature: string, extraHeaders: Readonly<Record<string, st
   return payload.chain;
 }
 
-const signedChunk = (size: number, signature: string): string =>
+const formatSignedChunk = (size: number, signature: string): string =>
   `${size.toString(16)};chunk-signature=${signature}\r\n${'a'.repeat(size)}${size === 0 ? '' : '\r\n'}`;
 
-/** Source: [S3] "Transferring Payload in Multiple Chunks", and the same "with trailing headers". */
-const SIGNED = {
+/** Source: [S3] "Transferring Payload in Multiple Chunks", with and without trailing headers. */
+const SIGNED_EXAMPLE = {
   chain: () =>
     createChain('4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0a9', {
       'content-length': '66824',
       'x-amz-content-sha256': 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD',
     }),
   text:
-    signedChunk(65_536, 'ad80c730a21e5b8d04586a2213dd63b9a0e99e0e2307b0ade35a65485a288648') +
-    signedChunk(1024, '0055627c9e194cb4542bae2aa5492e3c1575bbb81b612b7d234b86a503ef5497') +
-    signedChunk(0, 'b6c6ea8a5354eaf15b3cb7646744f4275b71ea724fed81ceb9323e279d449df9') +
+    formatSignedChunk(65_536, 'ad80c730a21e5b8d04586a2213dd63b9a0e99e0e2307b0ade35a65485a288648') +
+    formatSignedChunk(1024, '0055627c9e194cb4542bae2aa5492e3c1575bbb81b612b7d234b86a503ef5497') +
+    formatSignedChunk(0, 'b6c6ea8a5354eaf15b3cb7646744f4275b71ea724fed81ceb9323e279d449df9') +
     '\r\n',
 };
-const WITH_TRAILER = {
+const TRAILER_EXAMPLE = {
   chain: () =>
     createChain('106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e', {
       'x-amz-content-sha256': 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER',
       'x-amz-trailer': 'x-amz-checksum-crc32c',
     }),
   text:
-    signedChunk(65_536, 'b474d8862b1487a5145d686f57f013e54db672cee1c953b3010fb58501ef5aa2') +
-    signedChunk(1024, '1c1344b170168f8e65b41376b44b20fe354e373826ccbbe2c1d40a8cae51e5c7') +
-    signedChunk(0, '2ca2aba2005185cf7159c6277faf83795951dd77a3a99e6e65d5c9f85863f992') +
+    formatSignedChunk(65_536, 'b474d8862b1487a5145d686f57f013e54db672cee1c953b3010fb58501ef5aa2') +
+    formatSignedChunk(1024, '1c1344b170168f8e65b41376b44b20fe354e373826ccbbe2c1d40a8cae51e5c7') +
+    formatSignedChunk(0, '2ca2aba2005185cf7159c6277faf83795951dd77a3a99e6e65d5c9f85863f992') +
     'x-amz-checksum-crc32c:sOO8/Q==\r\n' +
     'x-amz-trailer-signature:d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435\r\n\r\n',
 };
@@ -67,7 +67,7 @@ function decode(
   const chunks = ends.flatMap((end, i) => decoder.push(bytes.subarray(ends[i - 1] ?? 0, end)));
   return Object.assign(decoder, { text: Buffer.concat(chunks).toString('latin1') });
 }
-const decodeStatus = (text: string, chain: ChunkChain | null): string => {
+const getDecodeStatus = (text: string, chain: ChunkChain | null): string => {
   try {
     return decode(text, chain).isComplete ? 'complete' : 'incomplete';
   } catch (error) {
@@ -77,11 +77,11 @@ const decodeStatus = (text: string, chain: ChunkChain | null): string => {
 
 describe('signed chunks', () => {
   test.each([
-    ['the AWS example body', SIGNED, []],
-    ['the AWS example body with a trailer', WITH_TRAILER, [['x-amz-checksum-crc32c', 'sOO8/Q==']]],
+    ['the AWS example body', SIGNED_EXAMPLE, []],
+    ['the AWS example body with a trailer', TRAILER_EXAMPLE, [['x-amz-checksum-crc32c', 'sOO8/Q==']]],
     [
       'a trailer that ends in LF CRLF, as sent by minio-go',
-      { ...WITH_TRAILER, text: WITH_TRAILER.text.replace('Q==\r\n', 'Q==\n\r\n') },
+      { ...TRAILER_EXAMPLE, text: TRAILER_EXAMPLE.text.replace('Q==\r\n', 'Q==\n\r\n') },
       [['x-amz-checksum-crc32c', 'sOO8/Q==']],
     ],
   ])('accepts %s', (_name, { chain, text }, trailers) => {
@@ -91,7 +91,7 @@ describe('signed chunks', () => {
     expect([...result.trailers]).toEqual(trailers);
   });
 
-  const { text } = WITH_TRAILER;
+  const { text } = TRAILER_EXAMPLE;
   test.each([
     ['a modified byte', text.replace('aaa\r\n', 'aab\r\n')],
     ['a chunk without a signature', text.replace(/;chunk-signature=b474\w+/, '')],
@@ -101,7 +101,7 @@ describe('signed chunks', () => {
     ['a trailer without a signature', text.replace(/x-amz-trailer-signature.*\r\n/, '')],
   ])('rejects %s', (_name, tampered) => {
     expect(tampered).not.toBe(text);
-    expect(decodeStatus(tampered, WITH_TRAILER.chain())).toBe('SignatureDoesNotMatch');
+    expect(getDecodeStatus(tampered, TRAILER_EXAMPLE.chain())).toBe('SignatureDoesNotMatch');
   });
 });
 
@@ -113,8 +113,8 @@ describe('unsigned chunks', () => {
     const splits = fc.array(fc.nat(2000), { maxLength: 20 });
     const chunks = fc.array(fc.string({ minLength: 1, maxLength: 200 }), { maxLength: 5 });
     fc.assert(
-      fc.property(chunks, splits, (texts, at) => {
-        const result = decode(`${encode(texts)}X-Amz-Checksum-Crc32: AAAA \r\n\r\n`, null, at);
+      fc.property(chunks, splits, (texts, splitOffsets) => {
+        const result = decode(`${encode(texts)}X-Amz-Checksum-Crc32: AAAA \r\n\r\n`, null, splitOffsets);
         expect(result.text).toBe(texts.join(''));
         expect(result.isComplete).toBe(true);
         expect([...result.trailers]).toEqual([['x-amz-checksum-crc32', 'AAAA']]);
@@ -134,9 +134,9 @@ describe('unsigned chunks', () => {
 
   test('reports every truncated body as incomplete', () => {
     const text = `${encode(['abc', 'def'])}\r\n`;
-    expect(decodeStatus(text, null)).toBe('complete');
+    expect(getDecodeStatus(text, null)).toBe('complete');
     for (let length = 0; length < text.length; length++)
-      expect(decodeStatus(text.slice(0, length), null)).toBe('incomplete');
+      expect(getDecodeStatus(text.slice(0, length), null)).toBe('incomplete');
   });
 
   test.each([
@@ -153,6 +153,6 @@ describe('unsigned chunks', () => {
     ['too many blank lines', `0${'\r\n'.repeat(100)}`],
     ['data after the final chunk', '0\r\n\r\nx'],
   ])('rejects %s', (_name, text) => {
-    expect(decodeStatus(text, null)).toBe('IncompleteBody');
+    expect(getDecodeStatus(text, null)).toBe('IncompleteBody');
   });
 });

@@ -19,7 +19,7 @@ test('a node monitors its next three successors, wrapping around the ring', () =
   expect(listMonitored('m', [])).toBe('nab');
 });
 
-test('unreachable successors are monitored but do not count toward the three', () => {
+test('unreachable successors are monitored in addition to three reachable successors', () => {
   expect(listMonitored('b', ['c', 'e'])).toBe('cdefg');
 });
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { getPrefixUpperBound, compareNames } from '../../../../src/common/domain/name-order.ts';
 
-const name = fc.oneof(
+const keyArbitrary = fc.oneof(
   fc.string({ unit: 'binary', maxLength: 6 }),
   fc
     .array(
@@ -16,8 +16,8 @@ describe('object key order', () => {
   test('matches UTF-8 byte order', () => {
     fc.assert(
       fc.property(
-        name,
-        name,
+        keyArbitrary,
+        keyArbitrary,
         (a, b) => Math.sign(compareNames(a, b)) === Buffer.compare(Buffer.from(a), Buffer.from(b)),
       ),
     );
@@ -30,12 +30,18 @@ describe('object key order', () => {
 
   test('the upper bound of a prefix is the smallest string above every key with that prefix', () => {
     fc.assert(
-      fc.property(name, name, name, (prefix, rest, other) => {
-        const next = getPrefixUpperBound(prefix);
-        if (next === null) return /^\u{10ffff}*$/u.test(prefix);
-        const isBelow = compareNames(prefix + rest, next) < 0;
-        const isTight = compareNames(other, prefix) < 0 || other.startsWith(prefix) || compareNames(other, next) >= 0;
-        return isBelow && isTight && next.isWellFormed() && Buffer.byteLength(next) <= Buffer.byteLength(prefix) + 1;
+      fc.property(keyArbitrary, keyArbitrary, keyArbitrary, (prefix, rest, other) => {
+        const upperBound = getPrefixUpperBound(prefix);
+        if (upperBound === null) return /^\u{10ffff}*$/u.test(prefix);
+        const isBelow = compareNames(prefix + rest, upperBound) < 0;
+        const isTight =
+          compareNames(other, prefix) < 0 || other.startsWith(prefix) || compareNames(other, upperBound) >= 0;
+        return (
+          isBelow &&
+          isTight &&
+          upperBound.isWellFormed() &&
+          Buffer.byteLength(upperBound) <= Buffer.byteLength(prefix) + 1
+        );
       }),
     );
   });

@@ -29,7 +29,7 @@ new PerformanceObserver((list) => {
 
 const liveItems = Array.from({ length: LIVE_ITEMS }, (_, i) => createItem(i));
 for (const item of liveItems) add(item);
-// Allocate garbage first to promote the collection to the old generation, as happens during node startup.
+// Allocate garbage first, so that V8 promotes the map and the set to the old generation, as during node startup.
 let sum = 0;
 for (let i = 0; i < TOTAL_ITEMS / 4; i++) sum += createItem(i).bytes.length;
 

@@ -5,7 +5,7 @@ import { getU64, setHex, setU64 } from '../../../../src/common/encoding/bytes.ts
 import { internNodeId } from '../../../../src/common/encoding/node-id-cache.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-test('encodes every safe integer as Buffer does', () => {
+test('encodes every safe integer like Buffer.writeBigUInt64BE', () => {
   fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       const bytes = Buffer.alloc(9);

@@ -10,7 +10,9 @@ import { getBodyId, generateBytes, KEY, createLargeBodyRing, putBytes, until } f
 
 const BYTES = generateBytes(330);
 
-/** Creates key repair on node c. Sync requests call the sources directly; all others use the simulated network. */
+/**
+ * Creates a KeyRepair on the third node. Its sync requests bypass the simulated network and call SyncSource directly.
+ */
 function createKeyRepair(cluster: ReplicaRing): KeyRepair {
   const node = cluster.node(2);
   const sources = new Map(
@@ -112,7 +114,7 @@ describe('key repair', () => {
     expect(cluster.node(2).store.head(KEY)?.kind).toBe('object');
   });
 
-  test('uses a write-back if a promise blocks the copy', async () => {
+  test('re-proposes the value (write-back) if a higher Paxos promise prevents copying the record', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
     const accepted = cluster.node(0).store.head(KEY)?.accepted;

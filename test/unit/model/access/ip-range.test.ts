@@ -17,7 +17,7 @@ test.each([
   ['::1', '::/0', true],
   ['10.1.2.3', '::/0', false],
   ['::1', '0.0.0.0/0', false],
-  // Spellings that node:net rejects.
+  // Leading zeros, which node:net rejects.
   ['10.1.2.3', '010.001.0.0/16', true],
   ['1:2:3:4:5:6:7:8', '00001::2:3:4:5:6:7:8', true],
 ])('%s in %s: %s', (address, range, expected) => {

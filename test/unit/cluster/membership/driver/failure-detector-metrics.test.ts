@@ -7,7 +7,7 @@ import {
   type FailureDetectorSnapshot,
 } from '../../../../../src/cluster/membership/driver/failure-detector-metrics.ts';
 
-const peer = (
+const buildPeer = (
   nodeId: string,
   level: number,
   lastContactAt: number | null,
@@ -16,23 +16,23 @@ const peer = (
   level,
   lastContactAt: lastContactAt as MonotonicMs | null,
 });
-const view = (...suspicions: FailureDetectorSnapshot['suspicions']): FailureDetectorSnapshot => ({
+const buildSnapshot = (...suspicions: FailureDetectorSnapshot['suspicions']): FailureDetectorSnapshot => ({
   awareness: 2,
   gossipQueueLength: 5,
   suspicions,
   toWallTime: (at) => 1_000_000 + at,
 });
 
-/** Scrapes the metrics once per view and returns the samples of each scrape. */
+/** Scrapes the metrics once per snapshot and returns the samples of each scrape. */
 async function scrape(
   isPerPeer: boolean,
-  views: readonly (FailureDetectorSnapshot | null)[],
+  snapshots: readonly (FailureDetectorSnapshot | null)[],
 ): Promise<readonly Readonly<Record<string, string>>[]> {
-  let currentView: FailureDetectorSnapshot | null = null;
+  let currentSnapshot: FailureDetectorSnapshot | null = null;
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  registerFailureDetectorMetrics(meter, { isPerPeer }, () => currentView);
+  registerFailureDetectorMetrics(meter, { isPerPeer }, () => currentSnapshot);
   const scrapes: Readonly<Record<string, string>>[] = [];
-  for (currentView of views)
+  for (currentSnapshot of snapshots)
     scrapes.push(
       Object.fromEntries(
         [...(await meter.text()).matchAll(/^(dht_\S+) (\S+)$/gm)].map(([, name, value]) => [name ?? '', value ?? '']),
@@ -41,7 +41,7 @@ async function scrape(
   return scrapes;
 }
 
-const peers = (values: Readonly<Record<string, string>> | undefined): Readonly<Record<string, string>> =>
+const selectPeerMetrics = (values: Readonly<Record<string, string>> | undefined): Readonly<Record<string, string>> =>
   Object.fromEntries(Object.entries(values ?? {}).filter(([name]) => name.startsWith('dht_peer_')));
 
 test('exports every counter and histogram as 0 from startup', async () => {
@@ -55,30 +55,30 @@ test('exports every counter and histogram as 0 from startup', async () => {
     expect(values).toHaveProperty([`dht_failure_detector_${name}`], '0');
 });
 
-test('gauges reflect the current view', async () => {
-  const [values] = await scrape(false, [view()]);
+test('gauges reflect the current failure detector snapshot', async () => {
+  const [values] = await scrape(false, [buildSnapshot()]);
   expect(values).toMatchObject({ dht_failure_detector_local_health_score: '2', dht_gossip_queue_messages: '5' });
 });
 
 test('omits per-peer metrics unless enabled', async () => {
-  const [values] = await scrape(false, [view(peer('n1', 1, 500))]);
-  expect(peers(values)).toEqual({});
+  const [values] = await scrape(false, [buildSnapshot(buildPeer('n1', 1, 500))]);
+  expect(selectPeerMetrics(values)).toEqual({});
 });
 
-test("exports a peer's last contact time once known and drops its series when it leaves", async () => {
-  const [before, both, after] = await scrape(true, [
-    view(peer('n1', 0, null)),
-    view(peer('n1', 0.5, 500), peer('n2', 2, 250)),
-    view(peer('n2', 2, 250)),
+test("exports a peer's last contact time once known, and drops the series when the peer leaves", async () => {
+  const [beforeContact, withTwoPeers, afterLeave] = await scrape(true, [
+    buildSnapshot(buildPeer('n1', 0, null)),
+    buildSnapshot(buildPeer('n1', 0.5, 500), buildPeer('n2', 2, 250)),
+    buildSnapshot(buildPeer('n2', 2, 250)),
   ]);
-  expect(peers(before)).toEqual({ 'dht_peer_suspicion_level{peer="n1"}': '0' });
-  expect(peers(both)).toEqual({
+  expect(selectPeerMetrics(beforeContact)).toEqual({ 'dht_peer_suspicion_level{peer="n1"}': '0' });
+  expect(selectPeerMetrics(withTwoPeers)).toEqual({
     'dht_peer_suspicion_level{peer="n1"}': '0.5',
     'dht_peer_last_contact_timestamp_seconds{peer="n1"}': '1000.5',
     'dht_peer_suspicion_level{peer="n2"}': '2',
     'dht_peer_last_contact_timestamp_seconds{peer="n2"}': '1000.25',
   });
-  expect(peers(after)).toEqual({
+  expect(selectPeerMetrics(afterLeave)).toEqual({
     'dht_peer_suspicion_level{peer="n2"}': '2',
     'dht_peer_last_contact_timestamp_seconds{peer="n2"}': '1000.25',
   });
