@@ -14,9 +14,9 @@ export function buildOverviewDashboard(): Dashboard {
   });
 }
 
-const FAILED = 'code=~"5.."';
+const SERVER_ERROR_FILTER = 'code=~"5.."';
 const countFailures = (window: string): string =>
-  `sum(increase(${selector('dht_gateway_requests_total', FAILED)}[${window}]))`;
+  `sum(increase(${selector('dht_gateway_requests_total', SERVER_ERROR_FILTER)}[${window}]))`;
 const countRequests = (window: string): string => `sum(increase(${selector('dht_gateway_requests_total')}[${window}]))`;
 
 function buildHealthRow(): Row {
@@ -40,8 +40,8 @@ function buildHealthRow(): Row {
         title: 'Nodes up',
         unit: 'short',
         description:
-          'Nodes that Prometheus can scrape, and cluster members. If fewer are up, check for a missing pod or a ' +
-          'blocked admin port.',
+          'Number of nodes that Prometheus can scrape (up) and number of cluster members. If fewer nodes are ' +
+          'up, check for a missing pod or a blocked admin port.',
         queries: [
           query(nodesUp(), 'up'),
           query(`max by (job) (sum by (job, instance) (${selector('dht_ring_members')}))`, 'members'),
@@ -79,8 +79,9 @@ function buildHealthRow(): Row {
         unit: 'short',
         steps: EXPECT_ONE,
         description:
-          'Distinct layout epochs across nodes, normally 1. More is expected for a few seconds during a layout ' +
-          'change. If it persists, check connection failures in dht / Ring.',
+          'Number of distinct layout epochs (versions of the data placement) across nodes, normally 1. A higher ' +
+          'value is expected for a few seconds during a layout change. If it persists, check connection ' +
+          'failures in dht / Ring.',
         queries: [query(`count by (job) (count_values by (job) ("epoch", ${selector('dht_ring_epoch')}))`, '{{job}}')],
       }),
       stat({
@@ -229,7 +230,7 @@ function buildRequestsRow(): Row {
           'unavailable ranges, nodes down and rejected requests.',
         queries: [
           query(
-            `sum by (job) (${rate('dht_gateway_requests_total', FAILED)}) / (sum by (job) ` +
+            `sum by (job) (${rate('dht_gateway_requests_total', SERVER_ERROR_FILTER)}) / (sum by (job) ` +
               `(${rate('dht_gateway_requests_total')}) > 0)`,
             '{{job}}',
           ),

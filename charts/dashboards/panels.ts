@@ -84,9 +84,9 @@ const STAT_HEIGHT = 4;
 const GRAPH_WIDTH = 8;
 const GRAPH_HEIGHT = 8;
 
-/** Legends that end in a status label, whose values get the fixed colors below. */
+/** Matches legends that end in a status label. Series with such a legend get the fixed colors below. */
 const STATUS_LEGEND = /\{\{(class|result|state|status)\}\}$/;
-const COLORS: readonly (readonly [seriesPattern: string, color: Color])[] = [
+const STATUS_COLORS: readonly (readonly [seriesPattern: string, color: Color])[] = [
   ['/\\b(2xx|ok|alive|healthy)$/', 'green'],
   ['/\\b(4xx|suspect|degraded)$/', 'yellow'],
   ['/\\b(5xx|error|failed|down|unavailable|corrupt)$/', 'red'],
@@ -141,10 +141,11 @@ function applyCommonOptions<T extends CommonPanel>(
   return panel;
 }
 
-const thresholds = (steps: readonly Step[]): ThresholdsConfigBuilder =>
+const buildThresholds = (steps: readonly Step[]): ThresholdsConfigBuilder =>
   new ThresholdsConfigBuilder().mode(ThresholdsMode.Absolute).steps(steps.map(([value, color]) => ({ value, color })));
 
-const lastValue = (): ReduceDataOptionsBuilder => new ReduceDataOptionsBuilder().calcs(['lastNotNull']).values(false);
+const buildLastValueReducer = (): ReduceDataOptionsBuilder =>
+  new ReduceDataOptionsBuilder().calcs(['lastNotNull']).values(false);
 
 export interface StatSpec extends PanelSpec {
   readonly steps?: readonly Step[];
@@ -155,11 +156,11 @@ export interface StatSpec extends PanelSpec {
 /** Builds a stat panel whose background color reflects the thresholds. */
 export function stat(spec: StatSpec): PanelBuilder {
   const panel = applyCommonOptions(new Stat(), spec, STAT_WIDTH, STAT_HEIGHT)
-    .reduceOptions(lastValue())
+    .reduceOptions(buildLastValueReducer())
     .graphMode(BigValueGraphMode.None)
     .colorMode(spec.steps === undefined ? BigValueColorMode.None : BigValueColorMode.Background)
     .noValue('no data')
-    .thresholds(thresholds(spec.steps ?? [[null, 'text']]));
+    .thresholds(buildThresholds(spec.steps ?? [[null, 'text']]));
   return spec.valueLabels === undefined
     ? panel
     : panel.mappings([toValueMapping(Object.entries(spec.valueLabels).map(([value, word]) => ({ value, word })))]);
@@ -189,14 +190,14 @@ export function timeSeries(spec: TimeSeriesSpec): PanelBuilder {
     .showPoints(VisibilityMode.Never)
     .axisSoftMin(0);
   if (spec.queries.some(({ legend }) => STATUS_LEGEND.test(legend)))
-    for (const [pattern, color] of COLORS)
+    for (const [pattern, color] of STATUS_COLORS)
       panel.overrideByRegexp(pattern, [{ id: 'color', value: { mode: 'fixed', fixedColor: color } }]);
   if (spec.softMax !== undefined) panel.axisSoftMax(spec.softMax);
   if (spec.isStacked === true) panel.stacking(new StackingConfigBuilder().mode(StackingMode.Normal).group('A'));
   if (spec.limit !== undefined) {
     panel
       .thresholds(
-        thresholds([
+        buildThresholds([
           [null, 'green'],
           [spec.limit, 'red'],
         ]),
@@ -224,7 +225,7 @@ export function stateTimeline(spec: StateTimelineSpec): PanelBuilder {
     .showValue(VisibilityMode.Never)
     .mergeValues(true)
     .fillOpacity(80)
-    .thresholds(thresholds([[null, 'text']]))
+    .thresholds(buildThresholds([[null, 'text']]))
     .mappings([toValueMapping(spec.states.map(([word, color], i) => ({ value: String(i + 1), word, color })))]);
 }
 
@@ -252,11 +253,11 @@ export interface BarGaugeSpec extends PanelSpec {
 /** Builds a bar gauge of the latest value per node. */
 export function barGauge(spec: BarGaugeSpec): PanelBuilder {
   const panel = applyCommonOptions(new BarGauge(), spec, GRAPH_WIDTH, GRAPH_HEIGHT)
-    .reduceOptions(lastValue())
+    .reduceOptions(buildLastValueReducer())
     .orientation(VizOrientation.Horizontal)
     .displayMode(BarGaugeDisplayMode.Basic)
     .valueMode(BarGaugeValueMode.Text)
-    .thresholds(thresholds(spec.steps ?? [[null, 'blue']]));
+    .thresholds(buildThresholds(spec.steps ?? [[null, 'blue']]));
   if (spec.min !== undefined) panel.min(spec.min);
   if (spec.max !== undefined) panel.max(spec.max);
   return panel;

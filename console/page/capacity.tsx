@@ -6,11 +6,11 @@ import { fetchJson } from './api.ts';
 import { formatBytes, formatCount, formatDate, formatDuration } from './formats.ts';
 import { ErrorMessage, useRequest } from './widgets.tsx';
 
-/** Nodes sample their usage every five minutes. */
+/** Nodes sample their usage only every five minutes, so faster polling would gain nothing. */
 const POLL_INTERVAL_MS = 60_000;
 const DAY_MS = 24 * 3600_000;
 const YEAR_SECONDS = 365 * 24 * 3600;
-const RANGES = { '1 day': DAY_MS, '30 days': 30 * DAY_MS, '1 year': 365 * DAY_MS } as const;
+const TIME_RANGES = { '1 day': DAY_MS, '30 days': 30 * DAY_MS, '1 year': 365 * DAY_MS } as const;
 
 export function Capacity(): JSX.Element {
   const { value, error, reload } = useRequest(() => fetchJson<CapacityView>('/admin/v1/ring/capacity'), []);
@@ -64,10 +64,10 @@ const HEIGHT = 80;
 
 /** Chart of stored bytes over time, including replicas. */
 function History({ points }: { readonly points: CapacityView['history'] }): JSX.Element | null {
-  const [range, setRange] = useState<keyof typeof RANGES>('1 day');
+  const [range, setRange] = useState<keyof typeof TIME_RANGES>('1 day');
   const last = points.at(-1);
   if (last === undefined) return null;
-  const startMs = last.atMs - RANGES[range];
+  const startMs = last.atMs - TIME_RANGES[range];
   const visiblePoints = points.filter(({ atMs }) => atMs >= startMs);
   const first = visiblePoints[0] ?? last;
   const maxBytes = Math.max(1, ...visiblePoints.map(({ bodyBytes }) => bodyBytes));
@@ -88,9 +88,9 @@ function History({ points }: { readonly points: CapacityView['history'] }): JSX.
         <select
           aria-label="Time range"
           value={range}
-          onChange={(event) => setRange(event.currentTarget.value as keyof typeof RANGES)}
+          onChange={(event) => setRange(event.currentTarget.value as keyof typeof TIME_RANGES)}
         >
-          {Object.keys(RANGES).map((name) => (
+          {Object.keys(TIME_RANGES).map((name) => (
             <option key={name}>{name}</option>
           ))}
         </select>

@@ -143,7 +143,7 @@ export class HttpFixture {
       findUser: (name: string) => identities.findUser(name),
       accessKey: (id: string) => identities.findKey(id),
     };
-    const access = new Authenticator(log, {
+    const authenticator = new Authenticator(log, {
       hosts: { own: ['Node-0.Peers.example.'], allowed: allowedHosts },
       isOpen: () => tokens === null,
       gatewayTokens: () => fixture.tokens,
@@ -159,7 +159,7 @@ export class HttpFixture {
         for (const server of servers) server.assignToUser(socket, user);
       },
     });
-    const deps = { node, clock, log, requestIds, access };
+    const deps = { node, clock, log, requestIds, access: authenticator };
     const gateway = createGatewayApp(
       {
         ...deps,
@@ -188,7 +188,17 @@ export class HttpFixture {
     );
     servers.push(await HttpServer.start(fixture.#withOpenApiCheck('admin', admin), { ...serverOptions, tls: null }));
     const consoleApp = createConsoleApp(
-      { clock, log, requestIds, access, gateway, admin, signInLinks, documents, random: new NodeRandom() },
+      {
+        clock,
+        log,
+        requestIds,
+        access: authenticator,
+        gateway,
+        admin,
+        signInLinks,
+        documents,
+        random: new NodeRandom(),
+      },
       {
         page: '<style>a {}</style><script>1</script>',
         publicUrl: null,
@@ -268,9 +278,7 @@ export class HttpFixture {
     return fetch(`http://127.0.0.1:${this.adminPort}${path}`, init);
   }
 
-  /**
-   * Sends raw bytes and returns everything received until the server closes. Half-closes the socket if `end` is set.
-   */
+  /** Sends raw bytes and returns everything received until the server disconnects. `end` half-closes the socket. */
   sendRaw(
     bytes: string | Buffer,
     { end = false, port = this.port }: { end?: boolean; port?: number } = {},

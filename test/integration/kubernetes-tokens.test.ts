@@ -48,7 +48,7 @@ async function getStatusWithToken(token: string | null): Promise<number> {
 test(
   'the first pod generates a token, requires it, and then reloads tokens from the mounted Secret',
   async () => {
-    // An empty entry triggers generation of a new token.
+    // An empty tokens file makes the node generate a new token.
     writeFileSync(tokensFile(), '');
     await start('--kubernetes-tokens', '--gateway-tokens-file', tokensFile());
     const [name, token = ''] = readSecretEntry('tokens').split(':');

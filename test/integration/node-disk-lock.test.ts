@@ -53,7 +53,7 @@ test('locks a directory whose path exceeds the socket path limit', async () => {
   await (await disk.lock(directory)).release();
 });
 
-/** Like exFAT, sysfs does not support sockets. Only root gets past the permission check to see that error. */
+/** The next tests use sysfs, which lacks sockets and fsync. They need root, or a permission error would come first. */
 const isRootOnLinux = process.platform === 'linux' && process.getuid?.() === 0;
 
 (isRootOnLinux ? test : test.skip)('rejects a volume without Unix sockets', async () => {

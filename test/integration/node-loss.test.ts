@@ -56,14 +56,14 @@ describe('permanent node loss', () => {
     async (count) => {
       const nodes = await startCluster(count);
       const survivor = nodes.at(-1) as RealNode;
-      const lost = nodes.slice(0, -1);
+      const lostNodes = nodes.slice(0, -1);
       await putObjects(nodes[0] as RealNode);
       const rejection = await runCli(survivor, 'recover', '--accept-data-loss');
       expect(rejection.exitCode).toBe(3);
       expect(rejection.text).toContain('nothing to recover');
-      for (const node of lost) await destroyNode(node);
+      for (const node of lostNodes) await destroyNode(node);
       await until(
-        async () => (await Promise.all(lost.map((node) => isDown(survivor, node)))).every(Boolean),
+        async () => (await Promise.all(lostNodes.map((node) => isDown(survivor, node)))).every(Boolean),
         30_000,
         'the lost nodes are marked down',
       );
@@ -71,7 +71,7 @@ describe('permanent node loss', () => {
       const dryRun = await runCli(survivor, 'recover');
       expect(dryRun.exitCode).toBe(3);
       expect(dryRun.text).toContain(
-        `Members to remove permanently: ${lost
+        `Members to remove permanently: ${lostNodes
           .map((node) => node.name)
           .sort()
           .join(', ')}.`,
@@ -95,12 +95,12 @@ describe('permanent node loss', () => {
   );
 
   test(
-    'one of four nodes is removed automatically after a warning, and its data is re-replicated',
+    'when one of four nodes is lost, the cluster warns, removes the node and re-replicates its data',
     async () => {
       const nodes = await startCluster(4, ['--out-after', '4']);
-      const [first, lost] = [nodes[0] as RealNode, nodes[3] as RealNode];
+      const [first, lostNode] = [nodes[0] as RealNode, nodes[3] as RealNode];
       await putObjects(first);
-      await destroyNode(lost);
+      await destroyNode(lostNode);
       await until(
         // `trouble` is the API's field name for the description of a down member.
         async () =>

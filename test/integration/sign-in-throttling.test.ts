@@ -52,7 +52,7 @@ test('failed authentication is throttled by forwarded client address for every m
   expect(metrics.text).toMatch(/^dht_gateway_sign_in_failures_total\{.*mechanism="console".*\} 10$/m);
 }, 60_000);
 
-test('policies and Location honor X-Forwarded-*, and the admin port rejects virtual-hosted URLs', async () => {
+test('policies and the Location header honor X-Forwarded-*; the admin port rejects virtual-hosted URLs', async () => {
   const { ports, send } = await startSecuredNode(['--trusted-proxies', '127.0.0.1', '--s3-domain', 's3.test']);
   const Condition = { IpAddress: { 'aws:SourceIp': '192.0.2.0/24' }, Bool: { 'aws:SecureTransport': 'true' } };
   const Statement = [

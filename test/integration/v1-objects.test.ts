@@ -169,7 +169,7 @@ describe('client disconnect before the response', () => {
     }
   }, 10_000);
 
-  test('a request counts as abandoned only a few seconds after the client half-closes', async () => {
+  test('a request is treated as abandoned 5 s after the client half-closes, and not earlier', async () => {
     const clock = new NodeClock();
     let clockOffsetMs = 0;
     await fixture.stop();
@@ -258,7 +258,7 @@ describe('object key', () => {
     expect(await fixture.sendTarget('http://10.0.0.1/v1/objects/x')).toMatch(/^HTTP\/1\.1 200 /);
   });
 
-  test('each naughty string round-trips or is rejected with a DHT_ERR_NAME code', async () => {
+  test('each entry of the Big List of Naughty Strings round-trips or gets a DHT_ERR_NAME error', async () => {
     let storedCount = 0;
     for (const [index, name] of blns.entries()) {
       const target = encodeURIComponent(name.toWellFormed()).replaceAll('.', '%2e');
@@ -288,7 +288,7 @@ describe('parameters', () => {
     'why?acl',
     'why?consistency=one',
     'why?consistency=linearizable&a',
-  ])('a write rejects unknown parameters, which may be part of a key with an unescaped "?": %s', async (target) => {
+  ])('a write rejects an unknown parameter, in case the key has an unescaped "?": %s', async (target) => {
     await put('why', 'old');
     for (const [method, body] of [
       ['PUT', 'Content-Length: 3\r\n\r\nnew'],
@@ -323,7 +323,7 @@ describe('parameters', () => {
 });
 
 describe('conditional write', () => {
-  test('If-None-Match: * only creates', async () => {
+  test('If-None-Match: * creates an object but never overwrites one', async () => {
     expect((await put('x', '1', { 'if-none-match': '*' })).status).toBe(201);
     expect(await readProblem(await put('x', '2', { 'if-none-match': '*' }))).toMatchObject({
       code: 'DHT_ERR_PRECONDITION_FAILED',
@@ -379,7 +379,7 @@ describe('conditional write', () => {
     ['if-match', '"a" "b"'],
     ['if-none-match', '"abc"'],
     ['if-unmodified-since', 'Tue, 14 Nov 2023 22:13:20 GMT'],
-  ])('rejects %s: %s instead of ignoring it', async (header, value) => {
+  ])('rejects the header %s: %s instead of ignoring it', async (header, value) => {
     expect(await readProblem(await put('x', '1', { [header]: value }))).toMatchObject({
       code: 'DHT_ERR_REQUEST_INVALID',
       outcome: 'not-applied',

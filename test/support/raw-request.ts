@@ -16,7 +16,7 @@ export interface RawRequest {
 export interface RawResponse {
   /** 0 if the server closed the connection without a response. */
   readonly status: number;
-  /** Latin-1. */
+  /** The status line and headers, decoded as Latin-1. */
   readonly head: string;
   readonly text: string;
   /** The S3 or /v1 error code, or null. */
@@ -31,9 +31,7 @@ export function encodeRequest({ method, target, headers, body = '', chunkBytes }
   return Buffer.from(head + (chunkBytes === undefined ? data : `${encodeChunks(data, chunkBytes)}\r\n`), 'latin1');
 }
 
-/**
- * Encodes `data` with HTTP chunked framing, which unsigned aws-chunked shares. Omits the trailers and the final CRLF.
- */
+/** Encodes `data` with chunked framing, for HTTP or unsigned aws-chunked. Omits the trailers and the final CRLF. */
 export function encodeChunks(data: string, chunkBytes: number): string {
   const chunks: string[] = [];
   for (let offset = 0; offset < data.length; offset += chunkBytes) {

@@ -31,8 +31,8 @@ export function signedQuery(
     .map(([name, value]) => `${encodeURIComponent(name)}=${encodeURIComponent(value)}`)
     .toSorted()
     .join('&');
-  const canonical = [method, path, query, `host:${host}\n`, 'host', 'UNSIGNED-PAYLOAD'].join('\n');
-  return `${query}&X-Amz-Signature=${computeSignature(canonical, timestamp, scope, key)}`;
+  const canonicalRequest = [method, path, query, `host:${host}\n`, 'host', 'UNSIGNED-PAYLOAD'].join('\n');
+  return `${query}&X-Amz-Signature=${computeSignature(canonicalRequest, timestamp, scope, key)}`;
 }
 
 /** Returns the headers of a signed request. `query` must be in canonical form and defaults to empty. */
@@ -59,8 +59,8 @@ export function signedHeaders(
   const names = sorted.map(([name]) => name).join(';');
   const lines = sorted.map(([name, value]) => `${name}:${value.replace(/ +/g, ' ')}\n`);
   const { method, path, query = '' } = request;
-  const canonical = [method, path, query, lines.join(''), names, headers['x-amz-content-sha256']].join('\n');
-  const signature = computeSignature(canonical, timestamp, scope, key);
+  const canonicalRequest = [method, path, query, lines.join(''), names, headers['x-amz-content-sha256']].join('\n');
+  const signature = computeSignature(canonicalRequest, timestamp, scope, key);
   return {
     ...headers,
     authorization: `AWS4-HMAC-SHA256 Credential=${id}/${scope},SignedHeaders=${names},Signature=${signature}`,
@@ -77,11 +77,11 @@ function deriveSigningKey(secret: string): {
   return { timestamp, scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secret}`)) };
 }
 
-function computeSignature(canonical: string, timestamp: string, scope: string, key: Buffer): string {
-  const text = ['AWS4-HMAC-SHA256', timestamp, scope, hash('sha256', canonical, 'hex')].join('\n');
-  return hmac(key, text).toString('hex');
+function computeSignature(canonicalRequest: string, timestamp: string, scope: string, key: Buffer): string {
+  const stringToSign = ['AWS4-HMAC-SHA256', timestamp, scope, hash('sha256', canonicalRequest, 'hex')].join('\n');
+  return hmac(key, stringToSign).toString('hex');
 }
 
-function hmac(key: Buffer, text: string): Buffer {
-  return createHmac('sha256', key).update(text).digest();
+function hmac(key: Buffer, stringToSign: string): Buffer {
+  return createHmac('sha256', key).update(stringToSign).digest();
 }

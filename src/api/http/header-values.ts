@@ -5,7 +5,7 @@ import { S3Error } from '../../model/objects/s3-error.ts';
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 export const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
 
-/** Removes surrounding spaces and tabs. String.trim would also remove the byte 0xA0, which ends the UTF-8 of "à". */
+/** Removes surrounding spaces and tabs. String.trim would also remove 0xA0, the last byte of "à" in UTF-8. */
 export function trimHeaderValue(value: string): string {
   const isBlank = (at: number): boolean => value[at] === ' ' || value[at] === '\t';
   let start = 0;
@@ -18,7 +18,7 @@ export function trimHeaderValue(value: string): string {
 /**
  * Converts query parameters or form fields to headers, encoding the values as UTF-8.
  *
- * @throws S3Error InvalidArgument if one could not be sent as a header, since stored metadata is returned that way.
+ * @throws S3Error InvalidArgument if an entry is not a valid header. Stored metadata is later returned in headers.
  */
 export function toHeaders(entries: readonly (readonly [name: string, value: string])[]): IncomingHttpHeaders {
   return Object.fromEntries(
@@ -34,8 +34,8 @@ export function toHeaders(entries: readonly (readonly [name: string, value: stri
 }
 
 /**
- * Returns the headers with repeated ones joined by ",", as both signature versions sign them. node:http joins with
- * ", " or keeps only the first value.
+ * Returns the request headers, joining repeated values with "," as SigV2 and SigV4 require. node:http instead joins
+ * them with ", " or keeps only the first value.
  */
 export function joinRepeatedHeaders({
   headers,

@@ -1,12 +1,18 @@
 /**
- * Bounds the memory of responses that are being built or have not been read yet. A client can hold one on each of its
- * connections, and a listing can reach 6 MB.
+ * Limits the memory used by responses that are being built or that the client has not read yet. Each connection can
+ * have one such response, and a listing response can reach 6 MB.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 
-/** Large enough for one client to fill every request slot (at the default limit) with a fully buffered small object. */
+/**
+ * Large enough for one client to download a fully buffered small object in every concurrent request that the default
+ * limit allows.
+ */
 const MAX_TOTAL_BYTES = 128 * 2 ** 20;
-/** A client may reserve up to this multiple of the memory that would remain free, so it cannot starve other clients. */
+/**
+ * A client's reservations may total at most this factor times the remaining free memory, so one client cannot starve
+ * the others.
+ */
 const SHARE_FACTOR = 3;
 
 /** Shorter responses are not counted. The connection limit bounds their memory. */

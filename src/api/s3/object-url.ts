@@ -6,7 +6,7 @@ import { decodeText, type S3Request } from './s3-request.ts';
 /**
  * Returns the URL of an object, with the scheme, host and addressing style that the client used.
  *
- * @param request - Addresses the object or its bucket.
+ * @param request - A request for the object or for its bucket.
  */
 export function buildObjectUrl(request: S3Request, key: string): string {
   const { req, bucket } = request;

@@ -50,7 +50,7 @@ const LIFECYCLE_RULE = element({
   Expiration: element({ Date: 'token', Days: 'integer', ExpiredObjectDeleteMarker: 'boolean' }),
   NoncurrentVersionExpiration: element({ NoncurrentDays: required('integer'), NewerNoncurrentVersions: 'integer' }),
   AbortIncompleteMultipartUpload: element({ DaysAfterInitiation: required('integer') }),
-  // Parsed, because AWS reports an invalid date before anything else. The handler then rejects the rule.
+  // Transitions are unsupported, but are parsed so that an invalid date is reported first, as on AWS.
   Transition: repeated(element({ Date: 'token', Days: 'integer', StorageClass: 'token' }), 0, 10),
   NoncurrentVersionTransition: 'unsupported',
 });

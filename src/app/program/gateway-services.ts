@@ -95,7 +95,8 @@ export function createGatewayServices(
 }
 
 /**
- * Delegates to the node's key-value store. Until the node has started, every operation fails with DHT_ERR_NOT_READY.
+ * Returns a proxy for the node's key-value store (one register per key). Until the node has started, every operation
+ * fails with DHT_ERR_NOT_READY.
  */
 function createLazyRegisters(node: () => DhtNode | null): ObjectService {
   const notReady: { readonly code: ErrorCode; readonly detail: string } = {

@@ -12,7 +12,7 @@ export interface GracefulShutdownDeps {
   readonly log: Log;
   readonly node: DhtNode;
   readonly gateway: HttpServer;
-  /** Null outside Kubernetes. */
+  /** The Kubernetes StatefulSet that this node runs in, or null outside Kubernetes. */
   readonly installation: Installation | null;
 }
 
@@ -34,7 +34,9 @@ export class GracefulShutdown {
     const drainDelay = new Promise<void>((resolve) => {
       clock.after(this.#settings.drainDelay * 1000, resolve);
     });
-    void Promise.all([this.#decide(), drainDelay]).then(([decision]) => this.#execute(decision));
+    void Promise.all([this.#chooseShutdownAction(), drainDelay]).then(([decision]) =>
+      this.#executeShutdownAction(decision),
+    );
   }
 
   /** Closes the gateway before stopping the node, because in-flight requests need the node. Idempotent. */
@@ -43,7 +45,7 @@ export class GracefulShutdown {
     return this.#stopPromise;
   }
 
-  #decide(): Promise<ReturnType<typeof decideShutdown>> {
+  #chooseShutdownAction(): Promise<ReturnType<typeof decideShutdown>> {
     const { node, installation } = this.#deps;
     // `arcs` is the API's field name for token ranges.
     const { arcs: ranges, members } = node.ring();
@@ -54,7 +56,7 @@ export class GracefulShutdown {
     return Promise.resolve(decideShutdown({ ...ring, policy, ordinal: null, uidAtStart: null, desired }));
   }
 
-  async #execute({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
+  async #executeShutdownAction({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
     this.#deps.log.info('Shutdown action chosen', { decision: kind, reason });
     if (kind === 'leave' && (await this.#deps.node.leave()).kind === 'leaving') await this.#closeGateway();
     else await this.stop();

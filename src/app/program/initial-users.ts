@@ -20,18 +20,18 @@ export interface InitialUser {
 
 /** @throws DhtError DHT_ERR_SETTING_INVALID. The message never includes a secret. */
 export function parseInitialUsers(text: string): readonly InitialUser[] {
-  const invalid = (detail: string): DhtError =>
+  const createSettingError = (detail: string): DhtError =>
     new DhtError('DHT_ERR_SETTING_INVALID', `invalid --users-file: ${detail}`);
   let json: unknown;
   try {
     json = JSON.parse(text);
   } catch {
     // The SyntaxError quotes the input, which may contain a secret.
-    throw invalid('not valid JSON');
+    throw createSettingError('not valid JSON');
   }
   const result = usersFileSchema.safeParse(json);
   if (!result.success)
-    throw invalid(
+    throw createSettingError(
       result.error.issues.map(({ path, message }) => `${z.core.toDotPath(path)} ${message}`.trim()).join('; '),
     );
   return result.data.map(({ name, keys, ...fields }) => {
@@ -39,7 +39,7 @@ export function parseInitialUsers(text: string): readonly InitialUser[] {
       const credentials = keys.map(({ accessKey, secretKey }) => ({ id: accessKey, secret: secretKey }));
       return { user: parseUser(name, fields), keys: credentials };
     } catch (error) {
-      throw error instanceof DhtError ? invalid(`${name}: ${error.message}`) : error;
+      throw error instanceof DhtError ? createSettingError(`${name}: ${error.message}`) : error;
     }
   });
 }

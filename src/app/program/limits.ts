@@ -21,10 +21,10 @@ const MAX_CONSOLE_CONNECTIONS = 256;
 /** Probe connections close after one response. */
 const MAX_PROBE_CONNECTIONS = 32;
 
-/** Concurrent TLS handshakes on the peer port. An unauthenticated client can make each hold 250 KiB. */
+/** Limit on concurrent TLS handshakes on the peer port. Each handshake can use 250 KiB before authentication. */
 const MAX_HANDSHAKES = 256;
 
-/** Thresholds for disconnecting stalled clients. A download may stall for 30 s, like a transfer between peers. */
+/** Thresholds for disconnecting stalled clients. A download may stall for 30 s (three checks, 10 s apart). */
 export const HTTP_PROGRESS: ProgressOptions = { intervalMs: 10_000, sentBytesMin: 10 * 1024, stalledChecksMax: 3 };
 
 /** Returns the connection limit of each port, before the open file limit is applied. */
@@ -41,14 +41,14 @@ export function getConfiguredConnectionLimits({ httpConnectionsMax, tlsCertFile 
 
 /** Returns the connection limit of each port, lowered to fit the open file limit. */
 export function getEffectiveConnectionLimits(settings: NodeSettings, log: Log): ConnectionLimits {
-  const filesMax = getOpenFileLimit();
-  const configured = getConfiguredConnectionLimits(settings);
-  const allowed = fitConnectionLimits(filesMax, configured);
-  if (allowed.gateway < configured.gateway)
+  const openFileLimit = getOpenFileLimit();
+  const configuredLimits = getConfiguredConnectionLimits(settings);
+  const effectiveLimits = fitConnectionLimits(openFileLimit, configuredLimits);
+  if (effectiveLimits.gateway < configuredLimits.gateway)
     log.warn('The open file limit allows fewer client connections than --http-connections-max', {
-      openFilesMax: filesMax,
-      wanted: configured.gateway,
-      allowed: allowed.gateway,
+      openFilesMax: openFileLimit,
+      wanted: configuredLimits.gateway,
+      allowed: effectiveLimits.gateway,
     });
-  return allowed;
+  return effectiveLimits;
 }

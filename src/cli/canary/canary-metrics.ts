@@ -36,10 +36,10 @@ export interface CanaryGauges {
   /** Objects that should exist. */
   readonly objects: number;
   readonly anomalies: number;
-  /** 1 or 0. */
+  /** 1 if the canary uses the S3 API, otherwise 0. */
   readonly usesS3: number;
   readonly unknownWrites: number;
-  /** Unix time in seconds. */
+  /** Last verification time of the least recently verified object, in Unix seconds. */
   readonly oldestVerified: number;
 }
 
@@ -111,8 +111,8 @@ export class CanaryMetrics {
         meter.gauge({
           name: 'dht_canary_oldest_verified_timestamp_seconds',
           help:
-            "Last verification time of the least recently verified object, or the canary's start time if it has " +
-            'none.',
+            "Last verification time of the least recently verified object, or the canary's start time if there " +
+            'are no objects.',
         }),
         'oldestVerified',
       ],

@@ -1,9 +1,9 @@
 /**
- * Persists the canary's state as one object, using compare-and-swap on its ETag. This fences older instances: once
- * another canary saves or deletes the state, this one's saves fail and it can no longer write.
+ * Persists the canary's state as one object, using compare-and-swap on its ETag. Once another canary instance saves or
+ * deletes the state, this instance is superseded: all of its later saves fail.
  *
- * Saves requested while one is in flight are coalesced. A save with an unknown outcome counts as failed. If the next
- * save then conflicts, the stored run ID shows whether the earlier save was applied.
+ * Saves requested while another save is in flight are coalesced. A save with an unknown outcome counts as failed. If
+ * the next save then conflicts, the stored run ID shows whether the earlier save was applied.
  */
 import { parseState, serializeState, type CanaryState } from './canary-state.ts';
 import type { V1Requests, CanaryPrecondition } from './v1-requests.ts';

@@ -58,16 +58,16 @@ async function runDevCluster(context: DevContext): Promise<void> {
   processes.start(nodes);
   let absent: readonly string[] = [];
   const startExtraMembers = async (members: readonly string[]): Promise<void> => {
-    const extra = await findExtraMembers(context, nodes, members);
-    ({ absent } = extra);
-    if (extra.startable.length === 0 || processes.isInterrupted) return;
+    const extraMembers = await findExtraMembers(context, nodes, members);
+    ({ absent } = extraMembers);
+    if (extraMembers.startable.length === 0 || processes.isInterrupted) return;
     printNotice(
       deps.terminal,
       `the cluster in ${dev.dataDir} has ${members.length} nodes; also starting ` +
-        `${extra.startable.map(({ name }) => name).join(', ')}. Use a different --data-dir for a new cluster.`,
+        `${extraMembers.startable.map(({ name }) => name).join(', ')}. Use a different --data-dir for a new cluster.`,
     );
-    nodes.push(...extra.startable);
-    processes.start(extra.startable);
+    nodes.push(...extraMembers.startable);
+    processes.start(extraMembers.startable);
   };
   const isReady = await waitUntilReady(context, nodes, startExtraMembers, () => processes.isInterrupted);
   if (isReady) {
@@ -79,7 +79,7 @@ async function runDevCluster(context: DevContext): Promise<void> {
   await processes.waitForExit();
   if (wasStopRequested || (isReady && processes.isStopping)) return;
   const { firstExit } = processes;
-  if (isReady) throw new CommandFailure(EXIT.ERROR, `all nodes have exited; first, ${firstExit ?? ''}`);
+  if (isReady) throw new CommandFailure(EXIT.ERROR, `all nodes have exited; first exit: ${firstExit ?? ''}`);
   const reason = firstExit ?? `not ready after ${READY_TIMEOUT_MS / 1000} s; see ${dev.dataDir}/logs`;
   const hint = absent.length === 0 ? '' : `. ${formatAbsentMembers(absent, dev.dataDir)}`;
   throw new CommandFailure(EXIT.ERROR, `the cluster failed to start: ${reason}${hint}`);

@@ -19,12 +19,13 @@ export async function readWithRetries<T>(clock: Clock, send: () => Promise<T>): 
 }
 
 /**
- * Retries a write with the same idempotency key, so that it is applied at most once. After an attempt with an unknown
- * outcome, any later failure is also reported as unknown.
+ * Retries a write with the same idempotency key, so that the write is applied at most once. After an attempt with an
+ * unknown outcome, any later failure is also reported as unknown.
  *
- * An idempotency key contains a timestamp, which clock skew can put out of range. If no earlier attempt can have been
- * applied, a key that is too new (DHT_ERR_KEY_TIME_AHEAD) is regenerated from the node's clock. A key that is too old
- * (DHT_ERR_EARLIER_TRY_UNKNOWN) is dropped, after which an unknown outcome is no longer retried.
+ * An idempotency key contains a timestamp, which the server may reject if the clocks are skewed. Provided that every
+ * earlier attempt definitely failed, a key that is too new (DHT_ERR_KEY_TIME_AHEAD) is regenerated from the server's
+ * time. If the key is too old (DHT_ERR_EARLIER_TRY_UNKNOWN), the write is resent without a key, and an unknown outcome
+ * is then no longer retried.
  */
 export async function writeWithRetries<T>(
   { clock, keys }: { readonly clock: Clock; readonly keys: IdempotencyKeyGenerator },

@@ -7,7 +7,7 @@ import { CLEAR_LINE, escapeControlCharacters, formatBytes } from './output.ts';
 export class TransferProgress {
   readonly #deps: CommandDeps;
   readonly #startedAt: MonotonicMs;
-  // SingleBar restores its initial cursor position on stop, which would overwrite lines printed in the meantime.
+  // Use MultiBar even for one bar. SingleBar resets the cursor when it stops, and would overwrite printed lines.
   #display: cliProgress.MultiBar | null = null;
   #bar: cliProgress.SingleBar | null = null;
   #totalBytes = 0;
@@ -59,7 +59,8 @@ export class TransferProgress {
         Number.isFinite(seconds) ? cliProgress.Format.TimeFormat(seconds, ...rest) : '?',
       barsize: 30,
       etaBuffer: 1000,
-      // Truncate long lines. The default disables wrapping in the terminal, which would persist after Ctrl-C.
+      // In cli-progress, `true` truncates long lines. The default turns off the terminal's line wrapping, which would
+      // stay off after Ctrl-C.
       linewrap: true,
       forceRedraw: true,
       clearOnComplete: true,

@@ -1,5 +1,6 @@
 /**
- * Metrics callbacks of the membership state machine. They run in the middle of a step and must not affect its behavior.
+ * Metrics callbacks of the SWIM membership state machine. They run during state transitions and must not change the
+ * state.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
@@ -19,7 +20,7 @@ export interface MembershipMetrics {
   recordProbe(kind: ProbeKind, result: ProbeResult, durationMs: number): void;
   /** A member became suspect, through local detection or gossip. */
   recordSuspicion(): void;
-  /** A suspect or down member refuted that state without restarting. */
+  /** A member that was marked suspect or down announced that it is alive, without having restarted. */
   recordRefutation(): void;
   /** A member was marked down. */
   recordDown(): void;
@@ -31,7 +32,7 @@ export interface MembershipMetrics {
 /** The failure detector's view of one peer, for the per-peer gauges. */
 export interface PeerSuspicion {
   readonly nodeId: NodeId;
-  /** 0 if healthy, missed pings divided by the miss limit while pings are failing, 1 if suspect, and 2 if down. */
+  /** 0 if healthy, 1 if suspect, 2 if down. While pings are failing, the value is missed pings / miss limit. */
   readonly level: number;
   /** Null if there has been no contact since this process started. */
   readonly lastContactAt: MonotonicMs | null;

@@ -14,7 +14,7 @@ export interface Rules {
   readonly adoptHighest: boolean;
   /** L5: a rebalance completes only after a majority of each new replica set has caught up. */
   readonly rebalanceWaitsForCatchUp: boolean;
-  /** L5: catch-up progress is reset whenever a layout is adopted. */
+  /** L5: catch-up (streaming a token range to its new replicas) restarts whenever a node adopts a new layout. */
   readonly catchUpResetsOnNewEpoch: boolean;
   /** L6: a rebalance is also aborted when a range loses its majority, not only when a joining node is down. */
   readonly abortsWithoutMajority: boolean;
@@ -22,7 +22,7 @@ export interface Rules {
   readonly leavingNodeAwaitsQuorum: boolean;
   /** R1: a reply is sent only after the state it reports is fsynced. */
   readonly replyAfterFsync: boolean;
-  /** R1: after a restart, a replica rejects ballots up to a persisted upper bound on the promises it may have lost. */
+  /** R1: a restarted replica rejects ballots up to its promise ceiling, a persisted upper bound on its promises. */
   readonly enforcesPromiseCeiling: boolean;
   /** R8: a read that sees different accepted ballots writes back the highest value before returning. */
   readonly readWriteBack: boolean;
@@ -54,9 +54,9 @@ export interface Rules {
   readonly requiresNewSetQuorum: boolean;
   /** R10: repair transfers a record only with its body, within one epoch, and never below a promised ballot. */
   readonly repairRespectsPromise: boolean;
-  /** R11: catch-up transfers promises as well as records, and re-proposes a record whose ballot is below a promise. */
+  /** R11: catch-up transfers promises as well as records. A record with a ballot below the promise is re-proposed. */
   readonly catchUpKeepsPromises: boolean;
-  /** R12: anti-entropy skips records at or below the watermark of an absent key. */
+  /** R12: for a key that a replica does not store, anti-entropy skips records at or below the watermark. */
   readonly watermarkStopsRepair: boolean;
   /** R7: a replaced body is deleted only after the new record is durable. */
   readonly unlinkAfterAccept: boolean;
@@ -84,9 +84,9 @@ export interface Rules {
   readonly multipartFinalizedOnce: boolean;
   /** R19: the current version is saved as noncurrent before it is replaced. */
   readonly savesNoncurrentVersionFirst: boolean;
-  /** R20: deleting a version leaves a tombstone under its noncurrent name. */
+  /** R20: deleting a version leaves a tombstone at the key where the noncurrent version is stored. */
   readonly versionDeleteLeavesTombstone: boolean;
-  /** R21: a noncurrent version is marked before it is promoted to current. */
+  /** R21: a noncurrent version is flagged as being promoted before it becomes the current version. */
   readonly marksVersionBeforePromotion: boolean;
   /** R22: parts are deleted only after two checks find them unreferenced. */
   readonly partGcChecksTwice: boolean;

@@ -1,12 +1,11 @@
 /**
- * An adaptive token bucket for background transfers. The rate is adjusted to hold the slowdown (the relative increase
- * in client latency, see latency-monitor.ts) at TARGET_SLOWDOWN. Above the target, the rate is set below the measured
- * throughput, in proportion to the excess. Below the target, the rate grows, and doubles every second if there is no
- * slowdown. It never falls below `rateMin`, because stalled repair risks data loss on the next failure.
+ * An adaptive token bucket for background transfers. "Slowdown" is the relative increase in client latency (see
+ * latency-monitor.ts). If the slowdown exceeds TARGET_SLOWDOWN, the rate is reduced in proportion to the excess.
+ * Otherwise the rate grows, by up to a factor of two per second. The rate never falls below `rateMin`, because a
+ * stalled repair risks data loss on the next failure.
  *
  * Bytes are charged after the transfer and the caller then waits until the balance recovers, so a chunk may exceed the
- * burst size. Use a separate instance for each direction and kind of work.
- * Source: protocol#repair.
+ * burst size. Use a separate instance for each direction and kind of work. Source: protocol#repair.
  */
 import { elapsedMs, type MonotonicMs } from '../domain/instant.ts';
 
@@ -19,14 +18,14 @@ export interface BytePacerOptions {
   readonly burstBytes: number;
 }
 
-/** Targets 1.6 times the baseline latency, which leaves a margin below 2 times. */
+/** Client latency may rise to 1.6 times the baseline. This leaves a margin below the goal of at most 2 times. */
 const TARGET_SLOWDOWN = 0.6;
 /** Maximum relative rate increase per adjustment. FAST_GROWTH applies if there has been no recent slowdown. */
 const GROWTH = 0.4;
 const FAST_GROWTH = 1;
-/** Steps without a slowdown before fast growth resumes. */
+/** Number of consecutive adjustments without a slowdown before fast growth resumes. */
 const FAST_GROWTH_AFTER_STEPS = 5;
-/** A single step at most halves the rate. */
+/** A single adjustment at most halves the rate. */
 const MIN_DECREASE_FACTOR = 0.5;
 
 export class BytePacer {

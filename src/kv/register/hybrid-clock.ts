@@ -1,10 +1,10 @@
 /**
  * Hybrid logical clock that supplies the timestamps of a node's Paxos ballots. It follows wall time, never repeats a
  * value, and advances past any conflicting ballot. If that ballot is more than MAX_HLC_SKEW_MS ahead, `next` returns a
- * higher timestamp but does not advance the clock. One node's skewed clock therefore does not spread to the others.
+ * higher timestamp but does not advance the clock. One node's clock skew therefore does not spread to other nodes.
  *
- * The clock is not persisted: the strict comparison in PREPARE makes a reused ballot harmless (see acceptor.ts).
- * Source: [HLC] "Hybrid Logical Clocks"; protocol R2.
+ * The clock is not persisted. Reusing a ballot after a restart is harmless, because acceptors require a PREPARE to be
+ * strictly above their promise (see acceptor.ts). Source: [HLC] "Hybrid Logical Clocks"; protocol R2.
  */
 import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';

@@ -25,7 +25,7 @@ export function listAllReplicas(sets: ReplicaSets): readonly NodeId[] {
   return [...sets.old, ...sets.new.filter((id) => !sets.old.includes(id))];
 }
 
-/** Returns `sets` unchanged, unless a test has disabled a protocol rule so that one set decides alone. */
+/** Returns `sets` unchanged in production. A test can disable a protocol rule so that only one set votes. */
 export function getVotingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
   if ((rules.jointQuorum && rules.requiresNewSetQuorum) || !sets.isMoving) return sets;
   return { old: rules.jointQuorum ? sets.old : sets.new, new: sets.new, isMoving: false };
@@ -55,20 +55,20 @@ export class JointQuorum {
   }
 
   get isMet(): boolean {
-    const { old, new: next, isMoving } = this.#sets;
+    const { old, new: newSet, isMoving } = this.#sets;
     return (
       this.#countVotes(old) >= majoritySize(old.length) &&
-      (!isMoving || this.#countVotes(next) >= majoritySize(next.length))
+      (!isMoving || this.#countVotes(newSet) >= majoritySize(newSet.length))
     );
   }
 
   /** Returns whether a quorum can no longer be reached. `suspected` nodes that have not voted count as failed. */
   isImpossible(suspected: ReadonlySet<NodeId> | null = null): boolean {
     if (this.#failedNodes.length === 0 && suspected === null) return false;
-    const { old, new: next, isMoving } = this.#sets;
+    const { old, new: newSet, isMoving } = this.#sets;
     return (
       this.#countPossibleVotes(old, suspected) < majoritySize(old.length) ||
-      (isMoving && this.#countPossibleVotes(next, suspected) < majoritySize(next.length))
+      (isMoving && this.#countPossibleVotes(newSet, suspected) < majoritySize(newSet.length))
     );
   }
 

@@ -1,6 +1,6 @@
 /**
- * Uploads the large bodies of client requests to their replicas, with bounded concurrency. All uploads share one memory
- * budget, so the more uploads are running, the less a replica may lag before it is dropped from an upload.
+ * Stages large object bodies: streams each body to its replicas (a fan-out) before the write is committed. All uploads
+ * share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped sooner.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { PutStreamRequest } from '../../common/domain/object-operation.ts';
@@ -15,7 +15,7 @@ export interface BodyStagerOptions {
   readonly fanOutsMax: number;
   /** Total bytes buffered for lagging replicas across all uploads. Each upload gets at most `lagBytesMax`. */
   readonly fanOutBytesMax: number;
-  /** A replica is dropped from an upload after failing for this long without progress. */
+  /** A replica is dropped from an upload if sends to it keep failing for this long. */
   readonly senderRetryTimeoutMs: number;
   /** Delay between attempts to resume sending to a replica. */
   readonly senderRetryMs: number;

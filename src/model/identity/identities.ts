@@ -114,11 +114,11 @@ export class Identities {
     const now = this.#deps.clock.wallNow();
     if (key === null || (key.expiresMs !== null && key.expiresMs <= now)) return null;
     const user = key.user === ROOT ? adminUser(ROOT) : await this.#users.get(USER_PREFIX + key.user);
-    // A key can outlive its user if the deletion failed midway. It must not pass to a new user of that name.
+    // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
     if (user === null || getCanonicalId(user) !== (key.userId ?? key.user)) return null;
     const secret = await this.#decryptSecret(key);
     if (now - (key.lastUsedMs ?? 0) >= LAST_USED_INTERVAL_MS) this.#recordUse(id, now);
-    // Omit `createdMs` for the root key, to match nodes that take it from their configuration.
+    // Omit `createdMs` for the root key, so that the result matches that of nodes with a configured root key.
     return { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
   }
 
@@ -160,7 +160,7 @@ export class Identities {
     return document === null ? 0 : (document.value as { readonly deletions: number }).deletions;
   }
 
-  /** Deletes a user and its keys. Its buckets and objects stay, and a new user of that name does not inherit them. */
+  /** Deletes a user and their keys. Their buckets and objects remain, and a new user of that name does not own them. */
   async deleteUser(name: string): Promise<void> {
     const { documents } = this.#deps;
     // Increment the deletion count first. It determines the canonical ID of the next user with this name, and a crash
@@ -171,7 +171,7 @@ export class Identities {
         { deletions: (await this.#countDeletions(name)) + 1 },
         { kind: 'none' },
       );
-    // Delete the user before its keys, which invalidates all of them at once.
+    // Delete the user first, because that invalidates all of the user's keys at once.
     await documents.remove(USER_PREFIX + name, { kind: 'none' });
     this.#users.invalidate(USER_PREFIX + name);
     for (const { id } of await this.listKeys(name)) await this.deleteKey(id);
@@ -207,7 +207,7 @@ export class Identities {
       throw invalidRequestError(
         `A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`,
       );
-    // A cached user could be a deleted one of the same name.
+    // The cache could still contain a deleted user of the same name.
     this.#users.invalidate(USER_PREFIX + user);
     const owner = await this.findUser(user);
     if (owner === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
@@ -257,7 +257,7 @@ export class Identities {
     return document === null ? null : parseKey(document);
   }
 
-  /** Takes effect on every node within five seconds, also for the key's console sessions. */
+  /** Revokes an access key and its console sessions. Takes effect on every node within five seconds. */
   async deleteKey(id: string): Promise<void> {
     await this.#deps.documents.remove(KEY_PREFIX + id, { kind: 'none' });
     this.#keys.invalidate(KEY_PREFIX + id);
@@ -305,6 +305,7 @@ function parseUser({ value }: Document): User {
     kind: 'user',
     name,
     ...(id !== undefined && { id }),
+    // `rights` is the stored field name for permissions.
     grants: grants.map(({ resource, rights }): Grant => ({
       resource,
       rights: rights.filter(isOneOf(USER_PERMISSIONS)),
@@ -318,7 +319,7 @@ function parseKey({ value }: Document): StoredKey {
   return value as StoredKey;
 }
 
-/** Filters out roles and permissions (stored as `rights`) that only a newer release defines. */
+/** Returns a type guard. Used to drop roles and permissions that only a newer release defines. */
 function isOneOf<T extends string>(known: readonly T[]): (text: string) => text is T {
   return (text): text is T => known.some((candidate) => candidate === text);
 }

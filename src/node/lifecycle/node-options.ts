@@ -37,6 +37,7 @@ export interface RingOptions {
   /** Replication factor. */
   readonly replicas: number;
   readonly tokensPerNode: number;
+  /** Number of ring positions evaluated for each new token. */
   readonly candidatesPerToken: number;
 }
 
@@ -58,7 +59,7 @@ export interface NodeOptions {
   readonly ring: RingOptions;
   readonly zone: string;
   readonly weight: number;
-  /** How long a member may be down before it is removed automatically. Null disables automatic removal. */
+  /** The --out-after setting: how long a member may be down before it is removed. Null disables automatic removal. */
   readonly outAfterMs: number | null;
   /** Export per-peer metrics, which adds n² series in a cluster of n nodes. */
   readonly metricsPerPeer: boolean;
@@ -75,8 +76,8 @@ export type NodeTermination =
   /** The node left the cluster after handing off all data. */
   | { readonly kind: 'left' }
   /**
-   * The log lost acknowledged writes (R16), or another process is running with the same node ID. On shutdown the log is
-   * archived, and on the next start the node joins under a new ID.
+   * The write-ahead log lost acknowledged writes (protocol R16), or another process is running with the same node ID.
+   * On shutdown the log is archived, and on the next start the node joins under a new ID.
    */
   | { readonly kind: 'identity-lost'; readonly detail: string }
   /** The disk failed a write or returned corrupt data. */

@@ -36,9 +36,10 @@ import type { NodeContext } from './node-context.ts';
 import { formatLogSummary } from './maintenance-metrics.ts';
 
 /**
- * Builds the read-only status views of a running node. `NodeService` documents their contracts. The field names are
- * public API. Those from Chord are `M` (key bits), `N` (ring size), `key` (ring position), and `files` and
- * `backUpFiles` (primary and secondary replicas).
+ * Builds the read-only status views of a running node. `NodeService` documents their contracts.
+ *
+ * The field names are public API. Several come from Chord: `M` (key bits), `N` (ring size), `key` (ring position),
+ * `files` (primary replicas) and `backUpFiles` (secondary replicas).
  */
 export class StatusReporter {
   readonly #node: NodeContext;
@@ -79,7 +80,7 @@ export class StatusReporter {
       replicationFactor: view === null ? 0 : getEffectiveReplicas(view.layout),
       storage: this.storage(),
       transport: this.#node.options.transport,
-      progress: this.#progress(),
+      progress: this.#getTransferProgress(),
       log: formatLogSummary(store.totals().logBytes, store.maintenanceStats()),
     };
   }
@@ -181,8 +182,11 @@ export class StatusReporter {
 
   readiness(): HealthView {
     const { state, detail } = this.state();
-    const disk = this.storage().detail;
-    return { isOk: state === 'serving' || state === 'leaving', reason: disk === 'ok' ? detail : `${detail}. ${disk}` };
+    const diskStatus = this.storage().detail;
+    return {
+      isOk: state === 'serving' || state === 'leaving',
+      reason: diskStatus === 'ok' ? detail : `${detail}. ${diskStatus}`,
+    };
   }
 
   startup(): HealthView {
@@ -196,11 +200,11 @@ export class StatusReporter {
 
   state(): { state: NodeState; detail: string } {
     const { driver, confirmation, membership } = this.#parts.member;
-    const end = this.#node.termination();
-    if (end !== null) {
-      if (end.kind === 'left') return { state: 'left', detail: 'left the cluster after handing off all data' };
-      if (end.kind === 'stopped') return { state: 'stopped', detail: 'stopped' };
-      return { state: 'damaged', detail: end.detail };
+    const termination = this.#node.termination();
+    if (termination !== null) {
+      if (termination.kind === 'left') return { state: 'left', detail: 'left the cluster after handing off all data' };
+      if (termination.kind === 'stopped') return { state: 'stopped', detail: 'stopped' };
+      return { state: 'damaged', detail: termination.detail };
     }
     const view = driver.current();
     const member = view === null ? undefined : findMember(view.layout, view.self);
@@ -220,7 +224,7 @@ export class StatusReporter {
         state: view === null && this.#isAwaitingJoinCommand() ? 'starting' : 'joining',
         detail: membership.state.detail,
       };
-    // After a restart, the barrier blocks replica requests until peers confirm that the log has lost no writes (R16).
+    // A restarted node blocks replica requests until peers confirm that its log has lost no writes (protocol R16).
     if (driver.layoutBarrier() !== null && !confirmation.isConfirmed)
       return { state: 'starting', detail: confirmation.waitReason };
     return { state: 'serving', detail: `serving in epoch ${view.layout.epoch}` };
@@ -239,7 +243,7 @@ export class StatusReporter {
     return nodeId === this.#parts.store.nodeId ? 'alive' : this.#parts.member.membership.memberLiveness(nodeId);
   }
 
-  #progress(): NodeView['progress'] {
+  #getTransferProgress(): NodeView['progress'] {
     const cleanup = this.#parts.repair.cleanup.progress();
     if (cleanup !== null) return cleanup;
     const catchUp = this.#parts.repair.catchUp.progress();

@@ -1,7 +1,10 @@
 /**
  * Builds the cluster status as seen by one node: members, ownership, token range availability, rebalance progress and a
- * health summary. In the public field names, `arcs` counts token ranges, `moves` is rebalance progress, `trouble`
- * describes a down member, `M` is the number of key bits, and `key` is a ring position.
+ * health summary.
+ *
+ * Some public API field names are nonstandard: `arcs` (token range counts), `moves` (rebalance progress), `trouble`
+ * (why a member is down), `safety` (health summary), `heldShare` (fraction of the ring that a node replicates), `M`
+ * (key bits) and `key` (ring position).
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -158,22 +161,23 @@ function summarizeHealth(
   isUp: (nodeId: NodeId) => boolean,
   repair: RepairView,
 ): Pick<RingView, 'isSafe' | 'safety'> {
-  const unsafe = (safety: string): Pick<RingView, 'isSafe' | 'safety'> => ({ isSafe: false, safety });
+  const buildUnsafeSummary = (safety: string): Pick<RingView, 'isSafe' | 'safety'> => ({ isSafe: false, safety });
   const downCount = layout.members.filter(({ nodeId }) => !isUp(nodeId)).length;
   const outage = `${downCount} of ${layout.members.length} nodes ${downCount === 1 ? 'is' : 'are'} down`;
   if (ranges.unavailable > 0)
-    return unsafe(
+    return buildUnsafeSummary(
       `Unavailable: ${outage}. ${ranges.unavailable} of ${ranges.total} token ranges ` +
         `${ranges.unavailable === 1 ? 'has' : 'have'} no quorum. Requests for the affected objects fail with 503.`,
     );
   if (ranges.degraded > 0)
-    return unsafe(`Degraded: ${outage}. All data is available with ${formatLiveReplicas(layout, isUp)}.`);
+    return buildUnsafeSummary(`Degraded: ${outage}. All data is available with ${formatLiveReplicas(layout, isUp)}.`);
   if (repair.underReplicatedObjects > 0 || repair.comparisonsLeft > 0)
-    return unsafe(`Degraded: all nodes are up and all data is available. ${repair.summary}`);
+    return buildUnsafeSummary(`Degraded: all nodes are up and all data is available. ${repair.summary}`);
   const replicas = getEffectiveReplicas(layout);
-  if (replicas === 1) return unsafe('At risk: each object has only one replica. A single disk failure can lose data.');
+  if (replicas === 1)
+    return buildUnsafeSummary('At risk: each object has only one replica. A single disk failure can lose data.');
   if (replicas < layout.replicas)
-    return unsafe(`At risk: each object has only ${replicas} of ${layout.replicas} replicas.`);
+    return buildUnsafeSummary(`At risk: each object has only ${replicas} of ${layout.replicas} replicas.`);
   if (layout.phase === 'moving')
     return { isSafe: true, safety: 'Healthy: a rebalance is in progress. All data remains fully replicated.' };
   return { isSafe: true, safety: 'Healthy: all nodes are up and all data is fully replicated.' };

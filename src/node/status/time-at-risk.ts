@@ -16,21 +16,22 @@ export interface RiskSample {
 }
 
 export class TimeAtRisk {
-  readonly #seconds: Counter;
+  readonly #underReplicatedSeconds: Counter;
   #sampledAt: MonotonicMs | null = null;
   #wasUnderReplicated = false;
   #cache: { readonly layout: Layout; readonly peers: readonly NodeId[] } | null = null;
 
   constructor(meter: Meter) {
-    this.#seconds = meter.counter({
+    this.#underReplicatedSeconds = meter.counter({
       name: 'dht_time_below_replication_factor_seconds_total',
       help: 'Time during which data on this node had fewer live replicas than the replication factor.',
     });
   }
 
-  /** Call periodically. Counts the time since the previous call if the data was under-replicated at that call. */
+  /** Call periodically. Adds the elapsed interval to the counter if the previous sample was under-replicated. */
   sample({ self, layout, isUp, underReplicatedObjects }: RiskSample, now: MonotonicMs): void {
-    if (this.#wasUnderReplicated && this.#sampledAt !== null) this.#seconds.add(elapsedMs(this.#sampledAt, now) / 1000);
+    if (this.#wasUnderReplicated && this.#sampledAt !== null)
+      this.#underReplicatedSeconds.add(elapsedMs(this.#sampledAt, now) / 1000);
     this.#sampledAt = now;
     this.#wasUnderReplicated =
       layout !== null && (underReplicatedObjects > 0 || !this.#getReplicaPeers(layout, self).every(isUp));

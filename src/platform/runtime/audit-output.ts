@@ -1,6 +1,6 @@
 /**
- * The audit log's output. Each entry is written synchronously, without fsync, so it survives a crash of the process.
- * An output that is full or slow never blocks the node: entries wait in memory, and are dropped beyond a limit.
+ * The audit log's output. Each entry is written synchronously, without fsync, so it survives a crash of the process. A
+ * full or slow output never blocks the node: entries are buffered in memory, and dropped if the buffer is full.
  */
 import { closeSync, fstatSync, openSync, statSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,22 +10,22 @@ import { openWithoutBlocking } from './log-output.ts';
 export interface AuditOutputEvents {
   /** A write failed or the buffer is full. Called once per outage. */
   readonly onFailure: (detail: string) => void;
-  /** Called when the output has caught up, or at shutdown. */
+  /** Reports the number of dropped entries. Called when the buffer has drained, or at shutdown. */
   readonly onLost: (count: number) => void;
 }
 
 export interface AuditOutput {
-  /** Takes a line, including its newline. Never throws. */
+  /** Writes one line, which must end in a newline. Never throws. */
   readonly write: (line: string) => void;
-  /** Waits up to FLUSH_MS for the buffered entries, and reports the rest as lost. */
+  /** Waits up to FLUSH_TIMEOUT_MS for the buffer to drain, and reports any remaining entries as lost. */
   readonly flush: () => Promise<void>;
 }
 
 const STDOUT = 1;
 /** About 30,000 typical entries. */
 const MAX_BUFFER_BYTES = 16 * 2 ** 20;
-const RETRY_MS = 50;
-const FLUSH_MS = 2_000;
+const RETRY_INTERVAL_MS = 50;
+const FLUSH_TIMEOUT_MS = 2_000;
 const ROTATION_CHECK_MS = 1_000;
 
 /**
@@ -75,7 +75,7 @@ export function createBufferedOutput(
       if (getErrnoCode(error) !== 'EAGAIN') reportFailure(String(error));
     }
     pending.splice(0, doneCount);
-    if (pending.length > 0) setTimeout(drain, RETRY_MS).unref();
+    if (pending.length > 0) setTimeout(drain, RETRY_INTERVAL_MS).unref();
     else reportLoss();
   };
   return {
@@ -89,7 +89,8 @@ export function createBufferedOutput(
       if (pending.push(bytes) === 1) drain();
     },
     flush: async () => {
-      for (let waitedMs = 0; pending.length > 0 && waitedMs < FLUSH_MS; waitedMs += RETRY_MS) await sleep(RETRY_MS);
+      for (let waitedMs = 0; pending.length > 0 && waitedMs < FLUSH_TIMEOUT_MS; waitedMs += RETRY_INTERVAL_MS)
+        await sleep(RETRY_INTERVAL_MS);
       lostCount += pending.length;
       reportLoss();
     },

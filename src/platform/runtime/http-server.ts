@@ -28,7 +28,7 @@ export interface HttpServerOptions {
   readonly connectionsMax: number;
   /** Maximum queued pipelined requests across all connections. Each uses about 5 KiB. */
   readonly pipelinedRequestsMax?: number;
-  /** Maximum requests whose body is still arriving after the response. Beyond it, the oldest is disconnected. */
+  /** Maximum requests still uploading a body after their response was sent. The oldest is disconnected first. */
   readonly discardedBodiesMax?: number;
   readonly progress: ProgressOptions;
   /** Null for plain HTTP. */
@@ -45,9 +45,9 @@ const MAX_LINGERING_REJECTIONS = 32;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 const HEADERS_TIMEOUT_MS = 10_000;
 /**
- * Must exceed the idle timeout of any proxy in front, or the proxy occasionally sends a request on a closing
- * connection. Google load balancers use 600 s, Envoy one hour, and AWS up to 4000 s. Idle connections are evicted when
- * slots run out (connection-slots.ts).
+ * Must exceed the idle timeout of any reverse proxy, or the proxy occasionally sends a request on a closing connection.
+ * Google load balancers use 600 s, Envoy one hour, and AWS up to 4000 s. Idle connections are evicted when the
+ * connection limit is reached (connection-slots.ts).
  */
 const KEEP_ALIVE_TIMEOUT_MS = 4_100_000;
 /** Idle time before TCP keepalive probes start. */
@@ -132,7 +132,7 @@ export class HttpServer {
       const slot = slotsByConnection.get(getConnectionKey(socket));
       // The client disconnected during the handshake, so its address is no longer available.
       if (slot === undefined) return void socket.destroy();
-      // Allow a client to half-close after its last request. During the handshake, a FIN means that it disconnected.
+      // Allow half-close only now. During the TLS handshake, a FIN means that the client has disconnected.
       socket.allowHalfOpen = true;
       connections.set(socket, new HttpConnection(socket, slot, serve, pipelined));
       socket.on('close', () => {
@@ -156,7 +156,7 @@ export class HttpServer {
     return new HttpServer(server, port, connections, options.progress, state);
   }
 
-  /** Returns the client that a connection counts toward: its IP address, or its user once authenticated. */
+  /** Returns the ID used for the connection's quota: the client's IP address, or the user once authenticated. */
   getClientId(socket: Socket): string {
     return this.#connections.get(socket)?.slot.client ?? '';
   }
@@ -172,9 +172,9 @@ export class HttpServer {
   }
 
   /**
-   * Uses this certificate for new connections.
+   * Uses the given certificate for new connections.
    *
-   * @throws DhtError DHT_ERR_SETTING_INVALID if it is invalid. The previous certificate stays in use.
+   * @throws DhtError DHT_ERR_SETTING_INVALID if the certificate is invalid. The previous certificate stays in use.
    */
   renewTls(tls: TlsIdentity): void {
     if (!(this.#server instanceof https.Server))
@@ -191,7 +191,7 @@ export class HttpServer {
     this.#state.isDraining = true;
   }
 
-  /** Stops accepting connections, closes each after its next response, and destroys the rest after `graceMs`. */
+  /** Stops listening and closes each connection after its next response. Destroys any still open after `graceMs`. */
   close(graceMs: number): Promise<void> {
     clearInterval(this.#watchdog);
     return new Promise((resolve) => {

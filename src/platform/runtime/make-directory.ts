@@ -23,7 +23,7 @@ export async function makeDirectory(directory: string): Promise<string | null> {
         code: 'ENOENT',
         syscall: 'mkdir',
       });
-    // Another process may have just created it.
+    // Another process may have just created the directory.
     if (getErrnoCode(error) !== 'EEXIST' || !(await isDirectory(target))) throw error;
   }
   return firstCreated ?? target;

@@ -1,6 +1,6 @@
 /**
- * Implements the Random port with the system CSPRNG, because IDs and nonces come from it. `fork` returns the same
- * source; only the simulator needs independent streams.
+ * Implements the Random interface with the system CSPRNG, because it generates IDs and nonces. `fork` returns the same
+ * instance; only the simulator needs independent streams.
  */
 import { randomBytes } from 'node:crypto';
 import { assert } from '../../common/domain/assert.ts';
@@ -25,7 +25,7 @@ export class NodeRandom implements Random {
 
   float(): number {
     const offset = this.#reserve(7);
-    // 53 random bits over 2^53.
+    // Divide a random 53-bit integer by 2^53.
     return (this.#pool.readUIntBE(offset, 6) * 32 + ((this.#pool[offset + 6] ?? 0) & 31)) / 2 ** 53;
   }
 

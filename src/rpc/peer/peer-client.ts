@@ -56,7 +56,7 @@ export class PeerClient implements PeerCaller {
       this.#sweepTimer?.cancel();
       this.#deadlines.stop();
       for (const peer of [...this.#peers.values()]) peer.close('the node is stopping');
-      this.#resolveIfEmpty();
+      this.#finishStopIfAllClosed();
     }
     return this.#stopping.promise;
   }
@@ -89,33 +89,33 @@ export class PeerClient implements PeerCaller {
     this.#deadlines.settle(call, { kind: 'reply', from: self.nodeId, reply });
   }
 
-  #getOrCreatePeer(advertise: string): RemotePeer {
-    const existing = this.#peers.get(advertise);
+  #getOrCreatePeer(address: string): RemotePeer {
+    const existing = this.#peers.get(address);
     if (existing !== undefined) return existing;
-    const peer = new RemotePeer(this.#deps, this.#options, advertise, () => {
-      this.#resolveIfEmpty();
+    const peer = new RemotePeer(this.#deps, this.#options, address, () => {
+      this.#finishStopIfAllClosed();
     });
-    this.#peers.set(advertise, peer);
+    this.#peers.set(address, peer);
     this.#sweepTimer ??= this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
-      this.#sweep();
+      this.#closeIdleAndStalledConnections();
     });
     return peer;
   }
 
-  #resolveIfEmpty(): void {
+  #finishStopIfAllClosed(): void {
     if (this.#stopping === null) return;
     for (const peer of this.#peers.values()) if (!peer.isEmpty) return;
     this.#stopping.resolve();
   }
 
-  #sweep(): void {
+  #closeIdleAndStalledConnections(): void {
     const now = this.#deps.clock.monotonicNow();
-    for (const [advertise, peer] of [...this.#peers]) {
+    for (const [address, peer] of [...this.#peers]) {
       peer.sweep(now);
-      if (peer.isEvictable(now)) this.#peers.delete(advertise);
+      if (peer.isEvictable(now)) this.#peers.delete(address);
     }
     this.#sweepTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
-      this.#sweep();
+      this.#closeIdleAndStalledConnections();
     });
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The union of all peer messages. Each request gets exactly one reply, which may be `fault`.
+ * The union of all peer messages. Each request gets exactly one reply, which may be a `fault` (error reply).
  *
  * To add a message, add an entry to one of the `*-messages.ts` files and a case to `lifecycle/request-router.ts`. The
  * types are derived from the entry, and the compiler reports a missing case.
@@ -146,7 +146,7 @@ export function canFreeBody(kind: RequestKind): boolean {
   return getRequestEntry(kind).freesBody === true;
 }
 
-/** Returns the request's ordering key, or null if it may use any connection of its channel. */
+/** Returns the request's ordering key. Requests with the same key use the same connection; null allows any. */
 export function getOrderingKey(message: PeerRequest): string | null {
   return getRequestEntry(message.kind).orderingKey?.(message as never) ?? null;
 }

@@ -7,13 +7,13 @@
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
  *   records     = (type 1 | length 4 | log record)*     node state, encoded as log records
- *   watermarks  = (first bucket 2 | ballot)*            each applies up to the next entry's bucket
- *   node-ids    = (nodeId 16)*                          ordered by interned number; precedes `entries`
+ *   watermarks  = (first bucket 2 | ballot)*            highest purged tombstone ballot per bucket range
+ *   node-ids    = (nodeId 16)*                          referenced by index from `entries`, which follow
  *   entries     = (bucket 2 | length 4 | length of full entries 4 | compact entry 64 * | full entry 96 *)*
  *   name-blocks = (length 4 | block)*                   sorted, as in the name index (name-block.ts)
- *   staged      = (bodyId 16 | position 8 | size 8)*    oldest first
- *   segments    = (number 4 | position 8 | end 8)*      those that start before the checkpoint position
- *   end         = preceding block count 4 | register count 8
+ *   staged      = (bodyId 16 | position 8 | size 8)*    uploaded but uncommitted bodies, oldest first
+ *   segments    = (number 4 | position 8 | end 8)*      log segments that start before the checkpoint
+ *   end         = preceding block count 4 | key count 8
  *
  * A bucket is a hash bucket of the key index; see entry-format.ts for its entries. Version 1 is still readable. Instead
  * of `entries` and `name-blocks` it has:
@@ -66,7 +66,7 @@ const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   'name-blocks': 10,
 };
 
-const BLOCK_KINDS = new Map(Object.entries(BLOCK_TYPES).map(([kind, number]) => [number, kind as BlockKind]));
+const BLOCK_KINDS = new Map(Object.entries(BLOCK_TYPES).map(([kind, typeCode]) => [typeCode, kind as BlockKind]));
 
 export interface CheckpointHeader {
   readonly keyBits: number;
@@ -96,7 +96,7 @@ export function encodeCheckpointHeader(header: CheckpointHeader, salt: Buffer): 
   return writer.finish();
 }
 
-/** Parses the header. Future versions must keep this layout so that they are distinguishable from corruption. */
+/** Parses the header. Future versions must keep this layout, so that a newer file is not mistaken for corruption. */
 export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHeaderOutcome {
   if (bytes.length < CHECKPOINT_HEADER_BYTES || bytes.compare(MAGIC, 0, 8, 0, 8) !== 0) return { kind: 'invalid' };
   const isIntact =

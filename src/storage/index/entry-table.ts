@@ -23,28 +23,28 @@ const BUCKET_BYTES = 2;
 export class EntryTable {
   readonly format: EntryFormat;
   /** A page has 2^shift entries. */
-  readonly #shift: number;
+  readonly #pageShift: number;
   readonly #pageMask: number;
   readonly #slabMask: number;
   readonly #buckets = new BucketPages();
   readonly #slabs: Buffer[] = [];
   readonly #freePages: number[] = [];
-  #pages = 0;
+  #pageCount = 0;
 
   constructor(format: EntryFormat, pageShift: number) {
     this.format = format;
-    this.#shift = pageShift;
+    this.#pageShift = pageShift;
     this.#pageMask = 2 ** pageShift - 1;
     this.#slabMask = 2 ** (SLAB_SHIFT + pageShift) - 1;
   }
 
   get allocatedBytes(): number {
-    return (this.#pages - this.#freePages.length) * this.#pageBytes;
+    return (this.#pageCount - this.#freePages.length) * this.#pageBytes;
   }
 
   /** Returns the slab that contains the entry. See `getOffset` for its offset within the slab. */
   getSlab(address: number): Buffer {
-    return this.#slabs[address >>> (SLAB_SHIFT + this.#shift)] as Buffer;
+    return this.#slabs[address >>> (SLAB_SHIFT + this.#pageShift)] as Buffer;
   }
 
   getOffset(address: number): number {
@@ -63,7 +63,8 @@ export class EntryTable {
     const bucket = key.readUInt16BE(0);
     const count = this.getCount(bucket);
     const slot = ~this.#search(bucket, key);
-    if ((count & this.#pageMask) === 0) this.#buckets.setPages(bucket, count >>> this.#shift, [this.#allocatePage()]);
+    if ((count & this.#pageMask) === 0)
+      this.#buckets.setPages(bucket, count >>> this.#pageShift, [this.#allocatePage()]);
     if (slot < count) this.#shiftEntries(bucket, slot, 1);
     this.#buckets.addCount(bucket, 1);
     const address = this.#toAddress(bucket, slot);
@@ -81,7 +82,7 @@ export class EntryTable {
     this.#buckets.addCount(bucket, -1);
     const count = this.getCount(bucket);
     if (slot < count) this.#shiftEntries(bucket, slot, -1);
-    if ((count & this.#pageMask) === 0) this.#freePages.push(this.#buckets.getPage(bucket, count >>> this.#shift));
+    if ((count & this.#pageMask) === 0) this.#freePages.push(this.#buckets.getPage(bucket, count >>> this.#pageShift));
   }
 
   /** Returns the first non-empty bucket in [bucket, end), or `end` if there is none. */
@@ -123,7 +124,7 @@ export class EntryTable {
     const pages = new Array<number>(Math.ceil(entries.length / this.#pageBytes));
     for (let i = 0, from = 0; i < pages.length; i++, from += this.#pageBytes) {
       const page = this.#allocatePage();
-      const address = page << this.#shift;
+      const address = page << this.#pageShift;
       pages[i] = page;
       entries.copy(this.getSlab(address), this.getOffset(address), from, from + this.#pageBytes);
     }
@@ -132,16 +133,16 @@ export class EntryTable {
   }
 
   get #pageBytes(): number {
-    return this.format.bytes << this.#shift;
+    return this.format.bytes << this.#pageShift;
   }
 
   #toAddress(bucket: number, slot: number): number {
-    return (this.#buckets.getPage(bucket, slot >>> this.#shift) << this.#shift) | (slot & this.#pageMask);
+    return (this.#buckets.getPage(bucket, slot >>> this.#pageShift) << this.#pageShift) | (slot & this.#pageMask);
   }
 
   /** Returns the key's slot or, if absent, the bitwise complement of its insertion point. */
   #search(bucket: number, key: Buffer): number {
-    const head = getU32(key, BUCKET_BYTES);
+    const leadingWord = getU32(key, BUCKET_BYTES);
     let low = 0;
     let high = this.getCount(bucket);
     while (low < high) {
@@ -149,7 +150,7 @@ export class EntryTable {
       const address = this.#toAddress(bucket, middle);
       const bytes = this.getSlab(address);
       const offset = this.getOffset(address);
-      const order = getU32(bytes, offset) - head || compareKeySuffix(bytes, offset, key);
+      const order = getU32(bytes, offset) - leadingWord || compareKeySuffix(bytes, offset, key);
       if (order === 0) return middle;
       if (order < 0) low = middle + 1;
       else high = middle;
@@ -160,20 +161,20 @@ export class EntryTable {
   /** Shifts entries up by one to open `slot`, or down by one to overwrite it. */
   #shiftEntries(bucket: number, slot: number, direction: 1 | -1): void {
     const entryBytes = this.format.bytes;
-    const first = slot >>> this.#shift;
-    const last = this.getCount(bucket) >>> this.#shift;
+    const first = slot >>> this.#pageShift;
+    const last = this.getCount(bucket) >>> this.#pageShift;
     for (let i = direction === 1 ? last : first; i >= first && i <= last; i -= direction) {
-      const address = this.#toAddress(bucket, i << this.#shift);
+      const address = this.#toAddress(bucket, i << this.#pageShift);
       const bytes = this.getSlab(address);
       const start = this.getOffset(address);
       const lastEntry = start + this.#pageMask * entryBytes;
       const from = i === first ? start + (slot & this.#pageMask) * entryBytes : start;
       if (direction === 1) {
         bytes.copyWithin(from + entryBytes, from, lastEntry);
-        if (i > first) this.#copyEntry(this.#toAddress(bucket, (i << this.#shift) - 1), bytes, start);
+        if (i > first) this.#copyEntry(this.#toAddress(bucket, (i << this.#pageShift) - 1), bytes, start);
       } else {
         bytes.copyWithin(from, from + entryBytes, lastEntry + entryBytes);
-        if (i < last) this.#copyEntry(this.#toAddress(bucket, (i + 1) << this.#shift), bytes, lastEntry);
+        if (i < last) this.#copyEntry(this.#toAddress(bucket, (i + 1) << this.#pageShift), bytes, lastEntry);
       }
     }
   }
@@ -184,11 +185,11 @@ export class EntryTable {
   }
 
   #allocatePage(): number {
-    const free = this.#freePages.pop();
-    if (free !== undefined) return free;
-    if (this.#pages === this.#slabs.length << SLAB_SHIFT)
+    const freePage = this.#freePages.pop();
+    if (freePage !== undefined) return freePage;
+    if (this.#pageCount === this.#slabs.length << SLAB_SHIFT)
       this.#slabs.push(Buffer.from(new SharedArrayBuffer(this.#pageBytes << SLAB_SHIFT)));
-    return this.#pages++;
+    return this.#pageCount++;
   }
 }
 

@@ -62,10 +62,10 @@ interface EntryRef {
 export class KeyIndex {
   /** Digests of the accepted entries, updated on every mutation. */
   readonly tree = new HashTree();
-  readonly #compact = new EntryTable(COMPACT, PAGE_SHIFT);
-  readonly #full = new EntryTable(FULL, PAGE_SHIFT);
+  readonly #compactTable = new EntryTable(COMPACT, PAGE_SHIFT);
+  readonly #fullTable = new EntryTable(FULL, PAGE_SHIFT);
   readonly #nodeIds = new NodeIdTable();
-  /** Node IDs as hash input, indexed by interned number. */
+  /** Node IDs as 32-bit words for hashing, indexed like `nodeIds()`. */
   readonly #nodeWords: Uint32Array[] = [];
   readonly #digest = new Uint32Array(DIGEST_WORDS);
   /** The current lookup key in binary form. */
@@ -75,21 +75,21 @@ export class KeyIndex {
   #lastRef: EntryRef | null = null;
   /** Reusable result buffer for `readBucket`. */
   #bucketBuffer = Buffer.alloc(0);
-  #registers = 0;
-  #objects = 0;
-  #tombstones = 0;
+  #registerCount = 0;
+  #objectCount = 0;
+  #tombstoneCount = 0;
   #bodyBytes = 0;
   #fileBytes = 0;
   #beforeChange: ((bucket: number) => void) | null = null;
 
   get registers(): number {
-    return this.#registers;
+    return this.#registerCount;
   }
   get objects(): number {
-    return this.#objects;
+    return this.#objectCount;
   }
   get tombstones(): number {
-    return this.#tombstones;
+    return this.#tombstoneCount;
   }
   /** Total size of the bodies that accepted records reference. */
   get bodyBytes(): number {
@@ -100,7 +100,7 @@ export class KeyIndex {
     return this.#fileBytes;
   }
   get allocatedBytes(): number {
-    return this.#compact.allocatedBytes + this.#full.allocatedBytes;
+    return this.#compactTable.allocatedBytes + this.#fullTable.allocatedBytes;
   }
 
   find(key: ObjectKey): IndexEntry | null {
@@ -112,10 +112,10 @@ export class KeyIndex {
     this.#put(ref, withPromise(this.#read(ref) ?? NOTHING_ACCEPTED, promised));
   }
 
-  /** Stores the accepted entry and sets `promised` to its ballot. Returns what it replaced. */
+  /** Stores the accepted entry and sets `promised` to the entry's ballot. Returns a description of the old entry. */
   setAccepted(key: ObjectKey, entry: AcceptedEntry): ReplacedEntry {
     const ref = this.#locate(key);
-    const replaced = this.#retire(ref);
+    const replaced = this.#subtractFromTotals(ref);
     this.#updateTotals(this.#put(ref, withPromise(entry, entry.accepted)), 1);
     return replaced;
   }
@@ -145,14 +145,14 @@ export class KeyIndex {
     const ref = this.#locate(key);
     if (ref === null) return NOTHING_REPLACED;
     this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
-    const replaced = this.#retire(ref);
+    const replaced = this.#subtractFromTotals(ref);
     this.#lastKey = null;
     ref.table.remove(this.#lookupKey);
-    this.#registers--;
+    this.#registerCount--;
     return replaced;
   }
 
-  /** Visits the span's keys in order, starting after `after`, until `visit` returns 'stop'. */
+  /** Visits the keys in a range of ring positions in order, starting after `after`, until `visit` returns 'stop'. */
   scan(
     span: Span,
     after: ObjectKey | null,
@@ -165,18 +165,18 @@ export class KeyIndex {
     this.#lastKey = null;
     this.#lookupKey.writeUIntBE(start, 0, 6);
     this.#lookupKey.fill(0, 6);
-    let compactSlot = this.#compact.countBelow(this.#lookupKey);
-    let fullSlot = this.#full.countBelow(this.#lookupKey);
-    for (let number = this.nextBucket(firstBucket); number <= lastBucket; number = this.nextBucket(number + 1)) {
-      if (number !== firstBucket) compactSlot = fullSlot = 0;
+    let compactSlot = this.#compactTable.countBelow(this.#lookupKey);
+    let fullSlot = this.#fullTable.countBelow(this.#lookupKey);
+    for (let bucket = this.nextBucket(firstBucket); bucket <= lastBucket; bucket = this.nextBucket(bucket + 1)) {
+      if (bucket !== firstBucket) compactSlot = fullSlot = 0;
       for (;;) {
-        const compact = this.#toRef(this.#compact, this.#compact.getAddress(number, compactSlot));
-        const full = this.#toRef(this.#full, this.#full.getAddress(number, fullSlot));
+        const compact = this.#toRef(this.#compactTable, this.#compactTable.getAddress(bucket, compactSlot));
+        const full = this.#toRef(this.#fullTable, this.#fullTable.getAddress(bucket, fullSlot));
         const ref = minByKey(compact, full);
         if (ref === null) break;
         if (ref === compact) compactSlot++;
         else fullSlot++;
-        const key = readEntryKey(number, ref.bytes, ref.at);
+        const key = readEntryKey(bucket, ref.bytes, ref.at);
         if (key.slice(0, 12) > lastKeyPrefix) return 'end';
         if (after !== null && key <= after) continue;
         if (visit(key, readEntry(ref.table.format, ref.bytes, ref.at, this.#nodeIds)) === 'stop') return 'stopped';
@@ -192,19 +192,19 @@ export class KeyIndex {
 
   /** Returns the first non-empty bucket at or after `bucket`, or BUCKET_COUNT if there is none. */
   nextBucket(bucket: number): number {
-    return this.#full.nextBucket(bucket, this.#compact.nextBucket(bucket, BUCKET_COUNT));
+    return this.#fullTable.nextBucket(bucket, this.#compactTable.nextBucket(bucket, BUCKET_COUNT));
   }
 
   /** Returns a copy of the bucket's entries, valid until the next call. */
-  readBucket(number: number): BucketEntries {
-    const bytes = this.#compact.getCount(number) * COMPACT.bytes + this.#full.getCount(number) * FULL.bytes;
+  readBucket(bucket: number): BucketEntries {
+    const bytes = this.#compactTable.getCount(bucket) * COMPACT.bytes + this.#fullTable.getCount(bucket) * FULL.bytes;
     if (bytes > this.#bucketBuffer.length) this.#bucketBuffer = Buffer.allocUnsafeSlow(2 * bytes);
-    const fullAt = this.#compact.copyBucket(number, this.#bucketBuffer, 0);
-    this.#full.copyBucket(number, this.#bucketBuffer, fullAt);
+    const fullAt = this.#compactTable.copyBucket(bucket, this.#bucketBuffer, 0);
+    this.#fullTable.copyBucket(bucket, this.#bucketBuffer, fullAt);
     return { bytes: this.#bucketBuffer.subarray(0, bytes), fullAt };
   }
 
-  /** Returns the node IDs, indexed by interned number. */
+  /** Returns the node IDs. Entries refer to a node ID by its index in this array. */
   nodeIds(): readonly NodeId[] {
     return this.#nodeIds.all();
   }
@@ -215,14 +215,14 @@ export class KeyIndex {
   }
 
   /** Copies entries from a checkpoint into an empty bucket. */
-  loadBucket(number: number, { bytes, fullAt }: BucketEntries): void {
+  loadBucket(bucket: number, { bytes, fullAt }: BucketEntries): void {
     const compact = bytes.subarray(0, fullAt);
-    this.#compact.load(number, compact);
-    this.#registers += compact.length / COMPACT.bytes;
+    this.#compactTable.load(bucket, compact);
+    this.#registerCount += compact.length / COMPACT.bytes;
     this.#lastKey = null;
-    this.#lookupKey.writeUInt16BE(number, 0);
+    this.#lookupKey.writeUInt16BE(bucket, 0);
     for (let at = 0; at < fullAt; at += COMPACT.bytes)
-      this.#updateTotals({ table: this.#compact, bytes, at, entry: null }, 1);
+      this.#updateTotals({ table: this.#compactTable, bytes, at, entry: null }, 1);
     for (let at = fullAt; at < bytes.length; at += FULL.bytes) {
       // Re-encode, because version 1 checkpoints store every entry in the full format.
       bytes.copy(this.#lookupKey, KEY_BYTES - KEY_SUFFIX_BYTES, at, at + KEY_SUFFIX_BYTES);
@@ -236,8 +236,8 @@ export class KeyIndex {
     this.#lastKey = null;
     setHex(this.#lookupKey, 0, key, KEY_BYTES);
     this.#lastRef =
-      this.#toRef(this.#full, this.#full.find(this.#lookupKey)) ??
-      this.#toRef(this.#compact, this.#compact.find(this.#lookupKey));
+      this.#toRef(this.#fullTable, this.#fullTable.find(this.#lookupKey)) ??
+      this.#toRef(this.#compactTable, this.#compactTable.find(this.#lookupKey));
     this.#lastKey = key;
     return this.#lastRef;
   }
@@ -254,10 +254,10 @@ export class KeyIndex {
   #put(existing: EntryRef | null, entry: IndexEntry): EntryRef {
     this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
     this.#lastKey = null;
-    const table = selectEntryFormat(entry) === COMPACT ? this.#compact : this.#full;
+    const table = selectEntryFormat(entry) === COMPACT ? this.#compactTable : this.#fullTable;
     let ref = existing;
     if (ref?.table !== table) {
-      if (ref === null) this.#registers++;
+      if (ref === null) this.#registerCount++;
       else ref.table.remove(this.#lookupKey);
       const address = table.add(this.#lookupKey);
       ref = { table, bytes: table.getSlab(address), at: table.getOffset(address), entry: null };
@@ -267,7 +267,7 @@ export class KeyIndex {
   }
 
   /** Subtracts the entry from the totals and the hash tree, and returns a description of its accepted value. */
-  #retire(ref: EntryRef | null): ReplacedEntry {
+  #subtractFromTotals(ref: EntryRef | null): ReplacedEntry {
     if (ref === null || readEntryKind(ref.table.format, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
     const { table, bytes, at } = ref;
     this.#updateTotals(ref, -1);
@@ -275,31 +275,31 @@ export class KeyIndex {
     return { wasAccepted: true, fileBodyId: isInFile ? readEntryBodyId(table.format, bytes, at) : null };
   }
 
-  /** Adds the entry to, or subtracts it from, the totals and hash tree. It must be in the bucket of `#lookupKey`. */
+  /** Adds (1) or subtracts (-1) the entry in the totals and hash tree. The entry must be in `#lookupKey`'s bucket. */
   #updateTotals(ref: EntryRef, sign: 1 | -1): void {
     const { table, bytes, at } = ref;
     const kind = readEntryKind(table.format, bytes, at);
     if (kind === 'none') return;
-    const ballotAt = at + table.format.accepted;
-    const number = bytes.readUInt16BE(ballotAt + 11);
-    const words = (this.#nodeWords[number] ??= nodeIdToWords(this.#nodeIds.resolve(number)));
+    const ballotOffset = at + table.format.accepted;
+    const nodeIndex = bytes.readUInt16BE(ballotOffset + 11);
+    const words = (this.#nodeWords[nodeIndex] ??= nodeIdToWords(this.#nodeIds.resolve(nodeIndex)));
     const bucket = this.#lookupKey.readUInt16BE(0);
     computeEntryDigest(
       this.#digest,
       bucket,
       bytes,
       at,
-      bytes.readUInt32BE(ballotAt),
-      bytes.readUIntBE(ballotAt + 4, 3),
-      bytes.readUInt32BE(ballotAt + 7),
+      bytes.readUInt32BE(ballotOffset),
+      bytes.readUIntBE(ballotOffset + 4, 3),
+      bytes.readUInt32BE(ballotOffset + 7),
       words,
     );
     this.tree.toggle(bucket, this.#digest, kind === 'object' ? sign : 0);
     if (kind === 'tombstone') {
-      this.#tombstones += sign;
+      this.#tombstoneCount += sign;
       return;
     }
-    this.#objects += sign;
+    this.#objectCount += sign;
     this.#bodyBytes += sign * readEntrySize(table.format, bytes, at);
     this.#updateFileBytes(ref, sign);
   }

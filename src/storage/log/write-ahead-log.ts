@@ -150,16 +150,16 @@ export class WriteAheadLog {
   }
 
   /**
-   * Calls `run` once, as soon as the open batch is empty. The in-memory state then matches the log up to that boundary,
-   * which may not be durable yet. Passes null if the log has failed. Forces a commit, since the boundary might
-   * otherwise never arrive.
+   * Calls `callback` once, as soon as the open batch is empty. The in-memory state then matches the log up to that
+   * boundary, which may not be durable yet. Passes null if the log has failed. Forces a commit, since the open batch
+   * might otherwise never be written.
    */
-  atBoundary(run: (boundary: LogBoundary | null) => void): void {
-    if (this.#failure !== null) run(null);
+  atBoundary(callback: (boundary: LogBoundary | null) => void): void {
+    if (this.#failure !== null) callback(null);
     else if (this.#openBatch.count > 0) {
-      this.#boundaryCallbacks.push(run);
+      this.#boundaryCallbacks.push(callback);
       void this.commit();
-    } else run(this.#openBatch);
+    } else callback(this.#openBatch);
   }
 
   /** Returns whether the position is, or will be, on disk. False once its segment has been removed. */
@@ -173,7 +173,7 @@ export class WriteAheadLog {
    * @throws RangeError if the record cannot be encoded.
    * @throws DHT_ERR_OVERLOADED if the record has a body and the batch is full.
    */
-  append(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): AppendResult {
+  append(record: LogRecord, body: Buffer | null, modifiedKeys: ObjectKey | 'all' | 'none'): AppendResult {
     const batch = this.#openBatch;
     const { writer } = batch;
     const start = writer.length;
@@ -190,8 +190,8 @@ export class WriteAheadLog {
       if (body !== null && writer.length > MAX_LOG_BATCH_BYTES)
         throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies are queued for the disk');
       batch.count++;
-      if (changes === 'all') batch.affectsAllKeys = true;
-      else if (changes !== 'none') batch.keys.add(changes);
+      if (modifiedKeys === 'all') batch.affectsAllKeys = true;
+      else if (modifiedKeys !== 'none') batch.keys.add(modifiedKeys);
       const recordAt = batch.position + start;
       return { recordAt, recordBytes, bodyAt: body === null ? 0 : recordAt + recordBytes };
     } catch (error) {
@@ -286,7 +286,7 @@ export class WriteAheadLog {
   #notifyBoundary(boundary: LogBoundary | null): void {
     const callbacks = this.#boundaryCallbacks;
     this.#boundaryCallbacks = [];
-    for (const run of callbacks) run(boundary);
+    for (const callback of callbacks) callback(boundary);
   }
 
   async #writeDurably(batch: Batch): Promise<void> {
@@ -318,9 +318,9 @@ export class WriteAheadLog {
   }
 
   /**
-   * Returns zeros to append to a small batch that extends the file. Later batches overwrite them, so their fsyncs need
-   * not journal a new file size, which would double the latency. Large batches skip this: they already amortize that
-   * cost, and writing every byte twice would cost more.
+   * Returns zeros to write after a small batch that extends the file. Later batches overwrite the zeros, so their
+   * fsyncs need not journal a new file size, which would double the latency. Large batches get no preallocation: they
+   * already amortize the journaling, and writing every byte twice would cost more.
    */
   #preallocate(end: number, batchBytes: number): Buffer {
     if (end <= this.#fileBytes) return EMPTY_BUFFER;

@@ -1,9 +1,11 @@
 /**
  * The history file: one JSON line per invocation or response, in the order observed by the single process that runs all
- * clients. The checker uses line order as real-time order; `ms` is informational. docs/internals/history-checking.md
- * specifies the format, including the field names.
+ * clients. The checker uses line order as real-time order; `ms` is informational.
  *
  * Invocations and responses are separate lines, so that a crashed run still records its in-flight operations.
+ *
+ * docs/internals/history-checking.md fixes these names: `head` (the header line), `f` (operation type, as in Jepsen),
+ * `op` (operation ID), `why` (failure reason), `what` (fault description), `isMarker` (delete marker) and `tag` (ETag).
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
 import { once } from 'node:events';
@@ -66,7 +68,6 @@ export type HistoryLine =
   | { readonly type: 'fail'; readonly op: number; readonly ms: number; readonly why: string }
   /** The operation may have been applied, may be applied later, or may never be. */
   | { readonly type: 'unknown'; readonly op: number; readonly ms: number; readonly why: string }
-  // `what` is the file format's field name for the description of the fault.
   | { readonly type: 'fault'; readonly ms: number; readonly what: string };
 
 export type FileEntry = HistoryEntry<HistoryOp, HistoryResult>;
@@ -151,8 +152,8 @@ export function parseHistory(text: string): HistoryLine[] {
       throw new Error(`line ${i + 1} has an unknown type`);
     lines.push(value as HistoryLine);
   }
-  const [head] = lines;
-  if (head?.type !== 'head' || head.format !== HISTORY_FORMAT || head.version !== HISTORY_VERSION)
+  const [header] = lines;
+  if (header?.type !== 'head' || header.format !== HISTORY_FORMAT || header.version !== HISTORY_VERSION)
     throw new Error(`the first line is not a ${HISTORY_FORMAT} version ${HISTORY_VERSION} header`);
   return lines;
 }

@@ -10,7 +10,7 @@ export type Api = (typeof APIS)[number];
 
 export interface S3Target {
   readonly api: 's3';
-  /** Has versioning enabled. */
+  /** A bucket with versioning enabled. */
   readonly bucket: string;
   readonly accessKey: AccessKey;
 }
@@ -44,8 +44,8 @@ export function createS3Client(
 }
 
 /**
- * Prepares the cluster at `url`. For S3 this creates a user, an access key and a versioned bucket. The key must be
- * real: with authentication disabled, the gateway accepts an unknown key without verifying the signature.
+ * Prepares the cluster at `url`. For S3 this creates a user, an access key and a versioned bucket. The key must exist
+ * in the cluster, because with authentication disabled the gateway does not verify the signatures of unknown keys.
  *
  * @param token - An admin token, or null if authentication is disabled. A NAME:SECRET token is used as the signing key.
  */

@@ -1,15 +1,16 @@
 /**
- * The recorded workload. Clients operate on a small set of keys. Each key is retired after a fixed number of
- * operations, to keep the linearizability search short.
+ * The workload whose history is checked for linearizability. Clients operate on a small set of keys. Each key is
+ * replaced by a new key after a fixed number of operations, to keep the linearizability search short.
  *
- * One more client writes each `set/` key exactly once. Every acknowledged one must be readable and listed at the end.
+ * An additional client writes each key under `set/` exactly once, as in Jepsen's set test. At the end, every key whose
+ * write was acknowledged must be readable and listed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { KnownVersions, RegisterClient, type ClientDeps, type WorkloadClient } from './register-client.ts';
 import { VersionedClient } from './versioned-client.ts';
 
-const SLOTS = 12;
+const ACTIVE_KEY_COUNT = 12;
 const OPERATIONS_PER_KEY = 150;
 const MAX_THINK_TIME_MS = 60;
 const SET_WRITE_INTERVAL_MS = 150;
@@ -23,7 +24,7 @@ export class OutcomeStats {
 
   /**
    * Resolves after `count` operations have succeeded, so that the first fault hits keys that already have versions.
-   * Also resolves after a minute, leaving the run to report the failure.
+   * Resolves without an error after WARM_UP_TIMEOUT_MS; the run reports the failed operations later.
    */
   async waitForSuccesses(count: number): Promise<void> {
     const deadline = performance.now() + WARM_UP_TIMEOUT_MS;
@@ -43,11 +44,16 @@ export class OutcomeStats {
   }
 }
 
-export function createClient(name: string, deps: ClientDeps, random: SimRandom, known: KnownVersions): WorkloadClient {
+export function createClient(
+  name: string,
+  deps: ClientDeps,
+  random: SimRandom,
+  knownVersions: KnownVersions,
+): WorkloadClient {
   const { target } = deps;
   return target.api === 's3'
-    ? new VersionedClient(name, deps, target, random, known)
-    : new RegisterClient(name, deps, target, random, known);
+    ? new VersionedClient(name, deps, target, random, knownVersions)
+    : new RegisterClient(name, deps, target, random, knownVersions);
 }
 
 /** Runs clients until `isStopped` returns true. Every key starts with `prefix` and is added to `keys`. */
@@ -61,25 +67,25 @@ export async function runWorkload(
   setIntervalMs = SET_WRITE_INTERVAL_MS,
   prefix = '',
 ): Promise<void> {
-  const known = new KnownVersions();
-  const uses = new Map<number, number>();
+  const knownVersions = new KnownVersions();
+  const operationsBySlot = new Map<number, number>();
   const nextKey = (slot: number): string => {
-    const used = uses.get(slot) ?? 0;
-    uses.set(slot, used + 1);
-    const key = `${prefix}k/${slot}-${Math.floor(used / OPERATIONS_PER_KEY)}`;
+    const operationCount = operationsBySlot.get(slot) ?? 0;
+    operationsBySlot.set(slot, operationCount + 1);
+    const key = `${prefix}k/${slot}-${Math.floor(operationCount / OPERATIONS_PER_KEY)}`;
     keys.add(key);
     return key;
   };
   const runClient = async (name: string): Promise<void> => {
     const clientRandom = random.fork(name);
-    const client = createClient(name, deps, clientRandom, known);
+    const client = createClient(name, deps, clientRandom, knownVersions);
     while (!isStopped()) {
       await sleep(clientRandom.float() * maxThinkTimeMs);
-      await client.operate(nextKey(clientRandom.below(SLOTS)));
+      await client.operate(nextKey(clientRandom.below(ACTIVE_KEY_COUNT)));
     }
   };
   const runSetClient = async (): Promise<void> => {
-    const client = createClient('set', deps, random.fork('set'), known);
+    const client = createClient('set', deps, random.fork('set'), knownVersions);
     for (let i = 0; !isStopped(); i++) {
       const key = `${prefix}set/${String(i).padStart(5, '0')}`;
       keys.add(key);

@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { METERED_NAMES, MeteredRing } from '../../support/metered-ring.ts';
 
-const AT_RISK = 'dht_time_below_replication_factor_seconds_total';
+const UNDER_REPLICATED_SECONDS = 'dht_time_below_replication_factor_seconds_total';
 const WRITES = 'dht_replication_writes_total';
 const OPERATIONS = 'dht_storage_operations_total';
 const WRITE_RESULTS = ['full', 'quorum', 'not_applied', 'unknown'];
@@ -13,12 +13,12 @@ test('counts writes by how many replicas acknowledged them, and measures the tim
     const { scenario } = cluster;
     const writes = (): readonly number[] => WRITE_RESULTS.map((result) => cluster.value(a, WRITES, { result }));
     await scenario.sleep(3_000);
-    const baseline = cluster.value(a, AT_RISK);
+    const baseline = cluster.value(a, UNDER_REPLICATED_SECONDS);
     expect(await scenario.put(a, 'one', 'x')).toBe('stored');
     await scenario.sleep(10_000);
     expect(writes()).toEqual([1, 0, 0, 0]);
     for (const op of ['read', 'write']) expect(cluster.value(a, 'dht_replication_quorum', { op })).toBe(2);
-    expect(cluster.value(a, AT_RISK)).toBe(baseline);
+    expect(cluster.value(a, UNDER_REPLICATED_SECONDS)).toBe(baseline);
 
     c.crash();
     await scenario.sleep(5_000);
@@ -26,8 +26,8 @@ test('counts writes by how many replicas acknowledged them, and measures the tim
     await scenario.sleep(15_000);
     expect(writes()).toEqual([1, 1, 0, 0]);
     for (const node of [a, b]) {
-      expect(cluster.value(node, AT_RISK) - baseline).toBeGreaterThan(15);
-      expect(cluster.value(node, AT_RISK) - baseline).toBeLessThanOrEqual(20);
+      expect(cluster.value(node, UNDER_REPLICATED_SECONDS) - baseline).toBeGreaterThan(15);
+      expect(cluster.value(node, UNDER_REPLICATED_SECONDS) - baseline).toBeLessThanOrEqual(20);
     }
 
     c.start();
@@ -37,9 +37,9 @@ test('counts writes by how many replicas acknowledged them, and measures the tim
       () => 'repair completes',
     );
     await scenario.sleep(2_000);
-    const afterRepair = cluster.value(a, AT_RISK);
+    const afterRepair = cluster.value(a, UNDER_REPLICATED_SECONDS);
     await scenario.sleep(10_000);
-    expect(cluster.value(a, AT_RISK)).toBe(afterRepair);
+    expect(cluster.value(a, UNDER_REPLICATED_SECONDS)).toBe(afterRepair);
 
     b.crash();
     c.crash();

@@ -7,8 +7,8 @@ import { runOnThreeNodes } from './run-scenario.ts';
 const getWarnings = (scenario: Scenario, node: SimNode): string =>
   scenario.program(node).service.ring().warnings.join(' ');
 
-describe('a disk', () => {
-  test('with over 1 s of latency raises a cluster-wide warning, which clears on recovery', async () => {
+describe('disk latency', () => {
+  test('a slow disk (over 1 s) raises a cluster-wide warning, which clears on recovery', async () => {
     await runOnThreeNodes(async (scenario, [a, , c]) => {
       c.slowDisk(2_000);
       await scenario.sleep(10_000);
@@ -22,7 +22,7 @@ describe('a disk', () => {
     });
   });
 
-  test('that stalls makes its node exit; the cluster stays available and the node can rejoin', async () => {
+  test('a node with a stalled disk exits and can rejoin later, while the cluster stays available', async () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       c.expectExits(true);
       c.slowDisk(600_000);

@@ -1,6 +1,6 @@
 /**
- * A tombstone is purged only after every replica holds it, and the deleted value never reappears. Each replica keeps a
- * watermark, which is the highest ballot that it has purged.
+ * A tombstone is purged only after every replica stores it, and the deleted value never reappears. Each replica keeps a
+ * watermark: the highest Paxos ballot among the tombstones that it has purged.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -12,11 +12,11 @@ import { KEY_BITS, Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
-const AGE_MS = 2_000;
+const GRACE_PERIOD_MS = 2_000;
 const KEY = objectKey('file', KEY_BITS);
 const tombstoneGc = {
   ...NODE_TUNING.tombstoneGc,
-  ageMs: AGE_MS,
+  ageMs: GRACE_PERIOD_MS,
   minSinceAcceptMs: 500,
   staggerMs: 1_000,
   passDurationMs: 300,
@@ -37,7 +37,7 @@ describe('a tombstone', () => {
     await runScenario(async (scenario, nodes) => {
       await scenario.put(nodes[0], 'file', 'gone soon');
       await scenario.remove(nodes[1], 'file');
-      await scenario.sleep(AGE_MS - 100);
+      await scenario.sleep(GRACE_PERIOD_MS - 100);
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
       await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
       for (const node of nodes) {
@@ -55,7 +55,7 @@ describe('a tombstone', () => {
       await scenario.remove(nodes[0], 'file');
       const { skew } = must(nodes[skewedIndex], 'node');
       skew.skewMs = 10 * 86_400_000;
-      await scenario.sleep(AGE_MS / 2 - 100);
+      await scenario.sleep(GRACE_PERIOD_MS / 2 - 100);
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
       await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
       skew.skewMs = 0;
@@ -70,7 +70,7 @@ describe('a tombstone', () => {
       await scenario.sleep(50);
       c.crash();
       await scenario.remove(a, 'file');
-      await scenario.sleep(10 * AGE_MS);
+      await scenario.sleep(10 * GRACE_PERIOD_MS);
       expect(countTombstones(scenario, [a, b])).toEqual([1, 1]);
       c.start();
       await scenario.waitUntilQuiescent();
@@ -102,7 +102,7 @@ describe('a tombstone', () => {
     });
   });
 
-  test('does not prevent a leaving node from exiting after the other replicas have purged it', async () => {
+  test('left on a leaving node does not block its exit once the other replicas have purged the key', async () => {
     await runScenario(async (scenario, nodes) => {
       const d = scenario.add('node:4', NODE_NAMES, 1);
       await scenario.until(

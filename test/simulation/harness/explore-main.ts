@@ -16,9 +16,9 @@ function explore(
   const start = process.hrtime.bigint();
   const { states, transitions, depth, isComplete, violation } = search(createSpace(), statesMax);
   const seconds = Number(process.hrtime.bigint() - start) / 1e9;
-  const extent = isComplete ? 'complete' : violation === null ? 'INCOMPLETE' : 'stopped';
+  const status = isComplete ? 'complete' : violation === null ? 'INCOMPLETE' : 'stopped';
   console.log(
-    `${name}: ${states} states, ${transitions} transitions, depth ${depth}, ${extent}, ${seconds.toFixed(1)} s, ` +
+    `${name}: ${states} states, ${transitions} transitions, depth ${depth}, ${status}, ${seconds.toFixed(1)} s, ` +
       `${Math.round(states / seconds)} states/s`,
   );
   if (violation !== null)

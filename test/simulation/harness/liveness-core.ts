@@ -1,10 +1,11 @@
 /**
- * Liveness mode: after the fault phase, only a core containing a majority of voters is healed. The other nodes stay
- * faulty. Within a bounded virtual time, every key with a majority of each active replica set in the core must be
- * readable and writable. If at most one member is outside the core, a new node must also be able to join.
+ * Liveness mode: after the fault phase, only a subset of the nodes (the "core") is healed. The core contains a majority
+ * of the layout voters, and the other nodes stay faulty. Within a bounded virtual time, every key that has a quorum
+ * inside the core must be readable and writable. If at most one member is outside the core, a new node must also be
+ * able to join.
  *
- * Healing every node would hide bugs that need a permanently missing node, such as a range movement that waits forever
- * for a joining node or a quorum counted over the wrong set. Source: [VOPR] "Liveness"; protocol#tests.
+ * Healing every node would hide bugs that need a permanently missing node, such as a rebalance that waits forever for a
+ * joining node or a quorum counted over the wrong set. Source: [VOPR] "Liveness"; protocol#tests.
  */
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
@@ -26,17 +27,17 @@ const isMajority = (count: number, total: number): boolean => 2 * count > total;
 
 export class LivenessCore {
   readonly #deps: CoreDeps;
-  readonly #nodes: Set<SimNode>;
-  readonly #outside: readonly (readonly [SimNode, PermanentFault])[];
+  readonly #coreNodes: Set<SimNode>;
+  readonly #faultyNodes: readonly (readonly [SimNode, PermanentFault])[];
 
   private constructor(
     deps: CoreDeps,
     nodes: readonly SimNode[],
-    outside: readonly (readonly [SimNode, PermanentFault])[],
+    faultyNodes: readonly (readonly [SimNode, PermanentFault])[],
   ) {
     this.#deps = deps;
-    this.#nodes = new Set(nodes);
-    this.#outside = outside;
+    this.#coreNodes = new Set(nodes);
+    this.#faultyNodes = faultyNodes;
   }
 
   /** Selects the nodes outside the core. Returns null if there is no layout or every remaining voter is needed. */
@@ -44,41 +45,39 @@ export class LivenessCore {
     const layout = deps.cluster.newestLayout();
     const nodes = deps.cluster.nodes();
     if (layout === null || nodes.length < 2) return null;
-    const outside: (readonly [SimNode, PermanentFault])[] = [];
+    const faultyNodes: (readonly [SimNode, PermanentFault])[] = [];
     for (const [i, state] of states.entries()) {
       const candidate = nodes[(first + i) % nodes.length] as SimNode;
-      if (outside.some(([node]) => node === candidate)) break;
-      const core = nodes.filter((node) => node !== candidate && !outside.some(([other]) => other === node));
+      if (faultyNodes.some(([node]) => node === candidate)) break;
+      const core = nodes.filter((node) => node !== candidate && !faultyNodes.some(([other]) => other === node));
       if (!hasVoterMajority(layout, core)) break;
-      outside.push([candidate, state]);
+      faultyNodes.push([candidate, state]);
     }
-    return outside.length === 0
+    return faultyNodes.length === 0
       ? null
       : new LivenessCore(
           deps,
-          nodes.filter((node) => !outside.some(([other]) => other === node)),
-          outside,
+          nodes.filter((node) => !faultyNodes.some(([other]) => other === node)),
+          faultyNodes,
         );
   }
 
   /** Whether clients may connect to this node. Only core members qualify; a node that is still joining is not ready. */
   acceptsClients(name: string): boolean {
     const isMember = this.#deps.cluster.newestLayout()?.members.some((member) => member.name === name) ?? false;
-    return isMember && [...this.#nodes].some((node) => node.name === name);
+    return isMember && [...this.#coreNodes].some((node) => node.name === name);
   }
 
   /** Adds a new node to the core. */
   add(joiningNode: SimNode): void {
     this.injectOutsideFaults(joiningNode);
-    this.#nodes.add(joiningNode);
+    this.#coreNodes.add(joiningNode);
   }
 
-  /**
-   * Applies the permanent faults to the nodes outside the core, or only to their links to a new node if one is given.
-   */
+  /** Applies the permanent faults to the non-core nodes. Given `joiningNode`, only blocks their links to that node. */
   injectOutsideFaults(joiningNode: SimNode | null): void {
     const { cluster, network, sim } = this.#deps;
-    for (const [node, state] of this.#outside) {
+    for (const [node, state] of this.#faultyNodes) {
       if (joiningNode === null) sim.note('fault', `permanent fault: ${node.name} ${state}`);
       const others = joiningNode === null ? cluster.nodes().filter((other) => other !== node) : [joiningNode];
       for (const other of others) {
@@ -96,28 +95,27 @@ export class LivenessCore {
   hasQuorumFor(name: string): boolean {
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return false;
-    const live = this.#liveIds();
-    const { old, new: next } = findReplicaSets(layout, hasher(name, layout.keyBits));
-    return [old, next].every((set) => isMajority(set.filter((id) => live.has(id)).length, set.length));
+    const coreIds = this.#getCoreNodeIds();
+    const { old, new: newSet } = findReplicaSets(layout, hasher(name, layout.keyBits));
+    return [old, newSet].every((set) => isMajority(set.filter((id) => coreIds.has(id)).length, set.length));
   }
 
-  /**
-   * Whether a join must succeed: at most one member is outside the core, and every token range has a majority inside.
-   */
+  /** Whether a join must succeed: at most one member is outside the core, and every range has a quorum in the core. */
   canGrow(): boolean {
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return false;
-    const live = this.#liveIds();
-    const hasQuorum = ({ old, new: next }: ReplicaSets): boolean =>
-      [old, next].every((set) => isMajority(set.filter((id) => live.has(id)).length, set.length));
+    const coreIds = this.#getCoreNodeIds();
+    const hasQuorum = ({ old, new: newSet }: ReplicaSets): boolean =>
+      [old, newSet].every((set) => isMajority(set.filter((id) => coreIds.has(id)).length, set.length));
     return (
-      layout.members.filter(({ nodeId }) => !live.has(nodeId)).length <= 1 && getAllReplicaSets(layout).every(hasQuorum)
+      layout.members.filter(({ nodeId }) => !coreIds.has(nodeId)).length <= 1 &&
+      getAllReplicaSets(layout).every(hasQuorum)
     );
   }
 
   /** Returns why the core has not reached a stable layout that includes the new node, or null if it has. */
   describeInstability(joiningNode: SimNode): string | null {
-    const programs = [...this.#nodes].map((node) => [node, node.program()] as const);
+    const programs = [...this.#coreNodes].map((node) => [node, node.program()] as const);
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return 'no layout';
     if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
@@ -135,8 +133,8 @@ export class LivenessCore {
     return layout.members.some(({ name }) => name === joiningNode.name) ? null : `${joiningNode.name} is not a member`;
   }
 
-  #liveIds(): ReadonlySet<NodeId> {
-    return new Set([...this.#nodes].flatMap((node) => node.currentId() ?? []));
+  #getCoreNodeIds(): ReadonlySet<NodeId> {
+    return new Set([...this.#coreNodes].flatMap((node) => node.currentId() ?? []));
   }
 }
 

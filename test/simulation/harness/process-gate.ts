@@ -10,8 +10,8 @@ export type Resource = 'timer' | 'disk operation' | 'dial' | 'open file' | 'dire
 
 export class ProcessGate {
   readonly #clock: SimClock;
-  readonly #open = new Map<Resource, number>();
-  #queued: (() => void)[] | null = null;
+  readonly #openCounts = new Map<Resource, number>();
+  #queuedEvents: (() => void)[] | null = null;
   #isDead = false;
 
   constructor(clock: SimClock) {
@@ -25,8 +25,8 @@ export class ProcessGate {
   /** Runs an external event. Deferred while the process is paused, dropped if it is dead. */
   deliver(run: () => void): void {
     if (this.#isDead) return;
-    if (this.#queued === null) run();
-    else this.#queued.push(run);
+    if (this.#queuedEvents === null) run();
+    else this.#queuedEvents.push(run);
   }
 
   /** Delivers the operation's result through the gate. The promise never settles if the process dies. */
@@ -52,27 +52,29 @@ export class ProcessGate {
   }
 
   count(resource: Resource, change: 1 | -1): void {
-    this.#open.set(resource, (this.#open.get(resource) ?? 0) + change);
+    this.#openCounts.set(resource, (this.#openCounts.get(resource) ?? 0) + change);
   }
 
   /** Describes the resources that are still open. */
   openResources(): readonly string[] {
-    return [...this.#open].filter(([, count]) => count !== 0).map(([resource, count]) => `${count} x ${resource}`);
+    return [...this.#openCounts]
+      .filter(([, count]) => count !== 0)
+      .map(([resource, count]) => `${count} x ${resource}`);
   }
 
   pause(): void {
-    this.#queued ??= [];
+    this.#queuedEvents ??= [];
   }
 
   /** Delivers the queued events in arrival order, each as a separate simulation event. */
   resume(): void {
-    const queued = this.#queued ?? [];
-    this.#queued = null;
+    const queued = this.#queuedEvents ?? [];
+    this.#queuedEvents = null;
     for (const run of queued) this.#clock.after(0, () => this.deliver(run));
   }
 
   kill(): void {
     this.#isDead = true;
-    this.#queued = null;
+    this.#queuedEvents = null;
   }
 }

@@ -1,6 +1,7 @@
 /**
  * The randomized full-node simulation must find a violation when a protocol rule about object bodies is disabled. These
- * rules need real files, so the in-memory simulation in register-rules.test.ts cannot cover all of them.
+ * rules need body files, so the in-memory simulation in register-rules.test.ts cannot cover all of them. The R numbers
+ * cite docs/internals/protocol.md.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';

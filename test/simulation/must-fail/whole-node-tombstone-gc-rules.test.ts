@@ -1,7 +1,9 @@
 /**
  * The randomized full-node simulation must find a violation when a tombstone GC or node identity rule is disabled. The
- * rule that a replica records the ballot of each purged tombstone is covered by explorer-rules.test.ts instead, because
- * only one seed in several hundred detects its absence.
+ * R numbers cite docs/internals/protocol.md.
+ *
+ * `purgeRaisesWatermark` is tested in explorer-rules.test.ts instead, because only one seed in several hundred detects
+ * that it is disabled.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';

@@ -44,10 +44,10 @@ const KEY_BITS = 16;
 export const MAX_INLINE_BYTES = 4096;
 const CHUNK_BYTES = 1000;
 /** Number of writes after which the `stuck layout` bug blocks joins. */
-const STUCK_WRITES = 30;
-const id = (text: string): string => hash('sha256', text).slice(0, 32);
+const WRITES_BEFORE_STUCK_LAYOUT = 30;
+const deriveId = (text: string): string => hash('sha256', text).slice(0, 32);
 
-interface Cell {
+interface StoredObject {
   readonly record: LiveRecord | null;
   readonly body: Buffer;
   readonly ops: readonly OpResult[];
@@ -55,9 +55,9 @@ interface Cell {
 
 /** State shared by all fake nodes in a run. */
 export class FakeCluster {
-  readonly cells = new Map<string, Cell>();
-  /** The value of each cell before its last put. */
-  readonly #before = new Map<string, Cell>();
+  readonly objects = new Map<string, StoredObject>();
+  /** The state of each object before its last put. */
+  readonly #previousObjects = new Map<string, StoredObject>();
   readonly #members = new Map<string, LayoutMember>();
   readonly #bug: InjectedBug;
   #epoch = 0;
@@ -78,13 +78,13 @@ export class FakeCluster {
       await adapters.disk.syncDirectory('/data');
     }
     this.#join(nodeConfig);
-    return this.#program(adapters, nodeConfig);
+    return this.#createProgram(adapters, nodeConfig);
   };
 
   #join(nodeConfig: SimNodeConfig): void {
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
-    if (this.#members.has(name) || (this.#bug === 'stuck layout' && this.#writes > STUCK_WRITES)) return;
-    const nodeId = id(name) as NodeId;
+    if (this.#members.has(name) || (this.#bug === 'stuck layout' && this.#writes > WRITES_BEFORE_STUCK_LAYOUT)) return;
+    const nodeId = deriveId(name) as NodeId;
     this.#members.set(name, {
       nodeId,
       name,
@@ -97,13 +97,13 @@ export class FakeCluster {
     this.#epoch++;
   }
 
-  #layout(name: string): Layout {
+  #buildLayout(name: string): Layout {
     const members = [...this.#members.values()].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
     const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
     const ranges = [{ end: 0 as Position, old: owners, new: owners, since: new Map() }];
     const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
     return {
-      clusterId: id('cluster') as ClusterId,
+      clusterId: deriveId('cluster') as ClusterId,
       epoch: this.#epoch,
       keyBits: KEY_BITS,
       replicas: isDivergent ? 2 : 3,
@@ -117,10 +117,10 @@ export class FakeCluster {
     };
   }
 
-  #program(adapters: NodeAdapters, nodeConfig: SimNodeConfig): NodeProgram {
+  #createProgram(adapters: NodeAdapters, nodeConfig: SimNodeConfig): NodeProgram {
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
     let hasLeft = false;
-    const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: id('watermark') };
+    const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: deriveId('watermark') };
     const store = {
       scan: () => ({ entries: [], isLast: true }),
       head: () => null,
@@ -141,14 +141,14 @@ export class FakeCluster {
         get: async (request) => {
           await sleep(adapters, adapters.random.below(20));
           const isStale = this.#bug === 'stale read' && adapters.random.below(20) === 0;
-          const cell = (isStale ? this.#before : this.cells).get(request.name);
-          if (cell === undefined || cell.record === null) return { kind: 'absent' };
-          const isLarge = cell.body.length > MAX_INLINE_BYTES;
+          const stored = (isStale ? this.#previousObjects : this.objects).get(request.name);
+          if (stored === undefined || stored.record === null) return { kind: 'absent' };
+          const isLarge = stored.body.length > MAX_INLINE_BYTES;
           return {
             kind: 'found',
-            record: cell.record,
-            body: isLarge ? null : cell.body,
-            open: (range) => this.#open(adapters, request.name, cell.body, range),
+            record: stored.record,
+            body: isLarge ? null : stored.body,
+            open: (range) => this.#open(adapters, request.name, stored.body, range),
             isStalePossible: false,
           };
         },
@@ -160,18 +160,18 @@ export class FakeCluster {
         updateMetadata: () => Promise.reject(new Error('simulated clients never update metadata')),
         delete: async (request) => {
           await sleep(adapters, adapters.random.below(20));
-          const cell = this.cells.get(request.name);
-          const previousResult = cell?.ops.find(({ opId }) => opId === request.opId);
+          const stored = this.objects.get(request.name);
+          const previousResult = stored?.ops.find(({ opId }) => opId === request.opId);
           if (previousResult !== undefined) return { kind: 'deleted', wasPresent: true };
-          if (!isConditionMet(request.condition, cell?.record ?? null))
-            return { kind: 'precondition-failed', current: cell?.record?.version ?? null };
+          if (!isConditionMet(request.condition, stored?.record ?? null))
+            return { kind: 'precondition-failed', current: stored?.record?.version ?? null };
           const version = this.#nextVersion();
-          const ops = [...(cell?.ops ?? []), { opId: request.opId as OpId, version, kind: 'deleted' as const }];
-          this.cells.set(request.name, { record: null, body: Buffer.alloc(0), ops });
-          return { kind: 'deleted', wasPresent: (cell?.record ?? null) !== null };
+          const ops = [...(stored?.ops ?? []), { opId: request.opId as OpId, version, kind: 'deleted' as const }];
+          this.objects.set(request.name, { record: null, body: Buffer.alloc(0), ops });
+          return { kind: 'deleted', wasPresent: (stored?.record ?? null) !== null };
         },
       },
-      view: () => this.#view(nodeConfig, hasLeft ? 'left' : 'serving'),
+      view: () => this.#buildNodeView(nodeConfig, hasLeft ? 'left' : 'serving'),
       leave: async () => {
         this.#members.delete(name);
         this.#epoch++;
@@ -184,7 +184,7 @@ export class FakeCluster {
       service: service as NodeService,
       store,
       status: () => service.view(),
-      layout: () => this.#layout(name),
+      layout: () => this.#buildLayout(name),
       logPosition: () => this.#writes,
       changes: () => this.#writes,
       stop: () => sleep(adapters, 100),
@@ -196,8 +196,8 @@ export class FakeCluster {
     return {
       next: async () => {
         await sleep(adapters, adapters.random.below(20));
-        const now = this.#bug === 'mixed versions' ? (this.cells.get(name)?.body ?? body) : body;
-        const chunk = now.subarray(at, Math.min(offset + length, at + CHUNK_BYTES));
+        const sourceBody = this.#bug === 'mixed versions' ? (this.objects.get(name)?.body ?? body) : body;
+        const chunk = sourceBody.subarray(at, Math.min(offset + length, at + CHUNK_BYTES));
         at += CHUNK_BYTES;
         return chunk.length === 0 ? null : chunk;
       },
@@ -230,7 +230,7 @@ export class FakeCluster {
       this.#bug === 'listed by UTF-16'
         ? (a: string, b: string): number => (a < b ? -1 : a === b ? 0 : 1)
         : compareNames;
-    const existingKeys = [...this.cells]
+    const existingKeys = [...this.objects]
       .filter(([name, { record }]) => record !== null && name.startsWith(prefix))
       .map(([name]) => name);
     const entries = new Set(
@@ -239,7 +239,7 @@ export class FakeCluster {
         return delimiterIndex < 0 ? name : name.slice(0, delimiterIndex + 1);
       }),
     );
-    // The final listing uses a page size of 3. Leave it correct, so that only the history check can detect this bug.
+    // Only the final listing uses `limit` 3. Keep that listing correct, so the history check must detect the bug.
     if (this.#bug === 'unlisted key' && limit !== 3) entries.delete('a/file 1');
     const all = [...entries].sort(order);
     const isAfterCursor = (name: string): boolean =>
@@ -256,19 +256,19 @@ export class FakeCluster {
   }
 
   #nextVersion(): Ballot {
-    return { epoch: 1, hlc: ++this.#writes, nodeId: id('writer') as NodeId };
+    return { epoch: 1, hlc: ++this.#writes, nodeId: deriveId('writer') as NodeId };
   }
 
   #put(name: string, body: Buffer, condition: WriteCondition, opId: OpId): PutOutcome {
-    const cell = this.cells.get(name);
-    const previousResult = cell?.ops.find((op) => op.opId === opId);
+    const stored = this.objects.get(name);
+    const previousResult = stored?.ops.find((op) => op.opId === opId);
     const isCreated =
-      previousResult === undefined ? (cell?.record ?? null) === null : previousResult.kind === 'created';
-    if (previousResult === undefined && !isConditionMet(condition, cell?.record ?? null))
-      return { kind: 'precondition-failed', current: cell?.record?.version ?? null };
+      previousResult === undefined ? (stored?.record ?? null) === null : previousResult.kind === 'created';
+    if (previousResult === undefined && !isConditionMet(condition, stored?.record ?? null))
+      return { kind: 'precondition-failed', current: stored?.record?.version ?? null };
     const version = previousResult?.version ?? this.#nextVersion();
     const ops = [
-      ...(cell?.ops ?? []),
+      ...(stored?.ops ?? []),
       { opId, version, kind: isCreated ? ('created' as const) : ('replaced' as const) },
     ];
     const sha256 = hash('sha256', body);
@@ -284,8 +284,8 @@ export class FakeCluster {
     };
     const isLost = this.#bug === 'lost write' && this.#writes % 10 === 0;
     if (previousResult === undefined && !isLost) {
-      if (cell !== undefined) this.#before.set(name, cell);
-      this.cells.set(name, { record, body, ops });
+      if (stored !== undefined) this.#previousObjects.set(name, stored);
+      this.objects.set(name, { record, body, ops });
     }
     const text = formatBallot(version);
     return {
@@ -306,11 +306,11 @@ export class FakeCluster {
     };
   }
 
-  #view(nodeConfig: SimNodeConfig, state: NodeState): NodeView {
+  #buildNodeView(nodeConfig: SimNodeConfig, state: NodeState): NodeView {
     const ring = [...this.#members.values()].sort((a, b) => (a.tokens[0] as Position) - (b.tokens[0] as Position));
     const selfName = `${nodeConfig.host}:${nodeConfig.port}`;
     const index = ring.findIndex(({ name }) => name === selfName);
-    const at = (offset: number): { host: string; port: number; key: number } => {
+    const getNeighbor = (offset: number): { host: string; port: number; key: number } => {
       const member = ring[(((index + offset) % ring.length) + ring.length) % ring.length] as LayoutMember;
       const [host, port] = member.name.split(':');
       return { host: host ?? '', port: Number(port), key: member.tokens[0] ?? 0 };
@@ -324,17 +324,17 @@ export class FakeCluster {
       M: KEY_BITS,
       N: 2 ** KEY_BITS,
       key: nodeKey(nodeConfig, KEY_BITS),
-      nodeId: id(selfName),
+      nodeId: deriveId(selfName),
       protocolMin: 3,
       protocolMax: 6,
-      clusterId: id('cluster'),
+      clusterId: deriveId('cluster'),
       incarnation: 1,
       state,
       stateDetail: '',
       epoch: this.#epoch,
-      successor: at(1),
-      predecessor: at(this.#bug === 'wrong pointer' ? -2 : -1),
-      successors: [1, 2, 3, 4].filter((offset) => offset < Math.max(2, ring.length)).map(at),
+      successor: getNeighbor(1),
+      predecessor: getNeighbor(this.#bug === 'wrong pointer' ? -2 : -1),
+      successors: [1, 2, 3, 4].filter((offset) => offset < Math.max(2, ring.length)).map(getNeighbor),
       replicationFactor: 3,
       storage: {
         totalBytes: 2 ** 40,

@@ -31,7 +31,7 @@ const ringWithPositions = (count: number): fc.Arbitrary<{ bits: number; position
   });
 
 describe('positions', () => {
-  test('are in a range if and only if they lie clockwise between its start and end', () => {
+  test('lie in a token range if and only if they are clockwise between its start and end', () => {
     fc.assert(
       fc.property(ringWithPositions(3), ({ bits, positions: [x = 0, from = 0, to = 0] }) => {
         const length = from === to ? ringSize(bits) : clockwiseDistance(from, to, bits);
@@ -54,7 +54,7 @@ describe('positions', () => {
     );
   });
 
-  test('equal SHA-256 modulo the ring size and are embedded in the hashed key', () => {
+  test('equal the SHA-256 of the object name modulo the ring size, and can be read back from the hashed key', () => {
     fc.assert(
       fc.property(keyBits, fc.string({ unit: 'grapheme', minLength: 1, maxLength: 40 }), (bits, name) => {
         const digest = createHash('sha256').update(name).digest('hex');
@@ -79,7 +79,7 @@ describe('positions', () => {
 });
 
 describe('a preference list', () => {
-  test('orders members by distance to their next token, including wraparound, equal tokens and too few members', () => {
+  test('orders members by distance to their next token, even with wraparound, ties or too few members', () => {
     fc.assert(
       fc.property(
         ringWithPositions(10),
@@ -90,13 +90,13 @@ describe('a preference list', () => {
           const members = Array.from({ length: nodes }, (_, i) =>
             buildMember(`n${i}`, [tokens[i % tokens.length] ?? 0, tokens[(i * 3 + 1) % tokens.length] ?? 0]),
           );
-          const distance = ({ tokens: own }: LayoutMember): number =>
-            Math.min(...own.map((token) => clockwiseDistance(from, token, bits)));
-          const naive = [...members]
+          const distance = ({ tokens: memberTokens }: LayoutMember): number =>
+            Math.min(...memberTokens.map((token) => clockwiseDistance(from, token, bits)));
+          const expectedOrder = [...members]
             .sort((a, b) => distance(a) - distance(b) || (a.nodeId < b.nodeId ? -1 : 1))
             .map(({ nodeId }) => nodeId);
           expect(buildPreferenceList(buildTokenRing(members), position(from), replicaCount)).toEqual(
-            naive.slice(0, Math.min(replicaCount, nodes)),
+            expectedOrder.slice(0, Math.min(replicaCount, nodes)),
           );
         },
       ),
@@ -114,7 +114,7 @@ describe('token allocation', () => {
       { minLength: count.min, maxLength: count.max },
     );
 
-  function grow(
+  function addMembers(
     names: readonly string[],
     options: { keyBits: number; replicas: number; tokensPerNode: number; candidatesPerToken: number },
   ): LayoutMember[] {
@@ -141,16 +141,16 @@ describe('token allocation', () => {
         fc.integer({ min: 1, max: 5 }),
         (names, bits, tokensPerNode, candidatesPerToken, replicas) => {
           const options = { keyBits: bits, replicas, tokensPerNode, candidatesPerToken };
-          const members = grow(names.slice(1), options);
+          const members = addMembers(names.slice(1), options);
           const joiningNode = { nodeId: toHashedNodeId(names[0] ?? ''), name: names[0] ?? '', zone: '', weight: 1 };
           const tokens = allocateTokens(joiningNode, members, options);
           expect(allocateTokens(joiningNode, [...members].reverse(), options)).toEqual(tokens);
           const [host = '', port = ''] = (names[0] ?? '').split(':');
           expect(tokens[0]).toBe(nodeKey({ host, port: Number(port) }, bits));
           expect(tokens.length).toBeLessThanOrEqual(tokensPerNode);
-          const taken = new Set(members.flatMap((member) => member.tokens));
+          const usedTokens = new Set(members.flatMap((member) => member.tokens));
           for (const token of tokens) expect(token).toBeLessThan(ringSize(bits));
-          for (const token of tokens.slice(1)) expect(taken.has(token)).toBe(false);
+          for (const token of tokens.slice(1)) expect(usedTokens.has(token)).toBe(false);
           expect(new Set(tokens).size).toBe(tokens.length);
         },
       ),
@@ -158,11 +158,12 @@ describe('token allocation', () => {
     );
   });
 
-  // The worst ratio in 3,000 random rings was 1.154, in a four-node ring.
+  // In 3,000 random rings, the highest ratio of a node's load to the mean was 1.154, in a four-node ring.
   test('keeps every node at or below 1.2 times the mean load for any node names', () => {
     fc.assert(
       fc.property(addresses({ min: 4, max: 12 }), (names) => {
-        const members = grow(names, { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 });
+        const members = addMembers(names, { keyBits: 48, replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 });
+        // `heldShare` is the fraction of the ring that a node replicates.
         const relativeLoads = [...computeRingShares(buildStableLayout(members, { keyBits: 48 })).values()].map(
           ({ heldShare }) => (heldShare * names.length) / 3,
         );

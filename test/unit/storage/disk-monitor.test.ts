@@ -15,7 +15,7 @@ const OPTIONS: DiskMonitorOptions = {
 
 interface Fixture {
   readonly clock: TestClock;
-  /** Latency of fsyncs. */
+  /** Latency of fsyncs. `otherLatency` applies to all other operations. */
   readonly latency: { minMs: number; maxMs: number };
   readonly otherLatency: { minMs: number; maxMs: number };
   readonly monitor: DiskMonitor;
@@ -28,20 +28,20 @@ interface Fixture {
 
 async function createFixture(): Promise<Fixture> {
   const clock = testClock();
-  const latency = { minMs: 0, maxMs: 0 };
+  const syncLatency = { minMs: 0, maxMs: 0 };
   const otherLatency = { minMs: 0, maxMs: 0 };
   const disk = new SimDisk(
     { clock, random: testRandom('disk') },
-    { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency },
+    { capacityBytes: 2 ** 20, syncLatency, otherLatency },
   );
-  const port = disk.boot();
-  await port.makeDirectory('/data');
+  const bootedDisk = disk.boot();
+  await bootedDisk.makeDirectory('/data');
   const failures: unknown[] = [];
   const syncs: number[] = [];
   const stalls: (string | null)[] = [];
   const monitor = new DiskMonitor(
     {
-      disk: port,
+      disk: bootedDisk,
       clock,
       onSync: (ms) => {
         syncs.push(ms);
@@ -61,22 +61,22 @@ async function createFixture(): Promise<Fixture> {
       for (let i = 0; i < 20; i++) await Promise.resolve();
     }
   };
-  return { clock, latency, otherLatency, monitor, failures, syncs, stalls, advance };
+  return { clock, latency: syncLatency, otherLatency, monitor, failures, syncs, stalls, advance };
 }
 
 describe('DiskMonitor', () => {
   test('flags the disk as slow after a slow fsync and clears the flag later', async () => {
-    const { monitor, latency, advance, failures, syncs } = await createFixture();
+    const { monitor, latency: syncLatency, advance, failures, syncs } = await createFixture();
     const file = await monitor.disk.open('/data/file', 'create');
     await file.sync();
     expect(monitor.isSlow).toBe(false);
-    Object.assign(latency, { minMs: 3_000, maxMs: 3_000 });
-    const syncing = file.sync();
+    Object.assign(syncLatency, { minMs: 3_000, maxMs: 3_000 });
+    const pendingSync = file.sync();
     await advance(1_500);
     expect(monitor.isSlow).toBe(true);
     await advance(2_000);
-    await syncing;
-    Object.assign(latency, { minMs: 0, maxMs: 0 });
+    await pendingSync;
+    Object.assign(syncLatency, { minMs: 0, maxMs: 0 });
     await advance(9_000);
     expect(monitor.isSlow).toBe(true);
     await advance(2_000);
@@ -86,10 +86,10 @@ describe('DiskMonitor', () => {
     await monitor.stop();
   });
 
-  test('fails once when an fsync exceeds the timeout', async () => {
-    const { monitor, latency, advance, failures } = await createFixture();
+  test('reports a single failure when an fsync exceeds the timeout', async () => {
+    const { monitor, latency: syncLatency, advance, failures } = await createFixture();
     const file = await monitor.disk.open('/data/file', 'create');
-    Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
+    Object.assign(syncLatency, { minMs: 60_000, maxMs: 60_000 });
     void file.writeDurably(0, [Buffer.from('x')]);
     await advance(10_000);
     expect(failures).toEqual([]);
@@ -100,22 +100,22 @@ describe('DiskMonitor', () => {
   });
 
   test('does not mistake a process pause for a disk timeout', async () => {
-    const { monitor, latency, advance, clock, failures } = await createFixture();
+    const { monitor, latency: syncLatency, advance, clock, failures } = await createFixture();
     const file = await monitor.disk.open('/data/file', 'create');
-    Object.assign(latency, { minMs: 32_000, maxMs: 32_000 });
+    Object.assign(syncLatency, { minMs: 32_000, maxMs: 32_000 });
     void file.sync();
-    const before = clock.monotonicNow;
-    clock.monotonicNow = () => (before() + 25_000) as ReturnType<typeof before>;
+    const realNow = clock.monotonicNow;
+    clock.monotonicNow = () => (realNow() + 25_000) as ReturnType<typeof realNow>;
     await advance(500);
     expect(failures).toEqual([]);
   });
 
   test('probes an idle disk', async () => {
-    const { monitor, latency, advance, failures, syncs } = await createFixture();
+    const { monitor, latency: syncLatency, advance, failures, syncs } = await createFixture();
     monitor.enableProbe('/data');
     await advance(5_500);
     expect(syncs.length).toBe(1);
-    Object.assign(latency, { minMs: 60_000, maxMs: 60_000 });
+    Object.assign(syncLatency, { minMs: 60_000, maxMs: 60_000 });
     await advance(20_000);
     expect(failures.length).toBe(1);
   });
@@ -140,15 +140,15 @@ describe('DiskMonitor', () => {
     const { monitor, otherLatency, advance, failures, stalls } = await createFixture();
     const file = await monitor.disk.open('/data/file', 'create');
     Object.assign(otherLatency, { minMs: 2_500, maxMs: 2_500 });
-    const reading = (async () => {
+    const pendingReads = (async () => {
       for (let i = 0; i < 100; i++) await file.read(0, 1);
     })();
     await advance(260_000);
-    await reading;
+    await pendingReads;
     Object.assign(otherLatency, { minMs: 5_000, maxMs: 5_000 });
-    const late = file.read(0, 1);
+    const stalledRead = file.read(0, 1);
     await advance(6_000);
-    await late;
+    await stalledRead;
     expect([failures, stalls, monitor.stall]).toEqual([[], ['/data/file', null], null]);
   });
 });

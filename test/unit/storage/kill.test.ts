@@ -1,6 +1,7 @@
 /**
- * A killed process leaves unsynced writes in the page cache. Recovery must make them durable before exposing them. The
- * test kills the process at every operation, restarts it, cuts the power, and checks that no recovered state was lost.
+ * A killed process leaves unsynced writes in the page cache. Recovery must make those writes durable before serving
+ * them. The test kills the process at each disk operation in turn, restarts it, cuts the power, and checks that no
+ * recovered state was lost.
  */
 import { describe, expect, test } from '@jest/globals';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
@@ -9,8 +10,8 @@ import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixtur
 import { testClock, testRandom } from './test-disk.ts';
 
 const KEYS = [1, 2, 3, 4, 5, 6].map((n) => keyAt(n * 1000));
-const SMALL = { segmentBytes: 4096, recordCacheBytes: 0, bodyCacheBytes: 0 };
-const NONE = { minMs: 0, maxMs: 0 };
+const SMALL_STORE_OPTIONS = { segmentBytes: 4096, recordCacheBytes: 0, bodyCacheBytes: 0 };
+const NO_LATENCY = { minMs: 0, maxMs: 0 };
 
 function createDisk(seed: string, onOperation: (count: number) => void): SimDisk {
   return new SimDisk(
@@ -21,19 +22,19 @@ function createDisk(seed: string, onOperation: (count: number) => void): SimDisk
         onOperation(count);
       },
     },
-    { capacityBytes: 2 ** 30, syncLatency: NONE, otherLatency: NONE },
+    { capacityBytes: 2 ** 30, syncLatency: NO_LATENCY, otherLatency: NO_LATENCY },
   );
 }
 
 /** Writes 1 KB objects sequentially, enough to roll over to a new segment. */
-async function write(store: LocalStore): Promise<void> {
+async function writeObjects(store: LocalStore): Promise<void> {
   for (const [i, key] of KEYS.entries()) {
     await store.promise(key, 'n', ballot(i + 1), { bodyId: bodyId(i), bytes: Buffer.alloc(1000, i) });
     await store.accept(key, 'n', ballot(i + 1), liveRecord(ballot(i + 1), bodyId(i), 1000));
   }
 }
 
-/** Returns the recovered position and each key's promised and accepted ballots. */
+/** Returns the recovered log position and each key's promised and accepted Paxos ballots. */
 const readState = (store: LocalStore): readonly number[] => [
   store.recoveredPosition,
   ...KEYS.flatMap((key) => [store.head(key)?.promised.hlc ?? 0, store.head(key)?.accepted.hlc ?? 0]),
@@ -45,24 +46,24 @@ describe('after a process kill', () => {
     const baseline = createDisk('baseline', (count) => {
       operations = count;
     });
-    await write(await mustOpenStore(baseline.boot(), SMALL));
+    await writeObjects(await mustOpenStore(baseline.boot(), SMALL_STORE_OPTIONS));
     expect(operations).toBeGreaterThan(30);
     for (let faultAt = 1; faultAt <= operations; faultAt++) {
       const disk: SimDisk = createDisk(`${fault} ${faultAt}`, (count) => {
         if (count === faultAt && fault === 'killed') disk.kill();
         if (count === faultAt && fault === 'sync failed') disk.failNext('sync', 'EIO');
       });
-      const workload = mustOpenStore(disk.boot(), SMALL)
-        .then(write)
+      const workload = mustOpenStore(disk.boot(), SMALL_STORE_OPTIONS)
+        .then(writeObjects)
         .catch(() => undefined);
       const flushMicrotasks = async (): Promise<void> => {
         for (let i = 0; i < 2000; i++) await Promise.resolve();
       };
       await Promise.race([workload, flushMicrotasks()]);
       disk.kill();
-      const recovered = readState(await mustOpenStore(disk.boot(), SMALL));
+      const recovered = readState(await mustOpenStore(disk.boot(), SMALL_STORE_OPTIONS));
       disk.crash();
-      const afterPowerLoss = readState(await mustOpenStore(disk.boot(), SMALL));
+      const afterPowerLoss = readState(await mustOpenStore(disk.boot(), SMALL_STORE_OPTIONS));
       for (const [i, value] of recovered.entries())
         expect({ faultAt, i, isKept: (afterPowerLoss[i] ?? 0) >= value }).toEqual({
           faultAt,

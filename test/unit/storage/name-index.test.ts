@@ -8,12 +8,14 @@ import { ballot, bodyId, keyAt, liveRecord, mustOpenStore, tombstone } from './s
 import { testClock, testSimDisk } from './test-disk.ts';
 
 const hashName = (name: string): ObjectKey => computeObjectKey(name, 48);
-/** Returns the ring key of a name. For some names, it deliberately differs from the hash of the name. */
+/**
+ * Returns the hashed key for a name. Some keys are deliberately scrambled, to test keys that the index cannot derive.
+ */
 const makeKey = (name: string): ObjectKey =>
   name.length % 4 === 0 ? (hashName(name).split('').reverse().join('') as ObjectKey) : hashName(name);
 
-/** Pairs the index with a reference Map. Removed names stay in the index until they are swept. */
-class Model {
+/** Pairs the index with a reference Map. Removed names stay in the index until `sweep` garbage-collects them. */
+class IndexModel {
   readonly names = new Map<string, ObjectKey>();
   readonly index = new NameIndex({ hashName, isLive: (key) => this.#keys.has(key) });
   readonly #keys = new Set<string>();
@@ -88,18 +90,18 @@ describe('the name index', () => {
         fc.nat(400),
         fc.constantFrom('', 'a', 'é', 'long/long/', 'x', '\u{1f600}', 'zz'),
         arbitraryCursor,
-        (steps, sealAt, prefix, from) => {
-          const model = new Model();
-          const seal = (): void => {
+        (steps, bulkLoadEndStep, prefix, from) => {
+          const model = new IndexModel();
+          const finishBulkLoad = (): void => {
             model.index.seal();
           };
           steps.forEach((step, i) => {
-            if (i === Math.min(sealAt, steps.length - 1)) seal();
+            if (i === Math.min(bulkLoadEndStep, steps.length - 1)) finishBulkLoad();
             if (step.kind === 'add') model.add(step.name);
             else if (step.kind === 'sweep') model.index.sweep(step.names);
             else model.remove([...model.names.keys()][step.nth % Math.max(1, model.names.size)] ?? '');
           });
-          if (steps.length === 0) seal();
+          if (steps.length === 0) finishBulkLoad();
           expect(model.scan('', null)).toEqual(model.expected('', null));
           expect(model.scan(prefix, from)).toEqual(model.expected(prefix, from));
           expect(model.scan(prefix, from, 3)).toEqual(model.expected(prefix, from).slice(0, 3));
@@ -113,7 +115,7 @@ describe('the name index', () => {
   });
 
   test('handles maximum-length names and duplicates', () => {
-    const model = new Model();
+    const model = new IndexModel();
     for (let n = 0; n < 20; n++) model.add(`${'é'.repeat(MAX_NAME_BYTES / 2 - 1)}${String(n).padStart(2, '0')}`);
     model.index.add('twice', makeKey('twice'));
     model.index.add('twice', makeKey('twice'));
@@ -123,7 +125,7 @@ describe('the name index', () => {
   });
 
   test('omits names that were removed during bulk loading', () => {
-    const model = new Model();
+    const model = new IndexModel();
     for (let n = 0; n < 100; n++) model.add(`name ${n}`);
     for (let n = 0; n < 50; n++) model.remove(`name ${n}`);
     model.index.seal();
@@ -131,7 +133,7 @@ describe('the name index', () => {
   });
 
   test('starts a scan at any cursor, whether or not that name exists', () => {
-    const model = new Model();
+    const model = new IndexModel();
     model.index.seal();
     for (let n = 0; n < 2000; n++) model.add(`name ${n}`);
     for (const name of ['', 'name', 'name 1', 'name 1000', 'name 1000 ', 'zzz', 'z'.repeat(5000)]) {
@@ -141,8 +143,8 @@ describe('the name index', () => {
     }
   });
 
-  test('sweeps stale names incrementally', () => {
-    const model = new Model();
+  test('garbage-collects removed names incrementally', () => {
+    const model = new IndexModel();
     for (let n = 0; n < 5000; n++) model.add(`name ${n}`);
     model.index.seal();
     for (let n = 0; n < 5000; n += 2) {
@@ -245,7 +247,7 @@ describe('store listings', () => {
     }
   });
 
-  test('free the names of a bulk removal incrementally', async () => {
+  test('free the memory of removed names incrementally after a bulk removal', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot());
     const makeName = (n: number): string => `${n} `.padStart(6, '0').repeat(10);
     const keys = Array.from({ length: 5000 }, (_, n) => hashName(makeName(n)));

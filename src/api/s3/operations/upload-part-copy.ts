@@ -9,23 +9,23 @@ import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-re
 import type { S3Request } from '../s3-request.ts';
 
 export async function uploadPartCopy(request: S3Request, authz: Authorization): Promise<void> {
-  const number = parsePartNumber(request);
+  const partNumber = parsePartNumber(request);
   const { uploads } = request.store;
   const upload = await uploads.get(authz, getUploadId(request));
   await rejectCopyPayload(request);
   const source = await openCopySource(request);
-  const { found } = source;
-  const range = parseCopyRange(request.header('x-amz-copy-source-range'), found.size);
+  const { found: sourceObject } = source;
+  const range = parseCopyRange(request.header('x-amz-copy-source-range'), sourceObject.size);
   const cipher = await resolvePartCipher(request, authz, upload);
   const headers = { contentType: '', meta: [] };
   const { outcome, etag, checksum } = await storeCopy(
-    found,
+    sourceObject,
     upload.checksum?.algorithm ?? null,
     headers,
     (body) =>
       uploads.putPart(
         upload,
-        number,
+        partNumber,
         body.kind === 'stream'
           ? { ...body.write, cipher }
           : { ...body.write, cipher, source: toBodySource(body.bytes), expectedSize: null, verify: () => null },

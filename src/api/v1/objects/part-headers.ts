@@ -85,15 +85,15 @@ export class PartHeaderExtractor {
       if (this.#hasBacklog) break;
       if (!this.#isInHeaders) {
         if (this.#isAtPartStart && rest.length < this.#delimiter.length) break;
-        const at = rest.indexOf(this.#delimiter);
-        if (this.#isAtPartStart && at !== 0) {
+        const offset = rest.indexOf(this.#delimiter);
+        if (this.#isAtPartStart && offset !== 0) {
           rest = rest.subarray(2);
           this.#isAtPartStart = false;
           continue;
         }
         // The trailing bytes may be the start of a boundary.
-        forward(at < 0 ? Math.max(0, rest.length - this.#delimiter.length + 1) : at + this.#delimiter.length);
-        if (at < 0) break;
+        forward(offset < 0 ? Math.max(0, rest.length - this.#delimiter.length + 1) : offset + this.#delimiter.length);
+        if (offset < 0) break;
         this.#isInHeaders = true;
         this.#isAtPartStart = false;
         this.#boundaryCount++;
@@ -147,7 +147,7 @@ function parseDisposition(text: string): ReadonlyMap<string, string> {
   if (type === undefined) throw malformedFormError('a part lacks Content-Disposition: form-data');
   const parameters = new Map<string, string>();
   PARAMETER.lastIndex = type.length;
-  for (let at = type.length; at < text.length; at = PARAMETER.lastIndex) {
+  for (let offset = type.length; offset < text.length; offset = PARAMETER.lastIndex) {
     const [, name = '', quoted, plain = ''] = PARAMETER.exec(text) ?? [];
     if (name === '' || parameters.has(name.toLowerCase()))
       throw malformedFormError('invalid Content-Disposition parameter');

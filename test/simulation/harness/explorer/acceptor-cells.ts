@@ -1,7 +1,7 @@
 /**
  * Models a Paxos acceptor for the register model checker, using the production decision functions. A cell is the state
  * of one key on one replica. Every change except a promise is durable immediately, and object bodies are always
- * available.
+ * available. Codes such as R1 and I8 cite docs/internals/protocol.md.
  *
  * Each transition asserts that the promised and accepted ballots never decrease (I8). The exceptions are purging a
  * tombstone, which raises the watermark (the highest purged ballot), and discarding data after a layout change.
@@ -104,7 +104,7 @@ export class AcceptorCells {
     };
   }
 
-  /** Drops an unsynced promise. Returns null if there is none; promises from earlier layouts are durable. */
+  /** Returns the cell after a crash loses its unsynced promise, or null if the promise was already durable. */
   crash(cell: AcceptorCell): AcceptorCell | null {
     const accepted = cell.accepted?.ballot ?? ZERO_BALLOT;
     if (cell.promised.epoch !== cell.layout + 1 || compareBallots(cell.promised, accepted) <= 0) return null;
@@ -126,7 +126,7 @@ export function toAcceptorState(cell: AcceptorCell): AcceptorState {
   return { promised: cell.promised, accepted: cell.accepted?.ballot ?? ZERO_BALLOT, watermark: cell.watermark };
 }
 
-/** Acceptor state including promises that may have been lost. */
+/** Returns the acceptor state, treating promises that may have been lost as still binding. */
 function toEffectiveState(cell: AcceptorCell): AcceptorState {
   return { ...toAcceptorState(cell), promised: maxBallot(cell.promised, cell.floor) };
 }
@@ -140,12 +140,12 @@ function assertMonotonic(before: AcceptorCell, after: AcceptorCell): AcceptorCel
   return after;
 }
 
-/** Formats a ballot compactly. The result is unique within a scope. */
+/** Formats a ballot compactly. The result is unique within one model-checking run. */
 export function formatBallotLabel(ballot: Ballot): string {
   return compareBallots(ballot, ZERO_BALLOT) === 0 ? '-' : `${ballot.epoch}.${ballot.hlc}${ballot.nodeId.charAt(0)}`;
 }
 
-/** Formats every field that distinguishes records within a scope. */
+/** Formats every field that distinguishes records within one model-checking run. */
 export function formatValue(value: AcceptedValue | null): string {
   if (value === null) return '-';
   const { record } = value;

@@ -1,6 +1,8 @@
 /**
- * Small configurations (scopes) for the layout Paxos model checker. Nodes 0 to 3 are called A to D. Tests run the small
- * scopes, and `npm run sim:explore -- --large` adds the large ones.
+ * Small configurations (scopes) for model checking the Paxos instance that chooses the cluster layout. Nodes 0 to 3 are
+ * called A to D. A 'probe' proposal changes nothing; it only discovers an already accepted layout.
+ *
+ * Tests run the small scopes, and `npm run sim:explore -- --large` adds the large ones.
  */
 import { must } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -42,9 +44,9 @@ export const GROWING_CLUSTER_SCOPE: LayoutPaxosScope = {
 };
 
 function createTransitionalLayout(count: number, change: LayoutChange): Layout {
-  const first = createScopeLayout(count, 3);
+  const initialLayout = createScopeLayout(count, 3);
   return must(
-    planScopeLayout(STABLE_CLUSTER_SCOPE, first, change, new Map(NODE_IDS.map((id) => [id, 1]))),
+    planScopeLayout(STABLE_CLUSTER_SCOPE, initialLayout, change, new Map(NODE_IDS.map((id) => [id, 1]))),
     'a transitional layout',
   );
 }

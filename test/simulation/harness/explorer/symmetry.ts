@@ -1,4 +1,7 @@
-/** Symmetry reduction: finds the replica permutations that preserve a scope's layouts and initial state. */
+/**
+ * Symmetry reduction for the model checker: finds the replica permutations that leave a configuration (scope)
+ * unchanged.
+ */
 import { replicaId, type RegisterScope } from './register-scope.ts';
 
 /** Each permutation maps a replica index to its new index. The first is the identity. */
@@ -9,8 +12,8 @@ export function findSymmetries(scope: RegisterScope): readonly (readonly number[
     return `${sets.join(',')} ${String(scope.staleNodes.includes(id))}`;
   };
   const indexes = Array.from({ length: scope.replicas }, (_, i) => i);
-  return listPermutations(indexes).filter((to) =>
-    indexes.every((replica) => getRole(replica) === getRole(to[replica] ?? replica)),
+  return listPermutations(indexes).filter((permutation) =>
+    indexes.every((replica) => getRole(replica) === getRole(permutation[replica] ?? replica)),
   );
 }
 

@@ -1,6 +1,6 @@
 /**
- * Model checker targets for the register protocol, layout Paxos, and the discarding of stale token ranges
- * (`SinceSpace`). A scope is a small, finite configuration.
+ * Model checker targets for the register protocol, layout Paxos, and nodes that skip layout epochs and must discard stale token ranges. A scope is a
+ * small, finite configuration.
  */
 import { LARGE_LAYOUT_PAXOS_SCOPES, SMALL_LAYOUT_PAXOS_SCOPES } from './layout-paxos-scopes.ts';
 import type { LayoutPaxosScope } from './layout-paxos-scope.ts';
@@ -26,7 +26,7 @@ export const SINCE_SCOPE: SinceScope = {
   epochMax: 5,
 };
 
-const SMALL_SINCE_SCOPES: readonly SinceScope[] = [
+const SMALL_LAYOUT_SKIP_SCOPES: readonly SinceScope[] = [
   SINCE_SCOPE,
   {
     name: 'two members and a joining node, one replica, six epochs',
@@ -38,33 +38,39 @@ const SMALL_SINCE_SCOPES: readonly SinceScope[] = [
   },
 ];
 
-const LARGE_SINCE_SCOPES: readonly SinceScope[] = [
+const LARGE_LAYOUT_SKIP_SCOPES: readonly SinceScope[] = [
   { ...SINCE_SCOPE, name: 'three members and a joining node, two replicas, six epochs', epochMax: 6 },
 ];
 
 function buildTargets(
-  registers: readonly RegisterScope[],
+  registerScopes: readonly RegisterScope[],
   layoutPaxosScopes: readonly LayoutPaxosScope[],
-  sinceScopes: readonly SinceScope[],
+  layoutSkipScopes: readonly SinceScope[],
 ): readonly SearchTarget[] {
   return [
-    ...registers.map((scope) => ({ name: `register: ${scope.name}`, createSpace: () => new RegisterSpace(scope) })),
+    ...registerScopes.map((scope) => ({
+      name: `register: ${scope.name}`,
+      createSpace: () => new RegisterSpace(scope),
+    })),
     ...layoutPaxosScopes.map((scope) => ({
       name: `layout Paxos: ${scope.name}`,
       createSpace: () => new LayoutPaxosSpace(scope),
     })),
-    ...sinceScopes.map((scope) => ({ name: `stale ranges: ${scope.name}`, createSpace: () => new SinceSpace(scope) })),
+    ...layoutSkipScopes.map((scope) => ({
+      name: `stale ranges: ${scope.name}`,
+      createSpace: () => new SinceSpace(scope),
+    })),
   ];
 }
 
 export const SMALL_TARGETS: readonly SearchTarget[] = buildTargets(
   SMALL_SCOPES,
   SMALL_LAYOUT_PAXOS_SCOPES,
-  SMALL_SINCE_SCOPES,
+  SMALL_LAYOUT_SKIP_SCOPES,
 );
 
 export const LARGE_TARGETS: readonly SearchTarget[] = buildTargets(
   LARGE_SCOPES,
   LARGE_LAYOUT_PAXOS_SCOPES,
-  LARGE_SINCE_SCOPES,
+  LARGE_LAYOUT_SKIP_SCOPES,
 );

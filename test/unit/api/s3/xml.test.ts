@@ -4,11 +4,11 @@ import type { XmlDocumentName } from '../../../../src/api/s3/xml-schemas.ts';
 import type { S3Error } from '../../../../src/model/objects/s3-error.ts';
 import { fc } from '../../../support/property-testing.ts';
 
-const deleteRequest = (object: string, siblings = ''): string =>
+const buildDeleteXml = (object: string, siblings = ''): string =>
   `<Delete><Object>${object}</Object>${siblings}</Delete>`;
 const parseDelete = (text: string) => parseXml(Buffer.from(text), 'Delete');
 
-function errorCode(body: string | Buffer, document: XmlDocumentName = 'Delete'): string | null {
+function getErrorCode(body: string | Buffer, document: XmlDocumentName = 'Delete'): string | null {
   try {
     parseXml(Buffer.from(body), document);
     return null;
@@ -45,52 +45,52 @@ test('keys round-trip exactly, including surrounding whitespace', () => {
 });
 
 test.each([
-  ['entity expansion', `<!DOCTYPE Delete [<!ENTITY a "aaaa">]>${deleteRequest('<Key>&a;</Key>')}`],
+  ['entity expansion', `<!DOCTYPE Delete [<!ENTITY a "aaaa">]>${buildDeleteXml('<Key>&a;</Key>')}`],
   [
     'an external entity',
-    `<!DOCTYPE Delete [<!ENTITY a SYSTEM "file:///etc/passwd">]>${deleteRequest('<Key>&a;</Key>')}`,
+    `<!DOCTYPE Delete [<!ENTITY a SYSTEM "file:///etc/passwd">]>${buildDeleteXml('<Key>&a;</Key>')}`,
   ],
-  ['any DOCTYPE', `<!DOCTYPE Delete>${deleteRequest('<Key>a</Key>')}`],
-  ['an HTML entity', deleteRequest('<Key>&nbsp;</Key>')],
-  ['a lone surrogate', deleteRequest('<Key>&#xD800;</Key>')],
-  ['invalid UTF-8', Buffer.from(deleteRequest('<Key>\xff</Key>'), 'latin1')],
-  ['another encoding', `<?xml version="1.0" encoding="ISO-8859-1"?>${deleteRequest('<Key>é</Key>')}`],
-  ['a misspelled element', deleteRequest('<Key>a</Key><VersionID>1</VersionID>')],
-  ['a misplaced element', deleteRequest('<Key>a</Key>', '<VersionId>1</VersionId>')],
-  ['an element inside a key', deleteRequest('<Key>a<b>c</b></Key>')],
-  ['an inherited property name', deleteRequest('<Key>a</Key><constructor/>')],
-  ['text in a container', deleteRequest('a<Key>b</Key>')],
-  ['a repeated element', deleteRequest('<Key>a</Key><Key>b</Key>')],
-  ['a missing element', deleteRequest('<VersionId>1</VersionId>')],
-  ['an invalid boolean', deleteRequest('<Key>a</Key>', '<Quiet>yes</Quiet>')],
-  ['an invalid integer', deleteRequest('<Key>a</Key><Size>1e3</Size>')],
+  ['any DOCTYPE', `<!DOCTYPE Delete>${buildDeleteXml('<Key>a</Key>')}`],
+  ['an HTML entity', buildDeleteXml('<Key>&nbsp;</Key>')],
+  ['a lone surrogate', buildDeleteXml('<Key>&#xD800;</Key>')],
+  ['invalid UTF-8', Buffer.from(buildDeleteXml('<Key>\xff</Key>'), 'latin1')],
+  ['an encoding other than UTF-8', `<?xml version="1.0" encoding="ISO-8859-1"?>${buildDeleteXml('<Key>é</Key>')}`],
+  ['a misspelled element', buildDeleteXml('<Key>a</Key><VersionID>1</VersionID>')],
+  ['a misplaced element', buildDeleteXml('<Key>a</Key>', '<VersionId>1</VersionId>')],
+  ['an element inside a key', buildDeleteXml('<Key>a<b>c</b></Key>')],
+  ['an inherited property name', buildDeleteXml('<Key>a</Key><constructor/>')],
+  ['text in a container', buildDeleteXml('a<Key>b</Key>')],
+  ['a repeated element', buildDeleteXml('<Key>a</Key><Key>b</Key>')],
+  ['a missing element', buildDeleteXml('<VersionId>1</VersionId>')],
+  ['an invalid boolean', buildDeleteXml('<Key>a</Key>', '<Quiet>yes</Quiet>')],
+  ['an invalid integer', buildDeleteXml('<Key>a</Key><Size>1e3</Size>')],
   ['too many objects', `<Delete>${'<Object><Key>a</Key></Object>'.repeat(1001)}</Delete>`],
   ['deep nesting', `<Delete>${'<Object>'.repeat(100_000)}`],
-  ['another document', '<Tagging><TagSet/></Tagging>'],
+  ['the wrong root element', '<Tagging><TagSet/></Tagging>'],
   ['a truncated document', '<Delete><Object><Key>a</Key></Object>'],
-  ['two documents', deleteRequest('<Key>a</Key>').repeat(2)],
+  ['two documents', buildDeleteXml('<Key>a</Key>').repeat(2)],
   ['plain text', 'hello'],
   ['an empty body', ''],
-])('%s is MalformedXML', (_name, body) => {
-  expect(errorCode(body)).toBe('MalformedXML');
+])('%s is rejected with MalformedXML', (_name, body) => {
+  expect(getErrorCode(body)).toBe('MalformedXML');
 });
 
-test('an element that S3 defines but this server does not support is NotImplemented', () => {
-  expect(errorCode('<Retention><EventHold>ON</EventHold></Retention>', 'Retention')).toBe('NotImplemented');
+test('an element that S3 defines but this server does not support is rejected with NotImplemented', () => {
+  expect(getErrorCode('<Retention><EventHold>ON</EventHold></Retention>', 'Retention')).toBe('NotImplemented');
 });
 
-test('an invalid ACL is MalformedACLError', () => {
-  expect(errorCode('<AccessControlPolicy/>', 'AccessControlPolicy')).toBe('MalformedACLError');
+test('an invalid ACL is rejected with MalformedACLError', () => {
+  expect(getErrorCode('<AccessControlPolicy/>', 'AccessControlPolicy')).toBe('MalformedACLError');
 });
 
 test('long markup and long attribute lists are rejected, while long text is kept intact', () => {
   const key = '<Key>a</Key>';
   const attributes = Array.from({ length: 101 }, (_, i) => ` xmlns:a${i}="x"`).join('');
-  expect(errorCode(deleteRequest(key, `<!--${'a'.repeat(200_000)}-->`))).toBe('MalformedXML');
-  expect(errorCode(`<Delete${attributes}><Object>${key}</Object></Delete>`)).toBe('MalformedXML');
+  expect(getErrorCode(buildDeleteXml(key, `<!--${'a'.repeat(200_000)}-->`))).toBe('MalformedXML');
+  expect(getErrorCode(`<Delete${attributes}><Object>${key}</Object></Delete>`)).toBe('MalformedXML');
   const text = 'a😀'.repeat(100_000);
   expect(
-    parseDelete(deleteRequest(`<Key>${text}</Key>`))
+    parseDelete(buildDeleteXml(`<Key>${text}</Key>`))
       .requireChild('Object')
       .childText('Key') === text,
   ).toBe(true);

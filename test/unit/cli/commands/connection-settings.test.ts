@@ -16,7 +16,7 @@ const run = (args: readonly string[], environment: Record<string, string> = {}):
   runCommandLine(args, adapters.createDeps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
 const getLastAuthorization = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
 
-describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s %s', (...command) => {
+describe.each([['ls'], ['canary', '--clean', '--api=v1']])('token handling in dht %s %s', (...command) => {
   const args = command.filter((word) => word !== undefined);
 
   test.each([`${TOKEN}\n`, `${TOKEN}\r\n`, ` ${TOKEN} \n\n`, `\ufeff${TOKEN}`])(
@@ -38,7 +38,7 @@ describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s 
   );
 
   test.each([`ci:${TOKEN}\n`, `ci: ${TOKEN}\r\nweb:another-token-of-a-file`])(
-    'is the first entry of a large token file starting with %j',
+    'uses the first entry of a large token file that starts with %j',
     async (first) => {
       const text = `${first}\n`.padEnd(60_000, 'web:one-of-many-tokens-of-a-file\n');
       adapters.inputFiles.set('t', Buffer.from(text));
@@ -50,7 +50,7 @@ describe.each([['ls'], ['canary', '--clean', '--api=v1']])('the token of dht %s 
   );
 
   test.each([`${TOKEN}\n${TOKEN}`, `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
-    'is rejected without being sent or printed if it is %j',
+    'rejects the invalid token %j without sending or printing it',
     async (text) => {
       adapters.inputFiles.set('t', Buffer.from(text));
       for (const [flags, environment, source] of [
@@ -80,14 +80,17 @@ test.each([
   [['join', 'a:1', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
   [['leave'], { DHT_CLUSTER_SECRET_FILE: 'none' }, 'DHT_CLUSTER_SECRET_FILE'],
   [['recover', '--cluster-secret-file', 'none'], {}, '--cluster-secret-file'],
-])('%j with %j names the setting whose file is missing or empty', async (args, environment, source) => {
-  expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
-  expect(adapters.stderr).toContain(`dht: cannot read ${source}: ENOENT: no such file or directory, open 'none'`);
-  adapters.inputFiles.set('none', Buffer.from('\n'));
-  expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
-  expect(adapters.stderr).toContain(`dht: ${source} refers to an empty file: none`);
-  expect(adapters.requests).toEqual([]);
-});
+])(
+  'reports which setting refers to a missing or empty file (arguments %j, environment %j)',
+  async (args, environment, source) => {
+    expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
+    expect(adapters.stderr).toContain(`dht: cannot read ${source}: ENOENT: no such file or directory, open 'none'`);
+    adapters.inputFiles.set('none', Buffer.from('\n'));
+    expect(await run(args, environment as Record<string, string>)).toBe(EXIT.USAGE);
+    expect(adapters.stderr).toContain(`dht: ${source} refers to an empty file: none`);
+    expect(adapters.requests).toEqual([]);
+  },
+);
 
 test.each([
   'localhost:8080',

@@ -31,7 +31,7 @@ export class FakeAdapters {
   stderr = '';
   readonly inputFiles = new Map<string, Buffer>();
   readonly outputFiles = new Map<string, Buffer>();
-  /** Partial downloads, keyed by "PATH TAG". */
+  /** Partial downloads, keyed by "PATH TAG". The tag identifies the object version being downloaded. */
   readonly partialFiles = new Map<string, Buffer>();
   /** Data written to pipes, by path. */
   readonly streams = new Map<string, Buffer>();
@@ -50,12 +50,12 @@ export class FakeAdapters {
 
   readonly http: HttpClient = {
     send: async (request) => await this.#respond(request),
-    upload: async ({ source, size, ...head }) => {
+    upload: async ({ source, size, ...request }) => {
       const chunks: Buffer[] = [];
       for (let chunk = await source.next(); chunk !== null; chunk = await source.next()) chunks.push(chunk);
       const body = Buffer.concat(chunks);
       return size === null || body.length === size
-        ? await this.#respond({ ...head, body })
+        ? await this.#respond({ ...request, body })
         : await Promise.reject(new Error(`${body.length} of ${size} bytes`));
     },
     download: async (request) => {

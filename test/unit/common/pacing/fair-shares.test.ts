@@ -2,44 +2,44 @@ import { describe, expect, test } from '@jest/globals';
 import { getClientKey, FairShares } from '../../../../src/common/pacing/fair-shares.ts';
 
 /** Acquires slots until the client is at its limit and returns the count. */
-function takeAll(shares: FairShares, client: string): number {
+function acquireAll(shares: FairShares, client: string): number {
   let count = 0;
   for (; shares.canAcquire(client); count++) shares.acquire(client);
   return count;
 }
 
-describe('fair shares', () => {
-  test('give the first client most slots and later clients part of the remainder', () => {
+describe('FairShares', () => {
+  test('gives the first client most slots and later clients part of the remainder', () => {
     const shares = new FairShares(1000);
-    expect(takeAll(shares, 'a')).toBe(750);
-    expect(takeAll(shares, 'b')).toBeGreaterThan(150);
-    expect(takeAll(shares, 'c')).toBeGreaterThan(30);
+    expect(acquireAll(shares, 'a')).toBe(750);
+    expect(acquireAll(shares, 'b')).toBeGreaterThan(150);
+    expect(acquireAll(shares, 'c')).toBeGreaterThan(30);
     expect(shares.used).toBeLessThan(1000);
   });
 
-  test('are equal among clients that all request as many slots as possible', () => {
+  test('divides slots equally among clients that all request as many as possible', () => {
     const shares = new FairShares(1000);
-    const held = new Map<string, number>();
+    const slotsByClient = new Map<string, number>();
     const clients = ['a', 'b', 'c'];
     for (let i = 0; i < 10_000; i++) {
       const client = clients[i % 3] as string;
       if (!shares.canAcquire(client)) continue;
       shares.acquire(client);
-      held.set(client, (held.get(client) ?? 0) + 1);
+      slotsByClient.set(client, (slotsByClient.get(client) ?? 0) + 1);
     }
-    expect([...held.values()]).toEqual([300, 300, 300]);
+    expect([...slotsByClient.values()]).toEqual([300, 300, 300]);
   });
 
-  test('are restored when slots are released', () => {
+  test("restores a client's share when its slots are released", () => {
     const shares = new FairShares(100);
-    takeAll(shares, 'a');
+    acquireAll(shares, 'a');
     expect(shares.canAcquire('a')).toBe(false);
     for (let i = 0; i < 75; i++) shares.release('a');
     expect(shares.used).toBe(0);
-    expect(takeAll(shares, 'a')).toBe(75);
+    expect(acquireAll(shares, 'a')).toBe(75);
   });
 
-  test('allow preemption only when all slots are taken and the client is below an equal share', () => {
+  test('allows eviction only when all slots are taken and the client has less than an equal share', () => {
     const shares = new FairShares(4);
     for (const client of ['a', 'a', 'a']) shares.acquire(client);
     expect(shares.canEvict('b')).toBe(false);
@@ -49,8 +49,8 @@ describe('fair shares', () => {
     expect(shares.canEvict('c')).toBe(true);
   });
 
-  test('admit a client when there is only one slot', () => {
-    expect(takeAll(new FairShares(1), 'a')).toBe(1);
+  test('admits a client when there is only one slot', () => {
+    expect(acquireAll(new FairShares(1), 'a')).toBe(1);
   });
 });
 

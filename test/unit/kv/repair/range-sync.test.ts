@@ -15,21 +15,21 @@ interface SyncResult {
   readonly outcome: SyncOutcome;
   /** Kinds of the requests sent to the sources, in order. */
   readonly requests: readonly string[];
-  /** The write-backs that the sync requested. */
+  /** The records that the sync re-proposed through Paxos (write-backs), each with the ballot to exceed. */
   readonly writeBacks: readonly { readonly name: string; readonly above: Ballot }[];
 }
 
-type Prepare = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
+type PopulateStores = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
 
-/** Sets up a rebalance in which node d replaces node b. After `prepare` fills the stores, d syncs from a and b. */
-const syncToD = (prepare: Prepare, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
-  syncTo(3, [0, 1], prepare, options);
+/** Sets up a rebalance in which node d replaces node b. After `populateStores` has run, d syncs from a and b. */
+const syncNewReplica = (populateStores: PopulateStores, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
+  syncTo(3, [0, 1], populateStores, options);
 
-/** Syncs the node at index `self` from the nodes at the `from` indexes. */
+/** Syncs the node at `localIndex` from the nodes at `sourceIndexes`. */
 async function syncTo(
-  self: number,
-  from: readonly number[],
-  prepare: Prepare,
+  localIndex: number,
+  sourceIndexes: readonly number[],
+  populateStores: PopulateStores,
   { pageEntriesMax = 10, recordKeysMax = 4 }: Partial<RangeSyncOptions> = {},
 ): Promise<SyncResult> {
   const cluster = new ReplicaRing(4, (ids) =>
@@ -41,9 +41,9 @@ async function syncTo(
     ),
   );
   const requests: string[] = [];
-  await prepare(cluster, requests);
-  const localNode = cluster.node(self);
-  const others = from.map((index) => cluster.node(index));
+  await populateStores(cluster, requests);
+  const localNode = cluster.node(localIndex);
+  const others = sourceIndexes.map((index) => cluster.node(index));
   const sources = new Map(
     others.map(({ id, store, views }) => [
       id,
@@ -89,7 +89,7 @@ async function syncTo(
 }
 
 test('copies a record if no source promised a higher ballot', async () => {
-  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
+  const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
     for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
@@ -97,7 +97,7 @@ test('copies a record if no source promised a higher ballot', async () => {
 });
 
 test('re-proposes a record instead of copying it if another source promised a higher ballot', async () => {
-  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
+  const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
     await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
     await b?.store.accept(KEY, 'n', ballot(3), tombstone(ballot(3)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
@@ -107,7 +107,7 @@ test('re-proposes a record instead of copying it if another source promised a hi
 });
 
 test('copies a promise if no source has a record', async () => {
-  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a] }) => {
+  const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a] }) => {
     await a?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
@@ -116,7 +116,7 @@ test('copies a promise if no source has a record', async () => {
 
 test('updates existing keys and reports a partial sync if the index is full', async () => {
   const existingKey = 'ff'.repeat(20) as ObjectKey;
-  const { cluster, outcome } = await syncToD(async ({ nodes: [a, b, , d] }) => {
+  const { cluster, outcome } = await syncNewReplica(async ({ nodes: [a, b, , d] }) => {
     for (const node of [a, b])
       for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
     await d?.store.accept(existingKey, 'n', ballot(3), tombstone(ballot(3)));
@@ -131,17 +131,17 @@ test('batches small records and reads them concurrently on the source', async ()
   const keys = Array.from({ length: 100 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   let activeReads = 0;
   let peakReads = 0;
-  const { cluster, outcome, requests } = await syncToD(
+  const { cluster, outcome, requests } = await syncNewReplica(
     async ({ nodes: [a, b] }) => {
       for (const node of [a, b]) {
         if (node === undefined) continue;
         for (const key of keys) await node.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
         const load = node.store.load.bind(node.store);
-        node.store.load = async (key, head) => {
+        node.store.load = async (key, summary) => {
           peakReads = Math.max(peakReads, ++activeReads);
           await Promise.resolve();
           activeReads--;
-          return load(key, head);
+          return load(key, summary);
         };
       }
     },
@@ -156,7 +156,7 @@ test('batches small records and reads them concurrently on the source', async ()
 test('fetches the next batch while the previous one is being written', async () => {
   const keys = Array.from({ length: 8 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   const requestsAtWrite: number[] = [];
-  await syncToD(async ({ nodes: [a, b, , d] }, requests) => {
+  await syncNewReplica(async ({ nodes: [a, b, , d] }, requests) => {
     for (const node of [a, b])
       for (const key of keys) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
     if (d === undefined) return;
@@ -171,27 +171,27 @@ test('fetches the next batch while the previous one is being written', async () 
 });
 
 describe('with a source that may have lost promises in a crash', () => {
-  const CEILING = toCeilingBallot(ballot(8));
+  const PROMISE_UPPER_BOUND = toCeilingBallot(ballot(8));
   const accept = (node: RingNode | undefined, hlc: number): Promise<void> | undefined =>
     node?.store.accept(KEY, 'n', ballot(hlc), tombstone(ballot(hlc)));
   const simulateCrash = (node: RingNode | undefined): void => {
-    if (node !== undefined) node.store.recoveredPromiseCeiling = CEILING;
+    if (node !== undefined) node.store.recoveredPromiseCeiling = PROMISE_UPPER_BOUND;
   };
 
   test.each([['nothing', null] as const, ['an older record', 3] as const])(
-    're-proposes above every ballot that the source may have promised, if it holds %s',
+    're-proposes above any ballot the source may have promised, if the source stores %s',
     async (_title, olderHlc) => {
-      const { writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
+      const { writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
         simulateCrash(b);
         await accept(a, 5);
         if (olderHlc !== null) await accept(b, olderHlc);
       });
-      expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
+      expect(writeBacks).toEqual([{ name: 'n', above: PROMISE_UPPER_BOUND }]);
     },
   );
 
-  test('copies a record that a majority, including that source, holds', async () => {
-    const { cluster, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
+  test('copies a record that is stored on a majority that includes the crashed source', async () => {
+    const { cluster, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
       simulateCrash(b);
       for (const node of [a, b]) await accept(node, 5);
     });
@@ -199,20 +199,20 @@ describe('with a source that may have lost promises in a crash', () => {
     expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
   });
 
-  test('writes back a record that only the local replica holds', async () => {
+  test('re-proposes a record that only the local replica stores', async () => {
     const { writeBacks } = await syncTo(0, [1], async ({ nodes: [a, b] }) => {
       simulateCrash(b);
       await accept(a, 5);
     });
-    expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
+    expect(writeBacks).toEqual([{ name: 'n', above: PROMISE_UPPER_BOUND }]);
   });
 
-  test("passes a crashed source's promise ceiling to the new replica as its watermark", async () => {
-    const { cluster } = await syncToD(({ nodes: [a] }) => {
+  test('makes the new replica reject every ballot that the crashed source may have promised', async () => {
+    const { cluster } = await syncNewReplica(({ nodes: [a] }) => {
       simulateCrash(a);
       return Promise.resolve();
     });
-    expect(cluster.node(3).store.watermark(KEY)).toEqual(CEILING);
+    expect(cluster.node(3).store.watermark(KEY)).toEqual(PROMISE_UPPER_BOUND);
   });
 });
 

@@ -1,4 +1,4 @@
-/** A replica rechecks its register before it purges a tombstone (R13). */
+/** Before purging a tombstone, a replica rechecks that the key has not been overwritten (protocol R13). */
 import { expect, test } from '@jest/globals';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
@@ -22,6 +22,7 @@ async function getRecordKindAfterPurge(rules: Rules): Promise<string | null> {
     { store, views, rules, clock: cluster.clock, onPurged: () => undefined },
     { ageMs: 0, minSinceAcceptMs: 0 },
   );
+  // 'erase' is the wire name of the purge request.
   await source.purge({ kind: 'erase', epoch: EPOCH, entries: [{ key: KEY, ballot: ballotAt(7) }] });
   return store.head(KEY)?.kind ?? null;
 }

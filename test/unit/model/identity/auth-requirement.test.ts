@@ -6,15 +6,15 @@ import { MemoryObjects } from '../../../support/memory-objects.ts';
 test('retries revoking the previous root key after a failed rotation', async () => {
   const documents = new Documents(new MemoryObjects());
   const previousIds: (string | null)[] = [];
-  const share = (id: string | null): Promise<void> => {
+  const shareRootKey = (id: string | null): Promise<void> => {
     previousIds.push(id);
     return previousIds.length === 2 ? Promise.reject(new Error('no quorum')) : Promise.resolve();
   };
-  await new AuthRequirement(documents).enable('first', share);
+  await new AuthRequirement(documents).enable('first', shareRootKey);
   const requirement = new AuthRequirement(documents);
-  await expect(requirement.enable('second', share)).rejects.toThrow('no quorum');
+  await expect(requirement.enable('second', shareRootKey)).rejects.toThrow('no quorum');
   expect(requirement.isRequired).toBe(true);
-  await requirement.enable('second', share);
-  await requirement.enable('second', share);
+  await requirement.enable('second', shareRootKey);
+  await requirement.enable('second', shareRootKey);
   expect(previousIds).toEqual([null, 'first', 'first', 'second']);
 });

@@ -8,7 +8,7 @@ import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 const ROOT = { id: 'root-key', secret: 'secret-of-root' };
-// `rights` (permissions), "see" (viewer) and "own" (admin) are stored names.
+// In stored user records, `rights` means permissions, and the roles "see" and "own" mean viewer and admin.
 const ANNA = {
   name: 'anna',
   grants: [{ resource: 'photos/', rights: ['read'] }],
@@ -90,13 +90,13 @@ describe('access keys', () => {
       await promise;
       return found;
     };
-    const early = node.findKey('anna-key');
+    const lookupBeforeCreation = node.findKey('anna-key');
     store.get = get;
     await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
-    const late = [node.findKey('anna-key'), node.findKey('anna-key')];
+    const lookupsAfterCreation = [node.findKey('anna-key'), node.findKey('anna-key')];
     resolve();
-    expect(await early).toBeNull();
-    for (const found of await Promise.all(late)) expect(found).toMatchObject(CREDENTIAL);
+    expect(await lookupBeforeCreation).toBeNull();
+    for (const found of await Promise.all(lookupsAfterCreation)) expect(found).toMatchObject(CREDENTIAL);
   });
 
   test('generates a random credential if none is supplied', async () => {
@@ -144,7 +144,7 @@ test('the root key works without a quorum', async () => {
 });
 
 describe('the root key', () => {
-  test('is accepted by nodes that were started without one', async () => {
+  test('is accepted by nodes that were started without a root key', async () => {
     expect(await createNode(null).findKey(ROOT.id)).toBeNull();
     await identities.shareRootKey(null);
     await identities.shareRootKey(ROOT.id);
@@ -154,12 +154,12 @@ describe('the root key', () => {
 
   test('is revoked on rotation', async () => {
     await identities.shareRootKey(null);
-    const next = { id: 'next-root', secret: 'secret-of-next-root' };
-    await createNode(next).shareRootKey(ROOT.id);
+    const nextRoot = { id: 'next-root', secret: 'secret-of-next-root' };
+    await createNode(nextRoot).shareRootKey(ROOT.id);
     expect(await createNode(null).findKey(ROOT.id)).toBeNull();
-    const changed = { ...next, secret: 'another-secret' };
-    await createNode(changed).shareRootKey(next.id);
-    expect(await createNode(null).findKey(next.id)).toMatchObject(changed);
+    const rootWithNewSecret = { ...nextRoot, secret: 'another-secret' };
+    await createNode(rootWithNewSecret).shareRootKey(nextRoot.id);
+    expect(await createNode(null).findKey(nextRoot.id)).toMatchObject(rootWithNewSecret);
   });
 
   test('never replaces or revokes a user key with the same ID', async () => {

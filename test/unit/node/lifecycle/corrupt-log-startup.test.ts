@@ -1,4 +1,4 @@
-/** Tests whether a node with a corrupt log rejoins as a new member or fails to start. */
+/** A node with a corrupt log either rejoins under a new node ID ('renew') or fails to start ('blocked'). */
 import { expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import {
@@ -12,8 +12,8 @@ import { testClock } from '../../storage/test-disk.ts';
 const MEMBERS = ['a', 'b', 'c', 'd'].map((label, i) => buildMember(label, [i * 50]));
 const LAYOUT = buildStableLayout(MEMBERS, { epoch: 9 });
 
-/** Runs the decision on node `a`. The listed peers reply with their layouts; all others are unreachable. */
-async function decide(layoutsByPeer: Readonly<Record<string, Layout | null>>): Promise<CorruptLogDecision> {
+/** Runs the startup decision on node `a`. The listed peers reply with their layouts; the rest are unreachable. */
+async function decideStartup(layoutsByPeer: Readonly<Record<string, Layout | null>>): Promise<CorruptLogDecision> {
   const clock = testClock();
   const caller = {
     call: ({ advertise }: { readonly advertise: string }) => {
@@ -26,9 +26,9 @@ async function decide(layoutsByPeer: Readonly<Record<string, Layout | null>>): P
   const options = { waitMs: 1_000, retryMs: 100, callTimeoutMs: 100 };
   const addresses = MEMBERS.slice(1).map(({ advertise }) => advertise);
   const decision = decideCorruptLogStartup({ caller, clock }, options, { nodeId: toSortableNodeId('a'), addresses });
-  let isSettled = false;
-  void decision.then(() => (isSettled = true));
-  while (!isSettled) {
+  let isDecided = false;
+  void decision.then(() => (isDecided = true));
+  while (!isDecided) {
     await new Promise((resolve) => setImmediate(resolve));
     clock.advance(100);
   }
@@ -36,27 +36,27 @@ async function decide(layoutsByPeer: Readonly<Record<string, Layout | null>>): P
 }
 
 test('rejoins as a new member if every token range has a quorum without the node', async () => {
-  expect(await decide({ b: LAYOUT, c: LAYOUT, d: LAYOUT })).toEqual({
+  expect(await decideStartup({ b: LAYOUT, c: LAYOUT, d: LAYOUT })).toEqual({
     kind: 'renew',
     rejoin: ['b:7000', 'c:7000', 'd:7000'],
   });
 });
 
 test('keeps its identity while the cluster may need its data', async () => {
-  expect(await decide({ b: LAYOUT })).toMatchObject({
+  expect(await decideStartup({ b: LAYOUT })).toMatchObject({
     kind: 'blocked',
     detail: expect.stringContaining('down: ') as unknown,
   });
-  expect(await decide({})).toEqual({ kind: 'blocked', detail: 'no cluster member is reachable' });
+  expect(await decideStartup({})).toEqual({ kind: 'blocked', detail: 'no cluster member is reachable' });
 });
 
-test('keeps its identity if the peers were recovered into separate clusters, regardless of epoch', async () => {
+test('keeps its identity if forced recoveries split the peers into separate clusters, at any epoch', async () => {
   const others = MEMBERS.slice(1);
-  const buildRecoveredLayout = (by: string, epoch: number): Layout => ({
+  const buildRecoveredLayout = (recoveredBy: string, epoch: number): Layout => ({
     ...buildStableLayout(others, { epoch }),
-    recoveries: [{ epoch, fromEpoch: 9, atMs: 0, by, lost: ['a:7000'] }],
+    recoveries: [{ epoch, fromEpoch: 9, atMs: 0, by: recoveredBy, lost: ['a:7000'] }],
   });
-  const outcome = await decide({
+  const outcome = await decideStartup({
     b: buildRecoveredLayout('b:7000', 100),
     c: buildRecoveredLayout('c:7000', 200),
     d: buildRecoveredLayout('c:7000', 200),

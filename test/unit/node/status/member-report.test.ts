@@ -38,7 +38,7 @@ describe('down member status', () => {
 });
 
 describe('removal safety', () => {
-  test('allows leaving and reports the remaining replicas', () => {
+  test('allows a node to leave and reports how many replicas will remain', () => {
     expect(assessRemoval(buildLayout(4), id('n0:1'), allUp, 0)).toEqual({
       isRemovable: true,
       removal: 'Yes, with "dht leave", which hands off its data first.',

@@ -57,7 +57,7 @@ describe('ProgressWatchdog', () => {
     expect(socket.isDestroyed).toBe(false);
   });
 
-  test('disconnects a stalled download, ignoring bytes that are only queued', () => {
+  test('disconnects a stalled download, and does not count queued bytes as progress', () => {
     req.complete = true;
     res.writableEnded = true;
     for (let i = 0; i <= MAX_STALLED_CHECKS; i++) {
@@ -99,7 +99,7 @@ describe('ProgressWatchdog', () => {
     expect(socket.isDestroyed).toBe(false);
   });
 
-  test('gives a new request a full interval', () => {
+  test('gives a new request a full check interval to make progress', () => {
     req.complete = true;
     check();
     req.complete = false;

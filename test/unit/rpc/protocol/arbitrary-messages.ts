@@ -1,4 +1,12 @@
-/** fast-check arbitraries for every peer message kind. */
+/**
+ * fast-check arbitraries for every peer message kind. The message kinds and field names are part of the wire format,
+ * and the `*-messages.ts` files in src/rpc/protocol define them. The less obvious ones are:
+ *
+ * `who-are-you` (identity query), `caught` (catch-up complete), `position-check` (detects lost log writes), `receipts`
+ * (confirms replication before cleanup), `erase` (tombstone purge), `missed` (hinted handoff), `held` (stored),
+ * `body-pulling` (fetching the body), `boot` (restart count), `awareness` (Lifeguard local health) and `accusers`
+ * (nodes that suspect a member).
+ */
 import { fc } from '../../../support/property-testing.ts';
 import { SPACE_LEVELS } from '../../../../src/common/domain/space-level.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -33,7 +41,7 @@ const list = <T>(item: fc.Arbitrary<T>) => fc.array(item, { maxLength: 5 });
 
 export const ballot: fc.Arbitrary<Ballot> = fc.record({ epoch, hlc: fc.maxSafeNat(), nodeId });
 const node = fc.record({ nodeId, name: address, advertise: address });
-const boot = fc.record({ boot: u64, position: u64 });
+const bootPosition = fc.record({ boot: u64, position: u64 });
 const health = fc.record({
   awareness: fc.nat({ max: 8 }),
   slowdown: fc.double({ min: 0, noNaN: true }),
@@ -88,7 +96,7 @@ const record: fc.Arbitrary<ObjectRecord> = fc.oneof(
 const accepted = fc.record({ ballot, record });
 
 const layout: fc.Arbitrary<Layout> = fc.uniqueArray(nodeId, { minLength: 1, maxLength: 4 }).chain((ids) => {
-  const someIds = fc.subarray(ids);
+  const idSubset = fc.subarray(ids);
   return fc.record({
     clusterId,
     epoch,
@@ -109,14 +117,14 @@ const layout: fc.Arbitrary<Layout> = fc.uniqueArray(nodeId, { minLength: 1, maxL
         }),
       ),
     ),
-    voters: someIds,
+    voters: idSubset,
     phase: fc.constantFrom('stable' as const, 'moving' as const),
     ranges: list(
       fc.record({
         end: position,
-        old: someIds,
-        new: someIds,
-        since: someIds.chain((some) => fc.constant(new Map(some.map((id, i) => [id, i])))),
+        old: idSubset,
+        new: idSubset,
+        since: idSubset.chain((subset) => fc.constant(new Map(subset.map((id, i) => [id, i])))),
       }),
     ),
     recoveries: list(fc.record({ epoch, fromEpoch: epoch, atMs: u64, by: address, lost: list(address) })),
@@ -125,41 +133,48 @@ const layout: fc.Arbitrary<Layout> = fc.uniqueArray(nodeId, { minLength: 1, maxL
 
 const records: fc.Arbitrary<PeerMessage> = fc
   .tuple(epoch, count, list(fc.tuple(key, name, ballot, record, body)))
-  .map(([e, coveredCount, items]) => {
+  .map(([replyEpoch, coveredCount, items]) => {
     let bodyOffset = 0;
-    const transferred = items.map(([k, n, b, r, bytes]): TransferredRecord => {
-      const item = { key: k, name: n, ballot: b, record: r, bodyOffset, bodyLength: bytes.length };
+    const transferred = items.map(([itemKey, itemName, itemBallot, itemRecord, bytes]): TransferredRecord => {
+      const item = {
+        key: itemKey,
+        name: itemName,
+        ballot: itemBallot,
+        record: itemRecord,
+        bodyOffset,
+        bodyLength: bytes.length,
+      };
       bodyOffset += bytes.length;
       return item;
     });
     return {
       kind: 'records-reply',
-      epoch: e,
+      epoch: replyEpoch,
       records: transferred,
       coveredKeys: coveredCount,
       body: Buffer.concat(items.map(([, , , , bytes]) => bytes)),
     };
   });
 
-const k = <K extends string>(kind: K) => fc.constant(kind);
+const literal = <K extends string>(kind: K) => fc.constant(kind);
 const orNull = <T>(item: fc.Arbitrary<T>) => fc.option(item, { nil: null });
 
 export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<PeerMessage> } = {
-  ping: fc.record({ kind: k('ping'), from: node, boot, health, gossip }),
+  ping: fc.record({ kind: literal('ping'), from: node, boot: bootPosition, health, gossip }),
   'ping-reply': fc.record({
-    kind: k('ping-reply'),
+    kind: literal('ping-reply'),
     from: node,
-    boot,
+    boot: bootPosition,
     health,
     predecessor: orNull(node),
     successors: list(node),
     gossip,
   }),
-  probe: fc.record({ kind: k('probe'), target: node }),
-  'probe-reply': fc.record({ kind: k('probe-reply'), isReachable: fc.boolean() }),
-  'who-are-you': fc.record({ kind: k('who-are-you'), from: node }),
+  probe: fc.record({ kind: literal('probe'), target: node }),
+  'probe-reply': fc.record({ kind: literal('probe-reply'), isReachable: fc.boolean() }),
+  'who-are-you': fc.record({ kind: literal('who-are-you'), from: node }),
   'who-are-you-reply': fc.record({
-    kind: k('who-are-you-reply'),
+    kind: literal('who-are-you-reply'),
     from: node,
     state: fc.constantFrom('empty' as const, 'member' as const),
     clusterId: orNull(clusterId),
@@ -168,66 +183,70 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     weight: fc.double({ min: 0.1, max: 10, noNaN: true }),
     keyBits: fc.integer({ min: 8, max: 48 }),
   }),
-  'find-successor': fc.record({ kind: k('find-successor'), position, hops: u16 }),
-  'find-successor-reply': fc.record({ kind: k('find-successor-reply'), node, hops: u16 }),
+  'find-successor': fc.record({ kind: literal('find-successor'), position, hops: u16 }),
+  'find-successor-reply': fc.record({ kind: literal('find-successor-reply'), node, hops: u16 }),
   join: fc.record({
-    kind: k('join'),
+    kind: literal('join'),
     node,
     zone: text,
     weight: fc.double({ min: 0.1, max: 10, noNaN: true }),
     keyBits: fc.integer({ min: 8, max: 48 }),
   }),
   'join-reply': fc.record({
-    kind: k('join-reply'),
+    kind: literal('join-reply'),
     state: fc.constantFrom('accepted' as const, 'member' as const, 'rejected' as const),
     detail: text,
   }),
-  leave: fc.record({ kind: k('leave'), nodeId }),
+  leave: fc.record({ kind: literal('leave'), nodeId }),
   'leave-reply': fc.record({
-    kind: k('leave-reply'),
+    kind: literal('leave-reply'),
     state: fc.constantFrom('accepted' as const, 'gone' as const, 'rejected' as const),
   }),
-  notify: fc.record({ kind: k('notify'), leavingNode: node, successor: node }),
-  'notify-reply': fc.record({ kind: k('notify-reply') }),
-  'layout-fetch': fc.record({ kind: k('layout-fetch') }),
-  'layout-reply': fc.record({ kind: k('layout-reply'), layout: orNull(layout) }),
-  'layout-announce': fc.record({ kind: k('layout-announce'), layout }),
-  'layout-prepare': fc.record({ kind: k('layout-prepare'), layout, ballot }),
+  notify: fc.record({ kind: literal('notify'), leavingNode: node, successor: node }),
+  'notify-reply': fc.record({ kind: literal('notify-reply') }),
+  'layout-fetch': fc.record({ kind: literal('layout-fetch') }),
+  'layout-reply': fc.record({ kind: literal('layout-reply'), layout: orNull(layout) }),
+  'layout-announce': fc.record({ kind: literal('layout-announce'), layout }),
+  'layout-prepare': fc.record({ kind: literal('layout-prepare'), layout, ballot }),
   'layout-prepare-reply': fc.record({
-    kind: k('layout-prepare-reply'),
+    kind: literal('layout-prepare-reply'),
     state: fc.constantFrom('promised' as const, 'rejected' as const),
     promised: ballot,
     accepted: orNull(fc.record({ ballot, value: layout })),
   }),
-  'layout-accept': fc.record({ kind: k('layout-accept'), layout, ballot, value: layout }),
+  'layout-accept': fc.record({ kind: literal('layout-accept'), layout, ballot, value: layout }),
   'layout-accept-reply': fc.record({
-    kind: k('layout-accept-reply'),
+    kind: literal('layout-accept-reply'),
     state: fc.constantFrom('accepted' as const, 'rejected' as const),
     promised: ballot,
   }),
-  'recover-prepare': fc.record({ kind: k('recover-prepare'), layout, ballot, lost: list(nodeId) }),
+  'recover-prepare': fc.record({ kind: literal('recover-prepare'), layout, ballot, lost: list(nodeId) }),
   'recover-prepare-reply': fc.record({
-    kind: k('recover-prepare-reply'),
+    kind: literal('recover-prepare-reply'),
     state: fc.constantFrom('promised' as const, 'rejected' as const),
     hasPendingVote: fc.boolean(),
     detail: text,
   }),
-  'recover-adopt': fc.record({ kind: k('recover-adopt'), layout, ballot }),
+  'recover-adopt': fc.record({ kind: literal('recover-adopt'), layout, ballot }),
   'recover-adopt-reply': fc.record({
-    kind: k('recover-adopt-reply'),
+    kind: literal('recover-adopt-reply'),
     state: fc.constantFrom('adopted' as const, 'rejected' as const),
     detail: text,
   }),
-  caught: fc.record({ kind: k('caught'), nodeId, epoch, rangeEnds: list(position) }),
-  'caught-reply': fc.record({ kind: k('caught-reply') }),
-  'position-check': fc.record({ kind: k('position-check'), nodeId, boot }),
-  'position-check-reply': fc.record({ kind: k('position-check-reply'), isConfirmed: fc.boolean(), remembered: boot }),
+  caught: fc.record({ kind: literal('caught'), nodeId, epoch, rangeEnds: list(position) }),
+  'caught-reply': fc.record({ kind: literal('caught-reply') }),
+  'position-check': fc.record({ kind: literal('position-check'), nodeId, boot: bootPosition }),
+  'position-check-reply': fc.record({
+    kind: literal('position-check-reply'),
+    isConfirmed: fc.boolean(),
+    remembered: bootPosition,
+  }),
   prepare: fc.oneof(
-    fc.record({ kind: k('prepare'), epoch, name, ballot, staged: fc.record({ bodyId, sha256 }), body }),
-    fc.record({ kind: k('prepare'), epoch, name, ballot, staged: fc.constant(null), body: fc.constant(null) }),
+    fc.record({ kind: literal('prepare'), epoch, name, ballot, staged: fc.record({ bodyId, sha256 }), body }),
+    fc.record({ kind: literal('prepare'), epoch, name, ballot, staged: fc.constant(null), body: fc.constant(null) }),
   ),
   'prepare-reply': fc.record({
-    kind: k('prepare-reply'),
+    kind: literal('prepare-reply'),
     epoch,
     state: fc.constantFrom('promised' as const, 'rejected' as const),
     promised: ballot,
@@ -235,81 +254,86 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     watermark: ballot,
     isStaged: fc.boolean(),
   }),
-  accept: fc.record({ kind: k('accept'), epoch, name, ballot, record, holders: list(nodeId) }),
+  accept: fc.record({ kind: literal('accept'), epoch, name, ballot, record, holders: list(nodeId) }),
   'accept-reply': fc.oneof(
     fc.record({
-      kind: k('accept-reply'),
+      kind: literal('accept-reply'),
       epoch,
       state: fc.constantFrom('accepted' as const, 'rejected' as const, 'body-missing' as const),
       pulledBytes: fc.constant(0),
       promised: ballot,
     }),
     fc.record({
-      kind: k('accept-reply'),
+      kind: literal('accept-reply'),
       epoch,
       state: fc.constant('body-pulling' as const),
       pulledBytes: u64,
       promised: ballot,
     }),
   ),
-  read: fc.record({ kind: k('read'), epoch, name, wantBody: fc.boolean() }),
+  read: fc.record({ kind: literal('read'), epoch, name, wantBody: fc.boolean() }),
   'read-reply': fc.record({
-    kind: k('read-reply'),
+    kind: literal('read-reply'),
     epoch,
     promised: ballot,
     accepted: orNull(accepted),
     watermark: ballot,
     body: orNull(body),
   }),
-  ballots: fc.record({ kind: k('ballots'), epoch, keys: list(key) }),
-  'ballots-reply': fc.record({ kind: k('ballots-reply'), epoch, accepted: list(orNull(ballot)) }),
-  'stale-epoch': fc.record({ kind: k('stale-epoch'), epoch, layout: orNull(layout) }),
-  'body-fetch': fc.record({ kind: k('body-fetch'), bodyId, name, offset: u64, length: count }),
-  'body-fetch-reply': fc.record({ kind: k('body-fetch-reply'), isHeld: fc.boolean(), size: u64, body: orNull(body) }),
-  page: fc.record({ kind: k('page'), epoch, from: position, to: position, after: orNull(key), limit: count }),
+  ballots: fc.record({ kind: literal('ballots'), epoch, keys: list(key) }),
+  'ballots-reply': fc.record({ kind: literal('ballots-reply'), epoch, accepted: list(orNull(ballot)) }),
+  'stale-epoch': fc.record({ kind: literal('stale-epoch'), epoch, layout: orNull(layout) }),
+  'body-fetch': fc.record({ kind: literal('body-fetch'), bodyId, name, offset: u64, length: count }),
+  'body-fetch-reply': fc.record({
+    kind: literal('body-fetch-reply'),
+    isHeld: fc.boolean(),
+    size: u64,
+    body: orNull(body),
+  }),
+  page: fc.record({ kind: literal('page'), epoch, from: position, to: position, after: orNull(key), limit: count }),
   'page-reply': fc.record({
-    kind: k('page-reply'),
+    kind: literal('page-reply'),
     epoch,
     entries: list(fc.record({ key, promised: ballot, accepted: ballot, size: u64 })),
     isLast: fc.boolean(),
     watermark: ballot,
   }),
-  records: fc.record({ kind: k('records'), epoch, keys: list(key) }),
+  records: fc.record({ kind: literal('records'), epoch, keys: list(key) }),
   'records-reply': records,
-  receipts: fc.record({ kind: k('receipts'), epoch, entries: list(fc.record({ key, accepted: ballot })) }),
+  receipts: fc.record({ kind: literal('receipts'), epoch, entries: list(fc.record({ key, accepted: ballot })) }),
   'receipts-reply': fc.record({
-    kind: k('receipts-reply'),
+    kind: literal('receipts-reply'),
     epoch,
     states: list(fc.constantFrom('missing' as const, 'held' as const, 'purged' as const)),
   }),
-  tombstones: fc.record({ kind: k('tombstones'), epoch, entries: list(fc.record({ key, ballot })) }),
-  'tombstones-reply': fc.record({ kind: k('tombstones-reply'), epoch, isEqual: list(fc.boolean()) }),
-  erase: fc.record({ kind: k('erase'), epoch, entries: list(fc.record({ key, ballot })) }),
-  'erase-reply': fc.record({ kind: k('erase-reply'), epoch, purgedCount: count }),
-  inspect: fc.record({ kind: k('inspect'), name }),
+  tombstones: fc.record({ kind: literal('tombstones'), epoch, entries: list(fc.record({ key, ballot })) }),
+  'tombstones-reply': fc.record({ kind: literal('tombstones-reply'), epoch, isEqual: list(fc.boolean()) }),
+  erase: fc.record({ kind: literal('erase'), epoch, entries: list(fc.record({ key, ballot })) }),
+  'erase-reply': fc.record({ kind: literal('erase-reply'), epoch, purgedCount: count }),
+  inspect: fc.record({ kind: literal('inspect'), name }),
   'inspect-reply': fc.record({
-    kind: k('inspect-reply'),
+    kind: literal('inspect-reply'),
     epoch,
     promised: ballot,
     accepted: orNull(accepted),
     sha256: orNull(sha256),
     isDurable: fc.boolean(),
   }),
-  stage: fc.record({ kind: k('stage'), name, bodyId, offset: u64, body }),
+  stage: fc.record({ kind: literal('stage'), name, bodyId, offset: u64, body }),
   'stage-reply': fc.record({
-    kind: k('stage-reply'),
+    kind: literal('stage-reply'),
     state: fc.constantFrom('ok' as const, 'out-of-order' as const, 'rejected' as const, 'full' as const),
     length: u64,
   }),
-  'stage-end': fc.record({ kind: k('stage-end'), name, bodyId, size: u64, sha256 }),
+  'stage-end': fc.record({ kind: literal('stage-end'), name, bodyId, size: u64, sha256 }),
   'stage-end-reply': fc.record({
-    kind: k('stage-end-reply'),
+    kind: literal('stage-end-reply'),
     state: fc.constantFrom('held' as const, 'mismatch' as const, 'rejected' as const),
   }),
-  'stage-abort': fc.record({ kind: k('stage-abort'), name, bodyId }),
-  'stage-abort-reply': fc.record({ kind: k('stage-abort-reply') }),
+  'stage-abort': fc.record({ kind: literal('stage-abort'), name, bodyId }),
+  'stage-abort-reply': fc.record({ kind: literal('stage-abort-reply') }),
   list: fc.record({
-    kind: k('list'),
+    kind: literal('list'),
     epoch,
     prefix: text,
     from: orNull(fc.record({ name, isInclusive: fc.boolean() })),
@@ -317,7 +341,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     grouping: orNull(fc.record({ delimiter: text, namesMax: count })),
   }),
   'list-reply': fc.record({
-    kind: k('list-reply'),
+    kind: literal('list-reply'),
     epoch,
     isLast: fc.boolean(),
     entries: list(
@@ -330,24 +354,24 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
       }),
     ),
   }),
-  digests: fc.record({ kind: k('digests'), epoch, root: hex(8), pages: orNull(list(fc.nat({ max: 255 }))) }),
-  'digests-reply': fc.record({ kind: k('digests-reply'), epoch, isEqual: fc.boolean(), body: orNull(body) }),
+  digests: fc.record({ kind: literal('digests'), epoch, root: hex(8), pages: orNull(list(fc.nat({ max: 255 }))) }),
+  'digests-reply': fc.record({ kind: literal('digests-reply'), epoch, isEqual: fc.boolean(), body: orNull(body) }),
   missed: fc.record({
-    kind: k('missed'),
+    kind: literal('missed'),
     cause: fc.constantFrom('write' as const, 'read' as const),
     entries: list(fc.record({ key, accepted: ballot })),
   }),
-  describe: fc.record({ kind: k('describe'), entries: list(fc.record({ name, accepted: ballot })) }),
+  describe: fc.record({ kind: literal('describe'), entries: list(fc.record({ name, accepted: ballot })) }),
   'describe-reply': fc.record({
-    kind: k('describe-reply'),
+    kind: literal('describe-reply'),
     records: list(fc.option(record, { nil: null })),
   }),
-  'missed-reply': fc.record({ kind: k('missed-reply'), queued: count }),
-  history: fc.record({ kind: k('history'), name }),
-  'history-reply': fc.record({ kind: k('history-reply'), ops }),
-  capacity: fc.record({ kind: k('capacity') }),
+  'missed-reply': fc.record({ kind: literal('missed-reply'), queued: count }),
+  history: fc.record({ kind: literal('history'), name }),
+  'history-reply': fc.record({ kind: literal('history-reply'), ops }),
+  capacity: fc.record({ kind: literal('capacity') }),
   'capacity-reply': fc.record({
-    kind: k('capacity-reply'),
+    kind: literal('capacity-reply'),
     totalBytes: u64,
     freeBytes: u64,
     bodyBytes: u64,
@@ -357,7 +381,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     copyBytesPerSecond: u64,
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),
   }),
-  fault: fc.record({ kind: k('fault'), code: fc.constantFrom(...(Object.keys(ERRORS) as ErrorCode[])), detail: text }),
+  fault: fc.record({
+    kind: literal('fault'),
+    code: fc.constantFrom(...(Object.keys(ERRORS) as ErrorCode[])),
+    detail: text,
+  }),
 };
 
 export const anyMessage: fc.Arbitrary<PeerMessage> = fc.oneof(...Object.values(messageByKind));
@@ -370,7 +398,7 @@ export const anyHello: fc.Arbitrary<Hello> = fc.record({
   features: count,
   clusterId: orNull(clusterId),
   identity: fc.record({ nodeId, name: address, advertise: address, incarnation: u64 }),
-  position: boot,
+  position: bootPosition,
   epoch,
   channel: fc.constantFrom('control' as const, 'data' as const, 'body' as const),
 });
