@@ -1,6 +1,6 @@
 /**
- * Model checker targets for the register protocol, layout Paxos, and nodes that skip layout epochs and must discard stale token ranges. A scope is a
- * small, finite configuration.
+ * Model checker targets for the register protocol, layout Paxos, and nodes that skip layout epochs and must discard
+ * stale token ranges. A scope is a small, finite configuration.
  */
 import { LARGE_LAYOUT_PAXOS_SCOPES, SMALL_LAYOUT_PAXOS_SCOPES } from './layout-paxos-scopes.ts';
 import type { LayoutPaxosScope } from './layout-paxos-scope.ts';
